@@ -145,7 +145,8 @@ impl Access {
         let LoginMode::Users(file, seen) = &self.kind else { return Ok(false) };
         let mut seen = seen.lock();
         let stamp = file.stamp();
-        let (unchanged, told) = (seen.stamp == stamp, seen.unread);
+        let unchanged = seen.stamp == stamp;
+        let told = seen.unread;
         if unchanged && told.is_none_or(|code| code != AccessError::FILE) {
             return Ok(false);
         }
@@ -249,7 +250,9 @@ mod tests {
     fn put(file: &UsersFile, name: &str, password: &[u8], role: Option<Role>) {
         let verifiers =
             Hash::ALL.map(|hash| Verifier::new(hash, &Password::new(password))).to_vec();
-        let (name, grants, tokens) = (name.to_owned(), Vec::new(), Vec::new());
+        let name = name.to_owned();
+        let grants = Vec::new();
+        let tokens = Vec::new();
         let user = User { name, role, grants, verifiers, tokens };
         file.change(|users| {
             users.put(user);
@@ -281,7 +284,8 @@ mod tests {
         assert_eq!(plain(&access, b"\0ann\0secret of ann"), Ok(Principal::user("ann")));
         assert_eq!(plain(&access, b"\0ann\0secret of bob"), Err(LoginError::Credentials));
         assert_eq!(plain(&access, b"\0bob\0secret of ann"), Err(LoginError::Credentials));
-        let (ann, topic) = (Principal::user("ann"), Resource::Topic("a"));
+        let ann = Principal::user("ann");
+        let topic = Resource::Topic("a");
         assert!(access.allow(&ann, Operation::Read, topic));
 
         put(&file, "ann", b"another one", None);
@@ -387,7 +391,8 @@ mod tests {
         let second = Access::of_users(file).unwrap();
         let salted = |asked: String| asked.split_once(",s=").unwrap().1.to_owned();
         for name in ["ann", "bob"] {
-            let (one, two) = (salted(asked(&first, name)), salted(asked(&second, name)));
+            let one = salted(asked(&first, name));
+            let two = salted(asked(&second, name));
             assert_eq!(one, two, "{name}");
             assert_eq!(one.len(), salted(asked(&first, "ann")).len(), "{name}");
         }

@@ -51,7 +51,8 @@ impl Session {
 
     /// Authenticates a bearer token. Returns `None` if it is invalid.
     pub fn of_token(access: &Arc<Access>, token: &str) -> Option<Self> {
-        let (principal, proof) = (access.bearer(token)?, Proof::Token(PresentedToken::new(token)?));
+        let principal = access.bearer(token)?;
+        let proof = Proof::Token(PresentedToken::new(token)?);
         Some(Self { access: access.clone(), principal, proof })
     }
 

@@ -165,7 +165,8 @@ impl<R: Row> Op<'_, R> {
         let Self::Update { before: Some(before), after, key_changed: false } = self else {
             return false;
         };
-        let (mut old, mut new) = (Scratch::default(), Scratch::default());
+        let mut old = Scratch::default();
+        let mut new = Scratch::default();
         let shown =
             table.captured().filter(|(_, column)| !matches!(column.mask, Some(Mask::Constant(_))));
         shown.chain(table.key_columns()).all(|(index, _)| {

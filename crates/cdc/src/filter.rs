@@ -42,7 +42,8 @@ impl Patterns {
             let text = pattern.replace("[$]", "$").replace("[.]", ".").replace('\\', "");
             let text = text.to_lowercase();
             text.match_indices(&table).any(|(at, _)| {
-                let (before, after) = (&text[..at], &text[at + table.len()..]);
+                let before = &text[..at];
+                let after = &text[at + table.len()..];
                 (before.is_empty() || before.ends_with(['.', '(', '|', ':', '^']))
                     && (after.is_empty() || after.starts_with([')', '|', '$']))
             })

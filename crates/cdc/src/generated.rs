@@ -41,7 +41,8 @@ impl Inputs {
 
     /// Returns the columns that `column` reads, also through other generated columns.
     pub(crate) fn read_by<'a>(&'a self, column: &'a String) -> BTreeSet<&'a String> {
-        let (mut found, mut waiting) = (BTreeSet::new(), vec![column]);
+        let mut found = BTreeSet::new();
+        let mut waiting = vec![column];
         while let Some(next) = waiting.pop() {
             waiting.extend(self.0.get(next).into_iter().flatten().filter(|id| found.insert(*id)));
         }

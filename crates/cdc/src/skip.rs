@@ -186,7 +186,8 @@ mod tests {
         let row = |table: &str, after: u8, time: u8| {
             format!(r#"{{"after":{after},"source":{{"table":"{table}"}},"ts_ms":{time}}}"#)
         };
-        let (first, again) = (r#""pos":"a","i":0"#, r#""pos":"b","i":5"#);
+        let first = r#""pos":"a","i":0"#;
+        let again = r#""pos":"b","i":5"#;
         for key in [Some("7"), None] {
             assert_eq!(id(first, key, &row("t", 1, 1)), id(again, key, &row("t", 1, 2)));
             assert_ne!(id(first, key, &row("t", 1, 1)), id(first, key, &row("u", 1, 1)));

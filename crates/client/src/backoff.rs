@@ -39,7 +39,8 @@ mod tests {
 
     #[test]
     fn backoff_doubles_up_to_the_cap_with_jitter() {
-        let (mut backoff, lost) = (Backoff::default(), Error::Lost(String::new()));
+        let mut backoff = Backoff::default();
+        let lost = Error::Lost(String::new());
         let mut wait = || backoff.after(&lost, Duration::from_secs(1)).unwrap().as_millis();
         for longest in [100, 200, 400, 800].into_iter().chain([1000; 100]) {
             assert!((longest / 2..=longest).contains(&wait()));

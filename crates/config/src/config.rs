@@ -340,7 +340,8 @@ impl Config {
 /// parentheses. Items are trimmed, and empty ones are dropped.
 pub fn patterns(list: &str) -> Vec<String> {
     let mut items = vec![String::new()];
-    let (mut depth, mut escaped) = (0_u32, false);
+    let mut depth = 0_u32;
+    let mut escaped = false;
     for letter in list.chars() {
         match letter {
             ',' if depth == 0 && !escaped => {

@@ -30,7 +30,8 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     if name.len() > MAX_LENGTH {
         return None;
     }
-    let (typed, typed_letters) = (words(name), letters(name));
+    let typed = words(name);
+    let typed_letters = letters(name);
     let synonym = SYNONYMS.iter().find(|(other, _)| words(other) == typed);
     let rank = |known: &'a str| match synonym {
         Some((_, same)) if *same == known => Some((0, known)),

@@ -32,7 +32,8 @@ pub fn is_connection_string(value: &str) -> bool {
 
 fn masked(text: &str, mut ranges: Vec<Range<usize>>) -> String {
     ranges.sort_by_key(|range| range.start);
-    let (mut masked, mut end) = (String::with_capacity(text.len()), 0);
+    let mut masked = String::with_capacity(text.len());
+    let mut end = 0;
     for range in ranges {
         if end == 0 || range.start > end {
             masked.push_str(&text[end..range.start]);
@@ -51,7 +52,8 @@ fn is_literal(password: &str) -> bool {
 /// Returns the byte ranges of the passwords in the whitespace-separated words of `text`. The ranges
 /// may overlap.
 fn word_ranges(text: &str) -> Vec<Range<usize>> {
-    let (mut ranges, mut start) = (Vec::new(), 0);
+    let mut ranges = Vec::new();
+    let mut start = 0;
     for word in text.split_inclusive(char::is_whitespace) {
         let is_secret = |name: &str| matches!(name, "password" | "sslpassword" | "pwd");
         let found = login(word).into_iter().chain(parameters(word.trim_end(), is_secret));
@@ -65,7 +67,8 @@ fn word_ranges(text: &str) -> Vec<Range<usize>> {
 /// Returns the byte ranges of the passwords in a value that may be one connection string. The ranges
 /// may overlap.
 fn value_ranges(value: &str) -> Vec<Range<usize>> {
-    let (mut ranges, lower) = (word_ranges(value), value.to_ascii_lowercase());
+    let mut ranges = word_ranges(value);
+    let lower = value.to_ascii_lowercase();
     if !is_database_string(&lower) {
         return ranges;
     }
@@ -148,7 +151,8 @@ fn database_start(lower: &str) -> Option<usize> {
 
 /// Finds the password before the last `@` of a database's URL. It may contain any character.
 fn database_login(lower: &str) -> Option<Range<usize>> {
-    let (start, end) = (database_start(lower)?, lower.rfind('@')?);
+    let start = database_start(lower)?;
+    let end = lower.rfind('@')?;
     let login = lower.get(start..end)?;
     // The user may be a reference such as ${env:USER}.
     let user = if login.starts_with("${") { login.find('}')? } else { 0 };
@@ -248,7 +252,8 @@ fn quoted_length(value: &str) -> usize {
         Some(quote @ (b'\'' | b'"')) => quote,
         _ => return 0,
     };
-    let (bytes, mut at) = (value.as_bytes(), 1);
+    let bytes = value.as_bytes();
+    let mut at = 1;
     while let Some(&byte) = bytes.get(at) {
         let is_doubled = byte == close && bytes.get(at + 1) == Some(&close);
         if byte == close && !is_doubled {

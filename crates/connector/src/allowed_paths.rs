@@ -85,7 +85,8 @@ impl AllowedPaths {
         let file = options.open(&place)?;
         // Guard against a symbolic link inserted after the check: the open file must be the one
         // that the path now resolves to.
-        let (opened, found) = (file.metadata()?, self.resolve(path)?.metadata()?);
+        let opened = file.metadata()?;
+        let found = self.resolve(path)?.metadata()?;
         regular(path, &opened)?;
         if identity(&opened) != identity(&found) {
             let message = format!("{} was replaced while it was being opened", path.display());
@@ -143,7 +144,8 @@ mod tests {
 
     #[test]
     fn files_open_only_inside_an_allowed_directory() {
-        let (inside, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let inside = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
         let allowed = AllowedPaths::new("the.setting", [inside.path().to_owned()]);
         std::fs::write(inside.path().join("a"), "x").unwrap();
         std::fs::write(outside.path().join("b"), "x").unwrap();
@@ -158,7 +160,8 @@ mod tests {
 
     #[test]
     fn symlink_cannot_escape_the_allowed_directories() {
-        let (inside, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let inside = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
         let allowed = AllowedPaths::new("the.setting", [inside.path().to_owned()]);
         std::fs::write(outside.path().join("b"), "x").unwrap();
         let link = inside.path().join("link");

@@ -233,7 +233,8 @@ pub struct Other {
 impl Other {
     /// Creates an object that belongs to no table.
     pub fn new(kind: &str, name: impl Into<String>, definition: impl Into<String>) -> Self {
-        let (name, definition) = (name.into(), definition.into());
+        let name = name.into();
+        let definition = definition.into();
         Self { kind: kind.to_owned(), name, table: None, definition }
     }
 

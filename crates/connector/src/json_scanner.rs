@@ -41,7 +41,8 @@ impl<'a> JsonScanner<'a> {
     /// not consumed.
     #[inline(always)]
     pub fn number<N: TryFrom<u64>>(&mut self) -> Option<N> {
-        let (mut length, mut value) = (0, 0_u64);
+        let mut length = 0;
+        let mut value = 0_u64;
         for digit in self.0.bytes().map(|byte| byte.wrapping_sub(b'0')).take_while(|it| *it < 10) {
             (length, value) = (length + 1, value.wrapping_mul(10).wrapping_add(digit.into()));
         }

@@ -45,7 +45,8 @@ impl SinkRecord {
     /// Creates a sink record from a log record without running converters. The converted key, value
     /// and headers are left empty. See [`SinkTask::reads_raw`].
     pub fn raw(original: LogRecord) -> Self {
-        let (topic, null) = (Arc::clone(&original.from.topic), SchemaAndValue::default);
+        let topic = Arc::clone(&original.from.topic);
+        let null = SchemaAndValue::default;
         Self { original, topic, key: null(), value: null(), headers: Vec::new() }
     }
 

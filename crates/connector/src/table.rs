@@ -40,8 +40,10 @@ pub fn name_part(name: &str) -> Cow<'_, str> {
 
 /// Splits a qualified name into its parts, and removes their quotes.
 pub fn name_parts(name: &str) -> Vec<String> {
-    let (mut parts, mut part) = (Vec::new(), String::new());
-    let (mut is_quoted, mut letters) = (false, name.chars().peekable());
+    let mut parts = Vec::new();
+    let mut part = String::new();
+    let mut is_quoted = false;
+    let mut letters = name.chars().peekable();
     while let Some(letter) = letters.next() {
         match letter {
             '"' if is_quoted && letters.next_if_eq(&'"').is_some() => part.push('"'),

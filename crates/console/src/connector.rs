@@ -155,8 +155,8 @@ pub(super) async fn plan(visit: &Visit, earlier: Option<Failure>) -> Page {
 
 async fn apply(visit: &Visit) -> Result<Value, Failure> {
     if visit.field("confirm").trim() != visit.param("name") {
-        let (what, remedy) =
-            ("the confirmation is not the connector's name", "type the name again");
+        let what = "the confirmation is not the connector's name";
+        let remedy = "type the name again";
         return Err(visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy));
     }
     let MoveRequest { to, partition, .. } = target(visit);

@@ -134,8 +134,8 @@ async fn check_and_create(visit: &Visit) -> Result<Outcome, Failure> {
     {
         problems.push(format!("connector {name} already exists; choose another name").into());
     }
-    let (findings, warnings) =
-        (&checked["highwater"]["findings"], &checked["highwater"]["warnings"]);
+    let findings = &checked["highwater"]["findings"];
+    let warnings = &checked["highwater"]["warnings"];
     let has_errors = items(findings).iter().any(|it| it["severity"] == "error");
     let is_ready = problems.is_empty() && !has_errors;
     if !is_ready || visit.field("action") != "create" {

@@ -90,7 +90,8 @@ async fn show(visit: Visit) -> Page {
 }
 
 async fn render(visit: &Visit, status: StatusCode, outcome: Value) -> Page {
-    let (after, with_resolved) = (visit.field("after"), visit.field("all") == "true");
+    let after = visit.field("after");
+    let with_resolved = visit.field("all") == "true";
     let mut data = json!(Listing { after, limit: PAGE, with_resolved }.get(visit).await?);
     data["name"] = visit.param("name").into();
     data["after"] = after.into();

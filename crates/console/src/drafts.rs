@@ -68,7 +68,8 @@ mod tests {
 
     #[test]
     fn a_draft_has_one_owner_and_expires() {
-        let (drafts, now) = (Drafts::new(2, LIFETIME), Instant::now());
+        let drafts = Drafts::new(2, LIFETIME);
+        let now = Instant::now();
         drafts.put("a".to_owned(), "ann".to_owned(), 1, now);
         assert_eq!(drafts.find("a", "bob", now), None);
         assert_eq!(drafts.find("a", "ann", now), Some(1));
@@ -77,7 +78,8 @@ mod tests {
 
     #[test]
     fn a_further_draft_replaces_the_one_that_was_stored_longest_ago() {
-        let (drafts, now) = (Drafts::new(2, LIFETIME), Instant::now());
+        let drafts = Drafts::new(2, LIFETIME);
+        let now = Instant::now();
         for (id, draft) in [("a", 1), ("b", 2), ("a", 3), ("c", 4)] {
             drafts.put(id.to_owned(), "ann".to_owned(), draft, now);
         }

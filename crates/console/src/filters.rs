@@ -82,7 +82,8 @@ fn chart(series: &[Option<f64>]) -> Json {
         Some((index as f64 * step, height - (*value)? / max.max(f64::MIN_POSITIVE) * height * 0.95))
     };
     let points: Vec<_> = series.iter().enumerate().map(place).collect();
-    let (mut line, mut area) = (String::new(), String::new());
+    let mut line = String::new();
+    let mut area = String::new();
     for run in points.split(Option::is_none) {
         let (Some(Some((left, _))), Some(Some((right, _)))) = (run.first(), run.last()) else {
             continue;
@@ -98,7 +99,8 @@ fn chart(series: &[Option<f64>]) -> Json {
 /// Renders an error code's Markdown page as HTML. Keeps only the links to other error codes,
 /// because the console does not serve the rest of the documentation. Commands get a copy button.
 fn error_page(markdown: &str) -> String {
-    let (mut is_linked, mut block) = (false, None);
+    let mut is_linked = false;
+    let mut block = None;
     let events = Parser::new_ext(markdown, Options::ENABLE_TABLES).filter_map(|mut event| {
         match &mut event {
             Event::Html(_) => return None,

@@ -91,7 +91,8 @@ pub(super) async fn submit(State(console): State<Arc<Console>>, request: Request
     let cookie = Cookie::of(request.headers());
     let (mut head, body) = request.into_parts();
     let fields = visit::fields(Request::from_parts(head.clone(), body)).await;
-    let (name, secret) = (text(&fields, "name").trim(), text(&fields, "password"));
+    let name = text(&fields, "name").trim();
+    let secret = text(&fields, "password");
     let credentials = match name {
         "" => Authorization::Bearer(secret.trim().to_owned().into()),
         _ => Authorization::Basic(name.to_owned(), Password::new(secret.as_bytes())),

@@ -107,7 +107,8 @@ async fn verify(visit: &Visit) -> Result<Value, Failure> {
     let seconds = match visit.field("recheck").trim() {
         "" => None,
         text => Some(text.parse::<u64>().map_err(|_| {
-            let (what, remedy) = ("the time is not a whole number of seconds", "correct the time");
+            let what = "the time is not a whole number of seconds";
+            let remedy = "correct the time";
             visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy)
         })?),
     };

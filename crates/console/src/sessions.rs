@@ -81,7 +81,8 @@ mod tests {
 
     #[test]
     fn a_session_ends_by_age_logout_or_newer_logins() {
-        let (sessions, now) = (Sessions::new().unwrap(), Instant::now());
+        let sessions = Sessions::new().unwrap();
+        let now = Instant::now();
         let pass = Session::of_everybody(&Arc::new(Access::open())).unwrap();
         let start =
             |second| sessions.start(pass.clone(), now + Duration::from_secs(second)).unwrap();

@@ -82,8 +82,8 @@ impl FromRequest<Arc<Console>> for Visit {
     type Rejection = Response;
 
     async fn from_request(request: Request, console: &Arc<Console>) -> Result<Self, Response> {
-        let (asking, cookie) =
-            ((console.authenticate)(&request), login::Cookie::of(request.headers()));
+        let asking = (console.authenticate)(&request);
+        let cookie = login::Cookie::of(request.headers());
         let (mut head, body) = request.into_parts();
         let is_safe = head.method.is_safe();
         let url = head.uri.path_and_query().filter(|_| is_safe).map(ToString::to_string);

@@ -84,7 +84,8 @@ impl Endpoint {
             url.parameters.insert(0, ("password".to_owned(), password));
         }
         let settings = ConnectionSettings::for_client(&url, environment)?;
-        let (engine, address) = (settings.engine, Address::of(&settings)?);
+        let engine = settings.engine;
+        let address = Address::of(&settings)?;
         let mut endpoint = Self { role, engine, address, settings };
         if role == "target" {
             // The sink would write to a table that only a later schema of the search path has.

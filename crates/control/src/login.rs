@@ -83,7 +83,8 @@ impl Login {
         check_files(&without_client(url).map_err(invalid)?.keys, allowed)?;
         let environment = |name: &str| Some(password.to_owned()).filter(|_| name == variable);
         let endpoint = Endpoint::new(role, url, &environment).map_err(invalid)?;
-        let (url, password) = (endpoint.url(true), endpoint.part("password").to_owned());
+        let url = endpoint.url(true);
+        let password = endpoint.part("password").to_owned();
         Ok(Self {
             shown: url.clone(),
             url,

@@ -84,7 +84,9 @@ const MAGIC: u8 = 0;
 const RECORD_BYTES: usize = 256;
 
 pub(crate) fn keys() -> Vec<ConfigKey> {
-    let (high, medium, low) = (Importance::High, Importance::Medium, Importance::Low);
+    let high = Importance::High;
+    let medium = Importance::Medium;
+    let low = Importance::Low;
     let text = KeyType::String;
     let count = |max| KeyType::Int { min: 0, max };
     let hour = KeyType::Int { min: 1, max: 3_600_000 };

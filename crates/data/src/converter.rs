@@ -193,7 +193,8 @@ impl Converter {
         part: &SchemaAndValue,
         added: &mut Vec<(Cow<'static, str>, Bytes)>,
     ) -> Result<Option<Bytes>, DataError> {
-        let (schema, value) = (part.schema.as_ref(), &part.value);
+        let schema = part.schema.as_ref();
+        let value = &part.value;
         match self {
             Self::Apicurio(converter) => {
                 Box::pin(converter.write(topic, schema, value, Some(added))).await

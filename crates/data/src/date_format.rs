@@ -311,7 +311,8 @@ impl Reading {
         if year < GREGORIAN {
             return None;
         }
-        let (month, day) = (small(self.month.unwrap_or(1))?, small(self.day.unwrap_or(1))?);
+        let month = small(self.month.unwrap_or(1))?;
+        let day = small(self.day.unwrap_or(1))?;
         let date = match self.day_of_year {
             None => Date::new(year, month, day).ok()?,
             Some(number) => Date::new(year, 1, 1)

@@ -204,10 +204,12 @@ impl<'a> Parser<'a> {
 
     fn map(&mut self) -> Parsed {
         let mut entries = Map::new();
-        let (mut keys, mut values) = (Common::default(), Common::default());
+        let mut keys = Common::default();
+        let mut values = Common::default();
         while self.has_next() {
             if self.pass("}") {
-                let (keys, values) = (keys.schema(), values.schema());
+                let keys = keys.schema();
+                let values = values.schema();
                 let entries = entries.into_iter().map(|(key, value)| {
                     Ok((aligned(keys.as_ref(), key)?, aligned(values.as_ref(), value)?))
                 });
@@ -293,7 +295,8 @@ fn number(text: &str) -> Option<SchemaAndValue> {
             SchemaAndValue::of(Type::Int64, Value::Int64(whole))
         });
     }
-    let (float, double) = (decimal.to_f32(), decimal.to_f64());
+    let float = decimal.to_f32();
+    let double = decimal.to_f64();
     Some(if decimal.scale != 0 && float.is_finite() {
         SchemaAndValue::of(Type::Float32, Value::Float32(float))
     } else if decimal.scale != 0 && double.is_finite() {
@@ -337,7 +340,8 @@ fn wider(old: Schema, new: &Schema) -> Option<Schema> {
     if old.kind().same_kind(new.kind()) {
         return (old == *new || old.is_optional() == new.is_optional()).then(|| new.clone());
     }
-    let (width_of_old, width_of_new) = (width(old.kind())?, width(new.kind())?);
+    let width_of_old = width(old.kind())?;
+    let width_of_new = width(new.kind())?;
     Some(if width_of_old < width_of_new { new.clone() } else { old })
 }
 

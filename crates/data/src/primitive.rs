@@ -48,7 +48,8 @@ impl Primitive {
             (Self::Float, Value::Float32(value)) => value.to_be_bytes().to_vec(),
             (Self::Double, Value::Float64(value)) => value.to_be_bytes().to_vec(),
             _ => {
-                let (found, wanted) = (value.kind_name(), self.kind().name());
+                let found = value.kind_name();
+                let wanted = self.kind().name();
                 return Err(DataError::unfit(format!("expected {wanted}, found {found}")));
             }
         };

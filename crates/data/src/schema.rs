@@ -271,7 +271,8 @@ impl Schema {
     /// Returns true if the schemas are equal apart from their defaults, so that a struct of one is
     /// valid for the other.
     pub fn same_struct(&self, other: &Self) -> bool {
-        let (a, b) = (&self.0, &other.0);
+        let a = &self.0;
+        let b = &other.0;
         Arc::ptr_eq(a, b)
             || a.kind == b.kind
                 && (a.optional, a.version) == (b.optional, b.version)

@@ -207,7 +207,8 @@ impl Struct {
     /// Returns a field's value, or `None` if the field does not exist. With `replace_null`, a null
     /// is replaced by the field's default.
     pub fn read(&self, name: &str, replace_null: bool) -> Option<&Value> {
-        let (value, field) = (self.get(name)?, self.schema.fields()?.get(name)?);
+        let value = self.get(name)?;
+        let field = self.schema.fields()?.get(name)?;
         Some(if value.is_null() && replace_null { field.schema.default_value() } else { value })
     }
 

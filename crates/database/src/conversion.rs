@@ -135,7 +135,8 @@ pub fn replace_json_nul(document: &str, replacement: &str) -> String {
 
 /// Replaces each number of a JSON document that is not a 64-bit integer with the nearest double.
 fn round_json_numbers(document: &str) -> String {
-    let (mut rounded, mut rest) = (String::new(), document);
+    let mut rounded = String::new();
+    let mut rest = document;
     while let Some(start) = rest.find(|it: char| matches!(it, '"' | '-' | '0'..='9')) {
         let (before, tail) = rest.split_at(start);
         let mut is_escaped = true;

@@ -48,7 +48,8 @@ impl<T> Queue<T> {
         &self,
         records: &[SinkRecord],
     ) -> Option<(usize, OwnedSemaphorePermit)> {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while let Some(record) = records.get(count).filter(|_| bytes < BATCH_BYTES / 4) {
             count += 1;
             bytes += record.original.value.as_deref().map_or(0, <[u8]>::len).max(MIN_RECORD_BYTES);

@@ -50,7 +50,8 @@ impl<T: Default> Run<T> {
         let Some(narrower) = &mut self.narrower else {
             return self.sequencer.admit(reader, record, true, entries).await;
         };
-        let (narrowed, earlier) = (narrower.narrow(record).await?, entries.len());
+        let narrowed = narrower.narrow(record).await?;
+        let earlier = entries.len();
         let record = narrowed.record.as_ref().unwrap_or(record);
         self.sequencer.admit(reader, record, narrowed.is_selected, entries).await?;
         // An applied record has no entry, and a repeat has no position.
@@ -106,7 +107,8 @@ impl<S: Store> ApplyTask<S> {
 
     /// Returns the context that the store receives.
     fn narrowed(&self, context: &Arc<dyn SinkContext>) -> Arc<dyn SinkContext> {
-        let (inner, selector) = (Arc::clone(context), Arc::clone(&self.selector));
+        let inner = Arc::clone(context);
+        let selector = Arc::clone(&self.selector);
         if self.is_narrowed { Arc::new(NarrowedContext { inner, selector }) } else { inner }
     }
 

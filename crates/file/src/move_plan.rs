@@ -35,8 +35,10 @@ fn count(path: &Path, allowed: &AllowedPaths, start: u64, length: u64) -> io::Re
         return Err(io::Error::other("the file has been truncated or replaced"));
     }
     file.seek(SeekFrom::Start(start))?;
-    let (mut range, mut chunk) = (file.take(length), vec![0; 1 << 16]);
-    let (mut lines, mut previous) = (0, 0);
+    let mut range = file.take(length);
+    let mut chunk = vec![0; 1 << 16];
+    let mut lines = 0;
+    let mut previous = 0;
     loop {
         let read = range.read(&mut chunk)?;
         if read == 0 {

@@ -186,7 +186,9 @@ mod tests {
 
         fn open(&self, position: u64) -> Result<Option<Reader>, ConnectorError> {
             let allowed = AllowedPaths::new("the.setting", [self.dir.path().to_owned()]);
-            let (batch, longest, longest_key) = (3, 10, "line.max.bytes");
+            let batch = 3;
+            let longest = 10;
+            let longest_key = "line.max.bytes";
             Reader::open(
                 FileReadSettings { path: self.path(), allowed, batch, longest, longest_key },
                 position,

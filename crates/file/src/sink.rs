@@ -101,7 +101,9 @@ impl FileSinkTask {
         &mut self,
         act: impl FnOnce(&mut Writer) -> Result<(), ConnectorError> + Send + 'static,
     ) -> Result<(), ConnectorError> {
-        let (writer, path, allowed) = (self.writer.take(), self.path.clone(), self.allowed.clone());
+        let writer = self.writer.take();
+        let path = self.path.clone();
+        let allowed = self.allowed.clone();
         let act = move || {
             let mut writer = match writer {
                 Some(writer) => writer,
@@ -123,7 +125,8 @@ impl FileSinkTask {
     /// Returns the records as lines, and the number of lines. Records that cannot be formatted are
     /// reported to the context.
     async fn lines(&self, records: &[SinkRecord]) -> Result<(Vec<u8>, u64), ConnectorError> {
-        let (mut lines, mut count) = (Vec::new(), 0);
+        let mut lines = Vec::new();
+        let mut count = 0;
         for record in records {
             match (append(&mut lines, record), &self.context) {
                 (Ok(()), _) => count += 1,
@@ -226,8 +229,10 @@ mod tests {
 
     fn record(offset: i64, value: Value) -> SinkRecord {
         let from = TopicPartition::new("lines", 0);
-        let (topic, key) = (from.topic.clone(), SchemaAndValue::default());
-        let (value, headers) = (SchemaAndValue::schemaless(value), Vec::new());
+        let topic = from.topic.clone();
+        let key = SchemaAndValue::default();
+        let value = SchemaAndValue::schemaless(value);
+        let headers = Vec::new();
         let original =
             LogRecord { from, offset, timestamp: 0, key: None, value: None, headers: Vec::new() };
         SinkRecord { original, topic, key, value, headers }

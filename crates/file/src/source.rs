@@ -198,7 +198,8 @@ impl SourceConnector for FileSourceConnector {
             );
             return refused(what, "specify a position within the file");
         }
-        let (at, allowed) = (path.clone(), self.allowed.clone());
+        let at = path.clone();
+        let allowed = self.allowed.clone();
         let begins =
             tokio::task::spawn_blocking(move || begins_line(&at, &allowed, position)).await;
         // Accept the position if the file cannot be read now, because it may exist by the time the
@@ -329,7 +330,8 @@ mod tests {
         let config = config(&dir, &[]);
         let connector = connector(&dir);
         let asked = async |wanted: u64, allow_skip| {
-            let (current, wanted) = (Some(offset_of(4)), Some(offset_of(wanted)));
+            let current = Some(offset_of(4));
+            let wanted = Some(offset_of(wanted));
             let change = OffsetChange { current, wanted, allow_skip };
             connector.check_offset_change(&config, &change).await.unwrap()
         };
@@ -348,7 +350,8 @@ mod tests {
     #[tokio::test]
     async fn offset_inside_a_line_is_rejected_if_the_file_is_readable() {
         let dir = tempfile::tempdir().unwrap();
-        let (config, connector) = (config(&dir, &[]), connector(&dir));
+        let config = config(&dir, &[]);
+        let connector = connector(&dir);
         let asked = async |wanted: u64| {
             let change =
                 OffsetChange { current: None, wanted: Some(offset_of(wanted)), allow_skip: false };
@@ -372,7 +375,8 @@ mod tests {
         let wanted = serde_json::from_str(r#"{"position":0,"pos":3}"#).unwrap();
         let change =
             OffsetChange { current: Some(offset_of(4)), wanted: Some(wanted), allow_skip: true };
-        let (connector, config) = (connector(&dir), config(&dir, &[]));
+        let connector = connector(&dir);
+        let config = config(&dir, &[]);
         let verdict = connector.check_offset_change(&config, &change).await;
         let OffsetDecision::Refused { what, .. } = verdict.unwrap() else { panic!("it is taken") };
         assert!(what.starts_with("pos is not known"), "{what}");

@@ -48,7 +48,9 @@ impl FileSourceTask {
     /// Reads the next lines on a blocking thread, because the disk may hang. Returns `None` if the
     /// file does not exist.
     async fn read(&mut self) -> Result<Option<Vec<Line>>, ConnectorError> {
-        let (reader, bounds, position) = (self.reader.take(), self.bounds.clone(), self.position);
+        let reader = self.reader.take();
+        let bounds = self.bounds.clone();
+        let position = self.position;
         let read = move || {
             let reader = match reader {
                 Some(reader) => Some(reader),
@@ -113,7 +115,8 @@ impl SourceTask for FileSourceTask {
     }
 
     fn activity(&self) -> String {
-        let (path, position) = (self.bounds.path.display(), self.position);
+        let path = self.bounds.path.display();
+        let position = self.position;
         match &self.reader {
             None => format!("Waiting for {path} to be created"),
             Some(_) if self.at_end => {

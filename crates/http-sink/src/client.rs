@@ -86,7 +86,8 @@ impl Client {
 
     /// Sends the request once, without retrying.
     pub(crate) async fn send(&self, request: &Request, signer: &Signer) -> Response {
-        let (at, began) = (Timestamp::now(), Instant::now());
+        let at = Timestamp::now();
+        let began = Instant::now();
         let sent = self.exchange(request, signer).await;
         let mut attempt = Attempt {
             at: format!("{at:.3}"),
@@ -106,8 +107,8 @@ impl Client {
                 attempt,
             };
         };
-        let (status, retry_after) =
-            (response.status(), retry_after(response.headers(), SystemTime::now()));
+        let status = response.status();
+        let retry_after = retry_after(response.headers(), SystemTime::now());
         let outcome = match status.as_u16() {
             // A repeated delete finds its row gone.
             404 | 410 if attempt.method == "DELETE" && self.settings.has_key_in_path() => {
@@ -127,7 +128,8 @@ impl Client {
     ) -> Result<reqwest::Response, String> {
         let Settings { url, timeout: limit, .. } = &*self.settings;
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let (method, url) = (route.method(&self.settings), route.url.as_ref().unwrap_or(url));
+        let method = route.method(&self.settings);
+        let url = route.url.as_ref().unwrap_or(url);
         let mut request = self.http.request(method, url.clone()).body(body.clone());
         request = request.header("webhook-id", id).header("idempotency-key", id);
         request = request.header("webhook-timestamp", timestamp);

@@ -143,7 +143,8 @@ impl Engine {
             && let Some(batch) = state.queue.take()
         {
             state.serial += 1;
-            let (serial, partition) = (state.serial, batch[0].record.from.clone());
+            let serial = state.serial;
+            let partition = batch[0].record.from.clone();
             let task = tokio::spawn(Arc::clone(self).run(serial, batch).in_current_span());
             let delivery = Delivery { partition, failing: None, is_in_flight: false, task };
             state.deliveries.insert(serial, delivery);
@@ -185,7 +186,8 @@ impl Engine {
                 }
                 // The status warns of the gap in any case.
                 _ if request.route.is_notice && self.drops_notice(&response, &failures) => {
-                    let (receiver, cause) = (&settings.origin, response.attempt.error);
+                    let receiver = &settings.origin;
+                    let cause = response.attempt.error;
                     tracing::warn!(
                         receiver,
                         cause,
@@ -199,8 +201,8 @@ impl Engine {
                     self.reject(message, status).await?
                 }
                 (_, _, [message]) if is_exhausted && !request.route.is_notice => {
-                    let (count, cause) =
-                        (failures.total, response.attempt.error.unwrap_or_default());
+                    let count = failures.total;
+                    let cause = response.attempt.error.unwrap_or_default();
                     let why = format!(
                         "was not accepted by {} at attempt {count}: {cause}",
                         settings.origin
@@ -287,7 +289,8 @@ impl Engine {
             state.retries += 1;
             if state.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
                 state.logged = Some(Instant::now());
-                let (receiver, retries) = (&self.client.settings.origin, state.retries);
+                let receiver = &self.client.settings.origin;
+                let retries = state.retries;
                 tracing::warn!(receiver, retries, cause, "a request failed and will be retried");
             }
             if let Some(Delivery { failing, is_in_flight, .. }) = state.deliveries.get_mut(&serial)

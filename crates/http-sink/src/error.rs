@@ -15,7 +15,8 @@ const KEPT: &str = "all records; the offsets do not advance past one that was no
 const MAX_KEY_CHARS: usize = 200;
 
 pub(crate) fn invalid(Problem { key, message }: Problem) -> ConnectorError {
-    let (what, remedy) = (format!("{key} {message}"), format!("correct {key}"));
+    let what = format!("{key} {message}");
+    let remedy = format!("correct {key}");
     ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
 }
 

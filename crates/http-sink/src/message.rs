@@ -84,7 +84,8 @@ impl Message {
         let mut json = part(stored[1], &record.value)?;
         if matches!(body, Body::Record | Body::Batch) {
             let LogRecord { from, offset, timestamp, .. } = original;
-            let (topic, partition) = (json!(*record.topic), from.partition);
+            let topic = json!(*record.topic);
+            let partition = from.partition;
             let headers = headers(record, is_raw)?;
             // Offsets are strings, because JavaScript rounds large numbers (rule U1).
             let head = format!(
@@ -190,7 +191,8 @@ fn record_id(record: &LogRecord, hw: Option<&Hw>, topic_id: &str) -> String {
     // another row, and its rows must arrive again after its `snapshot_begin` (rules P5 and R2).
     match hw.filter(|hw| hw.lane.is_some() || hw.repeats_from_us.is_some()) {
         Some(hw) => {
-            let (lane, identity) = (hw.lane.as_deref().unwrap_or_default(), hw.record_id_text());
+            let lane = hw.lane.as_deref().unwrap_or_default();
+            let identity = hw.record_id_text();
             let [topic, lane, identity] = [&*from.topic, lane, &identity].map(str::as_bytes);
             hashed("msg", [topic, lane, identity, key.as_deref().unwrap_or_default()])
         }
@@ -218,7 +220,8 @@ fn order_key(record: &LogRecord, hw: Option<&Hw>, [key, value]: [Option<&str>; 2
     record.key.as_ref()?.hash(&mut hasher);
     // Only database changes have a table version.
     if hw.is_some_and(|hw| hw.table_version.is_some()) {
-        let (key, value) = (key?, value?.as_bytes());
+        let key = key?;
+        let value = value?.as_bytes();
         let change = ChangeEvent::decode(record.offset, None, Some(value), &record.headers).ok()?;
         concerns_one_key(&change, key).then_some(())?;
         change.qualified_table().hash(&mut hasher);

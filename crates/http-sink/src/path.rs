@@ -46,7 +46,8 @@ impl PathTemplate {
         if has_dot_segment(template) {
             return Err("must not have the segments . and ..");
         }
-        let (mut pieces, mut rest) = (Vec::new(), template.trim_start_matches('/'));
+        let mut pieces = Vec::new();
+        let mut rest = template.trim_start_matches('/');
         while let Some((text, opened)) = rest.split_once('{') {
             let (name, after) = opened.split_once('}').ok_or(FORM)?;
             let placeholder = match name {

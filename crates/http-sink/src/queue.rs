@@ -155,7 +155,9 @@ impl Queue {
 impl Partition {
     fn take(&mut self, limits: Limits) -> Batch {
         // Each message adds a comma or the closing bracket to the opening bracket.
-        let (mut batch, mut bytes, mut busy_keys) = (Batch::new(), 1, HashSet::new());
+        let mut batch = Batch::new();
+        let mut bytes = 1;
+        let mut busy_keys = HashSet::new();
         let mut max_records = usize::MAX;
         for Entry { message, is_taken, max_batch } in &mut self.entries {
             let is_free = match message.order_key {

@@ -30,7 +30,8 @@ impl Statuses {
     pub(crate) fn parse(items: &[&str]) -> Result<Self, &'static str> {
         let range = |item: &&str| {
             let (first, last) = item.split_once('-').unwrap_or((item, item));
-            let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+            let first = first.trim().parse().ok()?;
+            let last = last.trim().parse().ok()?;
             (300 <= first && first <= last && last <= 599).then_some(first..=last)
         };
         let ranges = items.iter().map(range).collect::<Option<_>>();
@@ -84,7 +85,8 @@ mod tests {
     #[test]
     fn retry_after_is_seconds_or_a_date_and_has_a_cap() {
         let now = httpdate::parse_http_date("Thu, 01 Jan 2026 00:00:00 GMT").unwrap();
-        let (earlier, later) = ("Thu, 01 Jan 2026 00:01:30 GMT", "Thu, 01 Jan 2026 00:02:00 GMT");
+        let earlier = "Thu, 01 Jan 2026 00:01:30 GMT";
+        let later = "Thu, 01 Jan 2026 00:02:00 GMT";
         for (value, date, seconds) in [
             ("7", "", Some(7)),
             ("3601", "", Some(3600)),

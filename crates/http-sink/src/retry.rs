@@ -115,7 +115,8 @@ mod tests {
             ("x(x)xx", Some(500), 2),
         ] {
             let mut health = ReceiverHealth::default();
-            let (mut own, mut other) = (health.send(), health.send());
+            let mut own = health.send();
+            let mut other = health.send();
             health.succeed(other);
             let mut request = Failures::default();
             for event in history.chars() {

@@ -329,7 +329,8 @@ fn invalid(key: &str, why: impl std::fmt::Display) -> Problem {
 }
 
 fn headers(config: &Config, url: &Url) -> Result<HeaderMap, Problem> {
-    let (given, mut headers) = (config.below(HEADERS), HeaderMap::new());
+    let given = config.below(HEADERS);
+    let mut headers = HeaderMap::new();
     for key in given.keys() {
         let problem = |why: &str| Problem::new(&format!("{HEADERS}{key}"), why);
         let name = HeaderName::try_from(key).map_err(|_| problem("is not a valid header name"))?;

@@ -171,7 +171,8 @@ impl SinkTask for HttpTask {
 
     fn progress(&self, accepted: &SinkOffsets) -> Option<SinkProgress> {
         let queue = &self.engine.as_ref()?.state().queue;
-        let (confirmed, unconfirmed) = (queue.durable(accepted), Some(queue.len()));
+        let confirmed = queue.durable(accepted);
+        let unconfirmed = Some(queue.len());
         Some(SinkProgress { confirmed, unconfirmed, ..SinkProgress::default() })
     }
 
@@ -214,7 +215,9 @@ impl SinkTask for HttpTask {
     fn activity(&self) -> String {
         let Some(engine) = &self.engine else { return "Opening the sink".to_owned() };
         let state = engine.state();
-        let (delivered, rejected, waiting) = (state.delivered, state.rejected, state.queue.len());
+        let delivered = state.delivered;
+        let rejected = state.rejected;
+        let waiting = state.queue.len();
         let counts = format!("{delivered} delivered, {rejected} rejected, {waiting} waiting");
         match self.failing(&state) {
             Some(failing) => format!("Retrying: {failing}; {counts}"),

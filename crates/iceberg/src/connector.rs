@@ -57,7 +57,8 @@ impl IcebergSink {
     pub(crate) fn settings(&self, config: &Config) -> Result<Settings, ConnectorError> {
         let read = Settings::read(config, &self.allowed, &self.cache);
         let mut settings = read.map_err(|Problem { key, message }| {
-            let (what, remedy) = (format!("{key} {message}"), format!("correct {key}"));
+            let what = format!("{key} {message}");
+            let remedy = format!("correct {key}");
             ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
         })?;
         settings.cluster.clone_from(&self.cluster);

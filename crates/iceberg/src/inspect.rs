@@ -154,7 +154,8 @@ impl Inspector {
         let changed =
             || Error::NotFound(format!("table {name} or one of its columns no longer exists"));
         let table = self.catalog.peek(&name)?.ok_or_else(changed)?;
-        let (known, fields) = (describe(&table)?.columns, &table.metadata.schema().fields);
+        let known = describe(&table)?.columns;
+        let fields = &table.metadata.schema().fields;
         let positions =
             columns.iter().map(|name| known.iter().position(|column| column.name == *name));
         let positions: Vec<_> = positions.collect::<Option<_>>().ok_or_else(changed)?;

@@ -17,7 +17,8 @@ mod tests {
     /// Checks that this crate and the embedded log accept the same topic names.
     #[test]
     fn topic_name_rule_matches_the_embedded_log() {
-        let (longest, longer) = ("n".repeat(249), "n".repeat(250));
+        let longest = "n".repeat(249);
+        let longer = "n".repeat(250);
         for (name, fits) in [
             ("shop.public_T-1", true),
             (&longest, true),

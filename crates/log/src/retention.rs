@@ -154,7 +154,8 @@ impl Partition {
         let _writer = self.writer.lock();
         self.check_usable()?;
         let positions = self.positions();
-        let (log_start, high_watermark) = (positions.log_start, positions.shown.offset);
+        let log_start = positions.log_start;
+        let high_watermark = positions.shown.offset;
         let offset = if before == -1 { high_watermark } else { before };
         if offset < 0 || offset > high_watermark {
             return Err(LogError::OffsetOutOfRange { offset, log_start, log_end: high_watermark });

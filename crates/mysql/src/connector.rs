@@ -100,8 +100,8 @@ impl DatabasePlugin for MySqlSource {
     }
 
     fn claims(config: &Config) -> Vec<Claim> {
-        let (host, port) =
-            (config.text("database.hostname").to_lowercase(), config.text("database.port"));
+        let host = config.text("database.hostname").to_lowercase();
+        let port = config.text("database.port");
         let id = Some(config.int("database.server.id")).filter(|id| *id > 0);
         Vec::from_iter(id.map(|id| Claim {
             key: "database.server.id",

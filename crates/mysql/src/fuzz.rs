@@ -39,8 +39,8 @@ fn binlog(mut bytes: &[u8]) {
     } else {
         Flavor::MySql
     };
-    let (mut reader, mut assembler) =
-        (EventReader::new(1 << 16), Assembler::new(Arc::new(|_| true)));
+    let mut reader = EventReader::new(1 << 16);
+    let mut assembler = Assembler::new(Arc::new(|_| true));
     let names = (0..4_096).map(|id| {
         (
             id,
@@ -49,8 +49,8 @@ fn binlog(mut bytes: &[u8]) {
                 .to_owned(),
         )
     });
-    let (charsets, mut layout) =
-        (Charsets { names: names.collect(), tables: HashMap::new() }, None);
+    let charsets = Charsets { names: names.collect(), tables: HashMap::new() };
+    let mut layout = None;
     while let Some(size) = bytes.get(9..13).map(|size| little_endian(size).max(23) as usize)
         && let Some(event) = bytes.split_off(..size)
     {
@@ -87,7 +87,8 @@ fn decode(
             .map(|definition| Layout::new(definition, storage, charsets));
     } else if let (Some(action), Some(layout)) = (Action::of(event.kind), layout) {
         let rows = Rows::read(event, action)?;
-        let (mut reader, mut images) = (rows.images(), [Vec::new(), Vec::new()]);
+        let mut reader = rows.images();
+        let mut images = [Vec::new(), Vec::new()];
         while !reader.is_empty() {
             rows.next(&layout.storage, &mut reader, &mut images)?;
             images

@@ -163,7 +163,8 @@ mod tests {
         let [connect_timeout, response_timeout] = [Duration::from_secs(2); 2];
         let client = Client { tls: None, connect_timeout, response_timeout, max_response_bytes: 2 };
         let serve = async {
-            let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            let mut stream = listener.accept().await.unwrap().0;
+            let mut request = Vec::new();
             request.reserve(4096);
             stream.read_buf(&mut request).await.unwrap();
             stream.write_all(reply.unwrap_or_default().as_bytes()).await.unwrap();

@@ -43,7 +43,8 @@ impl ConnectionLimiter {
         per_address: usize,
         on_reject: fn(),
     ) -> Self {
-        let (limit, per_address) = (limit.max(1), per_address.max(1));
+        let limit = limit.max(1);
+        let per_address = per_address.max(1);
         Self { listener, limit, per_address, slots: Arc::default(), on_reject, reported: None }
     }
 
@@ -65,7 +66,8 @@ impl ConnectionLimiter {
         let slot = self.take(peer.ip());
         if slot.is_none() {
             (self.on_reject)();
-            let (listener, limit) = (self.listener, self.limit);
+            let listener = self.listener;
+            let limit = self.limit;
             self.report(
                 || tracing::warn!(listener, %peer, limit, "connection rejected: too many clients"),
             );

@@ -36,7 +36,8 @@ mod tests {
 
     #[test]
     fn only_events_beyond_a_burst_cause_a_pause() {
-        let (start, period) = (Instant::now(), Duration::from_millis(10));
+        let start = Instant::now();
+        let period = Duration::from_millis(10);
         let mut throttle = Throttle::new(2, period);
         let pauses =
             [0, 1, 2, 12, 13, 30].map(|ms| throttle.pause(start + Duration::from_millis(ms)));

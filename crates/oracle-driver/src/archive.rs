@@ -36,7 +36,8 @@ impl Archive {
             "V$ARCHIVED_LOG WHERE DEST_ID = :1 AND RESETLOGS_CHANGE# = :2 AND STANDBY_DEST = 'NO'";
         let query = Statement::select("THREAD#, NEXT_TIME, BLOCKS, BLOCK_SIZE, DELETED", from);
         let logs = link.list(query.bind(destination).bind(resetlogs), |row| {
-            let (thread, ended_s) = (row.number()?, row.seconds()? - clock.offset_s);
+            let thread = row.number()?;
+            let ended_s = row.seconds()? - clock.offset_s;
             let bytes = row.number_or_zero::<u64>()?.saturating_mul(row.number_or_zero()?);
             Ok(Log { thread, ended_s, bytes, is_deleted: row.is("YES")? })
         })?;

@@ -27,7 +27,8 @@ pub(crate) struct Clock {
 impl Clock {
     pub(crate) fn read(link: &mut Link) -> Result<Self, SessionError> {
         link.one(Statement::select("SYSDATE, SYS_EXTRACT_UTC(SYSTIMESTAMP)", "DUAL"), |row| {
-            let (shown, utc) = (row.seconds()?, row.seconds()?);
+            let shown = row.seconds()?;
+            let utc = row.seconds()?;
             let offset_s = (shown - utc + QUARTER_S / 2).div_euclid(QUARTER_S) * QUARTER_S;
             Ok(Self { offset_s, now_us: utc * 1_000_000 })
         })

@@ -120,8 +120,8 @@ fn run(connection: &Connection, request: &Request) -> Result<(), Error> {
         Bind::Number(number) => number as &dyn ToDbValue,
         Bind::Text(text) => text,
     });
-    let (binds, statement): (Vec<_>, _) =
-        (binds.collect(), connection.statement(sql)?.exclude_from_cache());
+    let binds: Vec<_> = binds.collect();
+    let statement = connection.statement(sql)?.exclude_from_cache();
     let Some(fetch) = *fetch else { return statement.build()?.execute(&binds).map(drop) };
     let mut cursor = statement.fetch_array_size(fetch).build()?.query(&binds)?;
     loop {

@@ -36,7 +36,8 @@ impl Containers {
     pub(crate) fn read(link: &mut Link) -> Result<Self, SessionError> {
         let query = Statement::select("CON_ID, NAME, OPEN_MODE, RESTRICTED", "V$CONTAINERS");
         let mut pdbs = link.glance(query, |row| {
-            let (id, name) = (row.number()?, row.text()?);
+            let id = row.number()?;
+            let name = row.text()?;
             Ok(Pdb { id, name, is_open: row.text()?.starts_with("READ") & !row.is("YES")? })
         })?;
         let has_root = pdbs.iter().any(|container| container.id == ROOT);

@@ -44,7 +44,8 @@ const UNKNOWN: &str = "UNKNOWN";
 /// Builds the mining query. It has no ORDER BY, so that rows arrive in redo order.
 pub(crate) fn query(query: &RowQuery, in_list_max: usize) -> Statement {
     let mut binds = Binds::default();
-    let (until, behind) = (binds.add(query.until), behind_marks(query, &mut binds));
+    let until = binds.add(query.until);
+    let behind = behind_marks(query, &mut binds);
     // Without containers, SRC_CON_ID is NULL.
     let unnamed = format!(
         "((SEG_OWNER IS NULL OR SEG_OWNER = '{UNKNOWN}') AND (SRC_CON_ID IS NULL OR SRC_CON_ID <> {ROOT}) AND SCN < {})",
@@ -88,7 +89,9 @@ fn behind_marks(query: &RowQuery, binds: &mut Binds) -> String {
 /// hexadecimal, so string order equals address order.
 fn behind_mark(mark: &RowMark, binds: &mut Binds) -> String {
     let rs_id = mark.address.rs_id();
-    let (above, at, ssn) = (binds.add(&*rs_id), binds.add(&*rs_id), binds.add(mark.address.ssn));
+    let above = binds.add(&*rs_id);
+    let at = binds.add(&*rs_id);
+    let ssn = binds.add(mark.address.ssn);
     let thread = mark.thread.map(|thread| format!("THREAD# = {thread} AND ")).unwrap_or_default();
     let from = if mark.is_inclusive { ">=" } else { ">" };
     format!("({thread}(TRIM(RS_ID) > {above} OR (TRIM(RS_ID) = {at} AND SSN {from} {ssn})))")
@@ -175,7 +178,9 @@ pub(crate) fn row(row: &mut Cells, clock: Clock) -> Result<RedoRow, SessionError
 }
 
 fn point(row: &mut Cells) -> Result<RedoPoint, SessionError> {
-    let (thread, scn, rs_id) = (RedoThread(row.number_or_zero()?), row.scn()?, row.text()?);
+    let thread = RedoThread(row.number_or_zero()?);
+    let scn = row.scn()?;
+    let rs_id = row.text()?;
     let address = RedoAddress::parse(&rs_id, row.number_or_zero()?);
     Ok(RedoPoint {
         thread,

@@ -49,8 +49,9 @@ pub(crate) fn table_objects(
     let objects = link.list(
         Statement::select("CON_ID, OWNER, OBJECT_NAME, OBJECT_ID, OBJECT_TYPE", from),
         |row| {
-            let (name, number, is_index) =
-                (name(row)?, row.number()?, row.text()?.starts_with("INDEX"));
+            let name = name(row)?;
+            let number = row.number()?;
+            let is_index = row.text()?.starts_with("INDEX");
             let id = ObjectId { container: name.0, number };
             let table = match is_index {
                 true => tops.get(&name).cloned(),
@@ -86,7 +87,8 @@ impl TableViews<'_> {
     /// queried last, so that a DDL statement that ran between the queries can be detected.
     pub(crate) fn layout(mut self, clock: Clock) -> Result<Option<TableLayout>, SessionError> {
         let columns: Vec<_> = self.columns()?.into_iter().map(|(column, _)| column).collect();
-        let (primary_key, unique_indexes) = (self.primary_key()?, self.unique_indexes(&columns)?);
+        let primary_key = self.primary_key()?;
+        let unique_indexes = self.unique_indexes(&columns)?;
         let logging = self.logging()?;
         let from = "CDB_OBJECTS WHERE CON_ID = :1 AND OWNER = :2 AND OBJECT_NAME = :3 AND OBJECT_TYPE = 'TABLE' \
                     AND TEMPORARY = 'N' AND SECONDARY = 'N'";
@@ -133,12 +135,16 @@ impl TableViews<'_> {
         let from =
             format!("CDB_TAB_COLS WHERE CON_ID = :1 AND OWNER = :2 AND TABLE_NAME = :3 {STORED}");
         let listed = self.list(columns, &from, |row| {
-            let (name, type_name) = (row.text()?, row.text()?);
-            let (characters, bytes) = (row.number_or_zero()?, row.number_or_zero()?);
+            let name = row.text()?;
+            let type_name = row.text()?;
+            let characters = row.number_or_zero()?;
+            let bytes = row.number_or_zero()?;
             let length = Some(if type_name == "RAW" { bytes } else { characters })
                 .filter(|length| *length > 0);
-            let (precision, scale) = (row.optional_number()?, row.optional_number()?);
-            let (is_nullable, position) = (row.is("Y")?, row.optional_number::<u32>()?);
+            let precision = row.optional_number()?;
+            let scale = row.optional_number()?;
+            let is_nullable = row.is("Y")?;
+            let position = row.optional_number::<u32>()?;
             let is_system = row.is("YES")? && is_system_column(&name);
             let column = ColumnLayout { name, type_name, length, precision, scale, is_nullable };
             Ok((!is_system).then_some((column, position)))

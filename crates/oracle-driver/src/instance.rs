@@ -79,7 +79,8 @@ pub(crate) fn archive_destinations(
 ) -> Result<Vec<ArchiveDestination>, SessionError> {
     let from = "V$ARCHIVE_DEST_STATUS WHERE STATUS <> 'INACTIVE'";
     link.glance(Statement::select("DEST_ID, DEST_NAME, STATUS, TYPE", from), |row| {
-        let (id, name) = (row.number()?, row.text()?);
+        let id = row.number()?;
+        let name = row.text()?;
         Ok(ArchiveDestination { id, name, is_usable: row.is("VALID")? & row.is("LOCAL")? })
     })
 }

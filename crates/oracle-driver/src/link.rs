@@ -67,8 +67,10 @@ impl Link {
                 "{MAX_THREADS} connections are open or hung; restart the server to close them"
             )));
         }
-        let ((requests, asked), (told, logon)) = (mpsc::channel(), mpsc::channel());
-        let (own, timeout) = (login.clone(), login.queries.timeout);
+        let (requests, asked) = mpsc::channel();
+        let (told, logon) = mpsc::channel();
+        let own = login.clone();
+        let timeout = login.queries.timeout;
         let serve = move || {
             let classes = OraClasses::with_transient(own.queries.transient_errors.iter().copied());
             match connection::log_on(&own.database, &classes) {
@@ -204,7 +206,8 @@ impl Link {
         let left = self.end.map(|end| end.saturating_duration_since(Instant::now()));
         // The driver treats a zero timeout as unlimited.
         let timeout = left.map_or(timeout, |left| left.max(Duration::from_millis(1)).min(timeout));
-        let (deadline, (answers, coming)) = (Instant::now() + timeout, mpsc::sync_channel(0));
+        let deadline = Instant::now() + timeout;
+        let (answers, coming) = mpsc::sync_channel(0);
         if let Some(requests) = &self.requests {
             // If the thread has ended, the loop below reports the closed channel.
             let _ = requests.send(Request { statement, fetch, timeout, answers });

@@ -32,13 +32,18 @@ fn online(link: &mut Link) -> Result<Vec<RedoLog>, SessionError> {
         written,
     );
     let logs = link.glance(query, |row| {
-        let (group, is_current) = (row.text()?, row.is("CURRENT")?);
-        let (thread, sequence, first) = (RedoThread(row.number()?), row.number()?, row.scn()?);
+        let group = row.text()?;
+        let is_current = row.is("CURRENT")?;
+        let thread = RedoThread(row.number()?);
+        let sequence = row.number()?;
+        let first = row.scn()?;
         // Each release reports a different end SCN for the current log.
         let next = if is_current { Scn::MAX } else { row.scn()? };
         let name =
             members.iter().filter(|(of, _)| *of == group).map(|(_, member)| member.clone()).min();
-        let (place, begins_dictionary, ends_dictionary) = (LogPlace::Online, false, false);
+        let place = LogPlace::Online;
+        let begins_dictionary = false;
+        let ends_dictionary = false;
         Ok(name.map(|name| RedoLog {
             thread,
             sequence,

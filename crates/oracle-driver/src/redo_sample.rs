@@ -33,7 +33,8 @@ pub(crate) fn profile(
     topology: &Topology,
     patience: Duration,
 ) -> Result<RedoProfile, SessionError> {
-    let (deadline, mut link) = (Instant::now() + patience, Link::open(login)?);
+    let deadline = Instant::now() + patience;
+    let mut link = Link::open(login)?;
     link.end_by(deadline);
     let archive =
         Archive::read(&mut link, topology.destination, topology.database.identity.resetlogs)?;

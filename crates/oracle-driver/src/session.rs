@@ -38,7 +38,8 @@ impl DriverSession {
     pub(crate) fn open(login: Login) -> Result<Self, SessionError> {
         let mut link = Link::open(&login)?;
         let resetlogs = instance::database(&mut link)?.identity.resetlogs;
-        let (clock, containers) = (Clock::read(&mut link)?, Containers::read(&mut link)?);
+        let clock = Clock::read(&mut link)?;
+        let containers = Containers::read(&mut link)?;
         containers.check_named(&login.database.pdbs)?;
         Ok(Self {
             tables: TableReaders::new(login.clone(), containers.has_root),

@@ -65,7 +65,8 @@ impl OracleConnector {
         if change.wanted.is_none() {
             return Ok(OffsetDecision::Accepted(None));
         }
-        let (settings, change) = (checked(config)?, change.clone());
+        let settings = checked(config)?;
+        let change = change.clone();
         let sessions = Arc::clone(&self.sessions);
         session_factory::aside(move || {
             let check = |session: &mut dyn Session| {
@@ -75,7 +76,8 @@ impl OracleConnector {
             if let OffsetDecision::Accepted(Some(offset)) = &verdict
                 && let Ok(moved) = Position::read(offset)
             {
-                let (connector, to) = (&settings.name, moved.lanes.lowest().scn);
+                let connector = &settings.name;
+                let to = moved.lanes.lowest().scn;
                 let skip =
                     |from| format!("the new offset skips the changes from SCN {from} to {to}");
                 for warning in moved
@@ -117,7 +119,8 @@ impl SourceConnector for OracleConnector {
     }
 
     fn topics(&self, config: &Config) -> Topics {
-        let (routing, mut side) = (routing(config), own_topics(config).side());
+        let routing = routing(config);
+        let mut side = own_topics(config).side();
         // Beside a trail, the worker creates only the topics that are declared.
         if let (Routing::Trail(_), Ok(options)) = (&routing, debezium::options(config)) {
             let names =
@@ -186,7 +189,9 @@ impl SourceConnector for OracleConnector {
         current: Option<&SourceOffset>,
         target: &MoveTarget,
     ) -> Result<MovePlan, ConnectorError> {
-        let (settings, current, target) = (checked(config)?, current.cloned(), target.clone());
+        let settings = checked(config)?;
+        let current = current.cloned();
+        let target = target.clone();
         let sessions = Arc::clone(&self.sessions);
         let plan = move || {
             operator_actions::move_plan::plan(&*sessions, &settings, current.as_ref(), &target)
@@ -199,7 +204,8 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         offset: Option<&SourceOffset>,
     ) -> Result<Vec<Finding>, ConnectorError> {
-        let (settings, stored) = (checked(config)?, offset.map(Position::read).transpose()?);
+        let settings = checked(config)?;
+        let stored = offset.map(Position::read).transpose()?;
         let sessions = Arc::clone(&self.sessions);
         session_factory::aside(move || {
             let mut found = match sessions.examine(&settings, stored.as_ref(), DOCTOR_TIMEOUT) {
@@ -220,7 +226,8 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         detail: Detail,
     ) -> Result<Option<Definitions>, ConnectorError> {
-        let (settings, sessions) = (checked(config)?, Arc::clone(&self.sessions));
+        let settings = checked(config)?;
+        let sessions = Arc::clone(&self.sessions);
         session_factory::aside(move || {
             let read = sessions.definitions(&settings, detail);
             read.map_err(|error| OracleError::from(MiningError::from(error)).into())
@@ -255,7 +262,8 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         order: &OperatorAction,
     ) -> Result<Option<Outcome>, ConnectorError> {
-        let (settings, order) = (checked(config)?, order.clone());
+        let settings = checked(config)?;
+        let order = order.clone();
         let sessions = Arc::clone(&self.sessions);
         session_factory::aside(move || operator_actions::outcome(&*sessions, &settings, &order))
             .await

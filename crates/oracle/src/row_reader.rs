@@ -60,7 +60,8 @@ fn incomplete(what: impl Into<String>) -> ReadError {
 
 fn table_name(described: &str) -> TableName {
     let mut parts = name_parts(described);
-    let (table, owner) = (parts.pop().unwrap_or_default(), parts.pop().unwrap_or_default());
+    let table = parts.pop().unwrap_or_default();
+    let owner = parts.pop().unwrap_or_default();
     TableName { pdb: parts.pop(), owner, table }
 }
 
@@ -86,7 +87,8 @@ impl OracleRows {
         &mut self,
         work: impl FnOnce(&mut dyn Session) -> Result<T, SessionError> + Send + 'static,
     ) -> Result<T, ReadError> {
-        let (sessions, settings) = (Arc::clone(&self.sessions), Arc::clone(&self.settings));
+        let sessions = Arc::clone(&self.sessions);
+        let settings = Arc::clone(&self.settings);
         let session = self.session.take();
         let asked = tokio::task::spawn_blocking(move || {
             let open = || sessions.open(&settings.database, &settings.queries);
@@ -208,7 +210,8 @@ impl RowReader for OracleRows {
             }
             RowChoice::Keys(mut keys) => {
                 while !keys.is_empty() {
-                    let (request, wanted) = (Arc::clone(&request), keys.to_vec());
+                    let request = Arc::clone(&request);
+                    let wanted = keys.to_vec();
                     let (rows, done) = self.ask(move |it| request.keyed(it, &wanted)).await?;
                     deliver(rows);
                     keys = &keys[done..];
@@ -247,9 +250,11 @@ impl Request {
         most: usize,
     ) -> Result<Selected, SessionError> {
         let mut attempt = || {
-            let (as_of, mut selected) = (session.current_scn()?, Selected::default());
-            let (table, columns, large_max_bytes) =
-                (&self.table, &self.columns, self.large_max_bytes);
+            let as_of = session.current_scn()?;
+            let mut selected = Selected::default();
+            let table = &self.table;
+            let columns = &self.columns;
+            let large_max_bytes = self.large_max_bytes;
             for &rows in selections {
                 let read = TableRead { table, as_of, columns, large_max_bytes, rows };
                 session.table_rows(&read, &mut |row| selected.push(row, most))?;

@@ -188,7 +188,8 @@ impl SourceConnector for PostgresConnector {
 
     fn claims(&self, config: &Config) -> Vec<Claim> {
         let host = config.text("database.hostname").to_lowercase();
-        let (slot, port) = (config.text("slot.name"), config.text("database.port"));
+        let slot = config.text("slot.name");
+        let port = config.text("database.port");
         let what = format!("replication slot {slot} of PostgreSQL at {host}:{port}");
         vec![Claim { key: "slot.name", what }]
     }
@@ -213,7 +214,8 @@ impl SourceConnector for PostgresConnector {
         };
         drop_slot::check(&settings.slot, &slot, stored.as_ref(), &server)?;
         startup::drop_slot(&catalog, &settings.slot).await?;
-        let (place, publication) = (settings.place(), &settings.publication);
+        let place = settings.place();
+        let publication = &settings.publication;
         Ok(Some(format!("{place} was dropped; publication {publication} was kept")))
     }
 

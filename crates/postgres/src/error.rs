@@ -377,7 +377,8 @@ mod tests {
     #[test]
     fn only_errors_that_can_clear_by_themselves_are_retried() {
         let retry = |sqlstate: &str| {
-            let (doing, message) = ("reading".to_owned(), String::new());
+            let doing = "reading".to_owned();
+            let message = String::new();
             ConnectorError::from(ServerError { doing, sqlstate: sqlstate.to_owned(), message })
                 .retry
         };

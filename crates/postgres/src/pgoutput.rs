@@ -214,7 +214,8 @@ fn message(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
         }),
         b'C' => {
             flags(cursor)?;
-            let (commit_lsn, end_lsn) = (cursor.lsn("commit LSN")?, cursor.lsn("end LSN")?);
+            let commit_lsn = cursor.lsn("commit LSN")?;
+            let end_lsn = cursor.lsn("end LSN")?;
             Ok(Message::Commit { commit_lsn, end_lsn, commit_time: time(cursor)? })
         }
         b'O' => Ok(Message::Origin {
@@ -246,11 +247,13 @@ fn streamed(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
         b'c' => {
             let xid = cursor.u32("xid")?;
             flags(cursor)?;
-            let (commit_lsn, end_lsn) = (cursor.lsn("commit LSN")?, cursor.lsn("end LSN")?);
+            let commit_lsn = cursor.lsn("commit LSN")?;
+            let end_lsn = cursor.lsn("end LSN")?;
             Ok(Message::StreamCommit { xid, commit_lsn, end_lsn, commit_time: time(cursor)? })
         }
         b'A' => {
-            let (xid, subxid) = (cursor.u32("xid")?, cursor.u32("subxid")?);
+            let xid = cursor.u32("xid")?;
+            let subxid = cursor.u32("subxid")?;
             // Protocol version 4 with parallel streaming adds the abort's LSN and time.
             let at = (cursor.left() > 0)
                 .then(|| Ok((cursor.lsn("abort LSN")?, time(cursor)?)))
@@ -268,9 +271,11 @@ fn prepared(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
     if tag != b'b' {
         flags(cursor)?;
     }
-    let (first, end_lsn) = (cursor.lsn("LSN")?, cursor.lsn("end LSN")?);
+    let first = cursor.lsn("LSN")?;
+    let end_lsn = cursor.lsn("end LSN")?;
     let prepare_time = if tag == b'r' { time(cursor)? } else { PgTime::default() };
-    let (time, xid) = (time(cursor)?, cursor.u32("xid")?);
+    let time = time(cursor)?;
+    let xid = cursor.u32("xid")?;
     let gid = cursor.text("gid")?;
     Ok(match tag {
         b'b' => Message::BeginPrepare { prepare_lsn: first, end_lsn, time, xid, gid },
@@ -385,7 +390,8 @@ fn truncate(cursor: &mut Cursor) -> Result<Message, DecodeError> {
     for _ in 0..count {
         relations.push(cursor.u32("relation OID")?);
     }
-    let (cascade, restart_identity) = (options & 1 == 1, options & 2 == 2);
+    let cascade = options & 1 == 1;
+    let restart_identity = options & 2 == 2;
     Ok(Message::Truncate { relations, cascade, restart_identity })
 }
 

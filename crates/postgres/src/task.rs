@@ -97,7 +97,8 @@ impl PostgresTask {
             (Phase::Snapshot(opened), _) => {
                 match opened.first.as_mut().filter(|it| !it.is_finished()) {
                     Some(first) => {
-                        let (most, deadline) = (self.settings.fetch_size, Instant::now() + POLL);
+                        let most = self.settings.fetch_size;
+                        let deadline = Instant::now() + POLL;
                         first
                             .read(&mut opened.delivery, store.as_ref(), most, deadline, items)
                             .await

@@ -80,9 +80,11 @@ mod tests {
     /// A response with its gaps filled equals one that was encoded with the batches inline.
     #[test]
     fn filled_gaps_equal_inline_records() {
-        let (one, two) = (Bytes::from(vec![1; 300]), Bytes::from(vec![2; 70_000]));
+        let one = Bytes::from(vec![1; 300]);
+        let two = Bytes::from(vec![2; 70_000]);
         for version in 4..=12 {
-            let (mut whole, mut around) = (BytesMut::new(), BytesMut::new());
+            let mut whole = BytesMut::new();
+            let mut around = BytesMut::new();
             let here = [one.clone(), Bytes::new(), two.clone()].map(Records::Here);
             frame::encode_response(&mut whole, version, 7, &answer(here));
             let apart = [Records::Apart(300), Records::default(), Records::Apart(70_000)];

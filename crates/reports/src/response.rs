@@ -21,7 +21,8 @@ pub fn http_error(status: StatusCode, code: &str, what: &str, remedy: &str) -> R
 }
 
 pub(crate) fn connector_not_found(name: &str) -> Response {
-    let (what, remedy) = (format!("Connector {name} not found"), "highwater connector list");
+    let what = format!("Connector {name} not found");
+    let remedy = "highwater connector list";
     http_error(StatusCode::NOT_FOUND, "CONNECTOR_NOT_FOUND", &what, remedy)
 }
 

@@ -169,7 +169,9 @@ async fn read(
                 .flatten()
                 .any(|it| finder.find(it).is_some())
     };
-    let (began, mut next, mut found) = (Instant::now(), first, Vec::new());
+    let began = Instant::now();
+    let mut next = first;
+    let mut found = Vec::new();
     while next < end && found.len() < limit && began.elapsed() < READ_BUDGET {
         let fetched = cluster.reader.fetch(topic, *partition, next, FETCH_BYTES).await?;
         if fetched.next_offset <= next {

@@ -88,7 +88,8 @@ impl TrailRetention {
     }
 
     pub(crate) async fn follow(self) {
-        let (mut read_at, mut crowded_at) = (None::<Instant>, None::<Instant>);
+        let mut read_at = None::<Instant>;
+        let mut crowded_at = None::<Instant>;
         let mut freed_at = None::<Instant>;
         loop {
             tokio::time::sleep(CHECK_PAUSE).await;

@@ -170,7 +170,8 @@ pub(crate) fn judge(
     redact: impl Fn(String) -> String,
 ) -> Result<Answer, Fault> {
     let (head, body) = response.into_parts();
-    let (status, headers) = (head.status.as_u16(), &head.headers);
+    let status = head.status.as_u16();
+    let headers = &head.headers;
     let is_object = body.trim_ascii_start().starts_with(b"{");
     let parsed: Option<Body<'_>> = serde_json::from_slice(&body).ok().filter(|_| is_object);
     if is_object && parsed.is_none() {
@@ -180,8 +181,8 @@ pub(crate) fn judge(
         }
     }
     let parsed = parsed.unwrap_or_default();
-    let (complaint, request_id) =
-        (parsed.complaint(), text(headers, "x-transaction-id").map(Into::into));
+    let complaint = parsed.complaint();
+    let request_id = text(headers, "x-transaction-id").map(Into::into);
     // A 201 status means that the row was created, even if the body is unusable.
     if complaint.is_none() && matches!((status, parsed.result), (200, Some(_)) | (201 | 204, _)) {
         let result = body.slice_ref(parsed.result.map_or("", RawValue::get).as_bytes());
@@ -192,7 +193,8 @@ pub(crate) fn judge(
     let has_no_rows = is_of_the_api && parsed.result.is_none_or(|it| row::is_blank(it.get()));
     let said = complaint.map_or_else(|| strange(status, is_object).to_owned(), redact);
     let refusal = Refusal { status, excerpt: excerpt(&said), request_id };
-    let (why, lower) = (refusal.to_string(), format!(" {}", refusal.excerpt.to_lowercase()));
+    let why = refusal.to_string();
+    let lower = format!(" {}", refusal.excerpt.to_lowercase());
     Err(match status {
         429 if retry_after(headers).is_some() => Fault::Parked,
         425 | 429 => Fault::NotDone(why),

@@ -19,7 +19,8 @@ impl Budget {
     /// Waits until one more request fits.
     pub(crate) async fn spend(&self, per_hour: u32) {
         let pause = {
-            let (mut spent, now) = (self.0.lock(), Instant::now());
+            let mut spent = self.0.lock();
+            let now = Instant::now();
             let until = spent.map_or(now, |until| until.max(now)) + HOUR / per_hour.max(1);
             spent.insert(until).duration_since(now).saturating_sub(BURST)
         };
@@ -35,7 +36,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_wait_after_a_burst() {
-        let (budget, start, mut seconds) = (Budget::default(), Instant::now(), Vec::new());
+        let budget = Budget::default();
+        let start = Instant::now();
+        let mut seconds = Vec::new();
         for _ in 0..5 {
             budget.spend(36).await;
             seconds.push(start.elapsed().as_secs());

@@ -48,7 +48,8 @@ impl Call {
 
     /// Adds a query parameter, unless its value is empty.
     pub(crate) fn with(mut self, name: &str, value: impl Display) -> Self {
-        let (value, joint) = (value.to_string(), if self.target.contains('?') { "&" } else { "?" });
+        let value = value.to_string();
+        let joint = if self.target.contains('?') { "&" } else { "?" };
         if !value.is_empty() {
             self.target.extend([joint, &pair(name, &value)]);
         }

@@ -112,10 +112,10 @@ impl Check {
         grace: u32,
         mut progress: impl FnMut(usize),
     ) -> Result<Report, ConnectorError> {
-        let (table, client) =
-            (Arc::new(self.table), instances.client(&self.config, 1).map_err(invalid)?);
-        let (mut reader, failure) =
-            (Reader::new(client, Arc::clone(&table), None), |it| table.failure(&it));
+        let table = Arc::new(self.table);
+        let client = instances.client(&self.config, 1).map_err(invalid)?;
+        let mut reader = Reader::new(client, Arc::clone(&table), None);
+        let failure = |it| table.failure(&it);
         let until = reader.open().await.map_err(failure)?.minus(grace.into());
         let mut held = BTreeMap::new();
         while let Some(page) = reader.next_page().await.map_err(failure)? {
@@ -143,7 +143,8 @@ impl Report {
         held: BTreeMap<String, Version>,
         delivered: &BTreeMap<String, Vec<Version>>,
     ) -> Self {
-        let (mut hash, rows) = (Sha256::new(), held.len());
+        let mut hash = Sha256::new();
+        let rows = held.len();
         for (id, (second, count)) in held {
             hash.update(format!("{id}\n"));
             // Compare the count first, because a writer can backdate a row's timestamp.
@@ -164,7 +165,8 @@ impl Report {
 /// Returns a row's timestamp and `sys_mod_count`. The timestamp may be a number of milliseconds, as
 /// Confluent's connector writes it.
 fn version(row: &Value, time_column: &str) -> Option<Version> {
-    let (time, count) = (plain(&row[time_column]), plain(&row[MOD_COUNT]));
+    let time = plain(&row[time_column]);
+    let count = plain(&row[MOD_COUNT]);
     let second = time
         .as_i64()
         .map(|it| Second(it.div_euclid(1000)))

@@ -43,7 +43,8 @@ pub(crate) async fn definition(client: &Client, table: &str) -> Result<Definitio
 impl Definition {
     /// Returns the table and the tables that it extends, as far as they are visible.
     async fn read_lineage(&mut self, client: &Client, table: &str) -> Result<Vec<String>, Error> {
-        let (mut tables, mut next) = (Vec::new(), table.to_owned());
+        let mut tables = Vec::new();
+        let mut next = table.to_owned();
         while is_name(&next) && tables.len() <= DEEPEST {
             let call = Call::list("sys_db_object", &format!("name={next}"), 1)
                 .with("sysparm_fields", "name,super_class,super_class.name");
@@ -61,7 +62,8 @@ impl Definition {
 
     async fn read_columns(&mut self, client: &Client, tables: &[String]) -> Result<(), Error> {
         let query = format!("nameIN{}^elementISNOTEMPTY", tables.join(","));
-        let (mut visible, mut total) = (0, None);
+        let mut visible = 0;
+        let mut total = None;
         for offset in (0..MOST_COLUMNS).step_by(PAGE) {
             let call = Call::list("sys_dictionary", &format!("{query}^ORDERBYsys_id"), PAGE)
                 .with("sysparm_offset", offset)

@@ -40,7 +40,8 @@ impl Signer {
         if let Some(id) = config.given(keys::JWT_KEY_ID) {
             header["kid"] = id.into();
         }
-        let (client, user) = (required(keys::CLIENT_ID)?, required(keys::USERNAME)?);
+        let client = required(keys::CLIENT_ID)?;
+        let user = required(keys::USERNAME)?;
         let audience = config.given(keys::JWT_AUDIENCE).unwrap_or(client);
         let claims = json!({ "iss": client, "aud": audience, "sub": user });
         Ok(Self { key, header, claims })
@@ -49,7 +50,8 @@ impl Signer {
     /// Creates and signs a new JWT for a token request. The instance accepts each JWT ID (`jti`)
     /// only once.
     pub(crate) fn assertion(&self) -> Option<String> {
-        let (mut claims, now) = (self.claims.clone(), jiff::Timestamp::now().as_second());
+        let mut claims = self.claims.clone();
+        let now = jiff::Timestamp::now().as_second();
         claims["iat"] = (now - VALIDITY).into();
         claims["exp"] = (now + VALIDITY).into();
         claims["jti"] = format!("{:032x}", rand::random::<u128>()).into();

@@ -54,8 +54,8 @@ impl Login {
         let mut header = http::header::AUTHORIZATION;
         let scheme = match config.text(keys::AUTH_TYPE) {
             "api_key" => {
-                let (name, key) =
-                    (config.text(keys::API_KEY_HEADER), needed(config, keys::API_KEY)?);
+                let name = config.text(keys::API_KEY_HEADER);
+                let key = needed(config, keys::API_KEY)?;
                 let invalid = |_| Problem::new(keys::API_KEY_HEADER, "is not a valid header name");
                 header = name.trim().parse().map_err(invalid)?;
                 let is_valid = HeaderValue::from_str(key.trim()).is_ok();

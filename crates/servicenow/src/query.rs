@@ -114,7 +114,8 @@ pub(crate) struct BaseQuery {
 
 impl BaseQuery {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let (mut query, text) = (Self::default(), text.trim().replace("^^", CARET));
+        let mut query = Self::default();
+        let text = text.trim().replace("^^", CARET);
         text.split("^NQ").try_for_each(|branch| query.add_branch(branch))?;
         if query.branches.len() > 1 && query.branches.contains(&Branch::default()) {
             return Err("has an empty alternative before or after ^NQ".to_owned());
@@ -123,7 +124,8 @@ impl BaseQuery {
     }
 
     fn add_branch(&mut self, text: &str) -> Result<(), String> {
-        let (mut branch, mut open) = (Branch::default(), Vec::new());
+        let mut branch = Branch::default();
+        let mut open = Vec::new();
         // GROUPBY only arranges a list on the screen.
         let has_effect = |term: &&str| !matches!(*term, "" | "EQ") && !term.starts_with("GROUPBY");
         for term in text.split('^').filter(has_effect) {

@@ -38,7 +38,9 @@ pub(crate) fn is_blank(json: &str) -> bool {
 /// halves and invalid UTF-8 become U+FFFD. Control characters are escaped.
 pub(crate) fn repair(json: &[u8]) -> String {
     let text = String::from_utf8_lossy(json);
-    let (mut rest, mut repaired, mut is_in_string) = (&*text, String::new(), false);
+    let mut rest = &*text;
+    let mut repaired = String::new();
+    let mut is_in_string = false;
     while let Some(first) = rest.chars().next() {
         let unit =
             |at: usize| u16::from_str_radix(rest.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();

@@ -104,7 +104,8 @@ impl Snapshots {
                 format!("is not a table or alias of the connector; it reads {}", tables.join(", "));
             ensure(self.0.iter().any(|it| it.is_named(name)), name, &why)?;
         }
-        let (mut aliases, mut entries) = (Vec::new(), Vec::new());
+        let mut aliases = Vec::new();
+        let mut entries = Vec::new();
         for stored in self.0.iter().filter(|it| request.tables.iter().any(|name| it.is_named(name)))
         {
             let is_busy = stored.offset.snapshot.as_ref().is_some_and(Snapshot::is_active);
@@ -178,7 +179,8 @@ fn range(Request { since, until, condition, .. }: Request<'_>) -> Result<Range, 
         let invalid = || Problem::new(flag, "must be yyyy-MM-dd HH:mm:ss, in UTC");
         text.map(|text| Second::parse(text).ok_or_else(invalid)).transpose()
     };
-    let (since, until) = (time("--since", since)?.unwrap_or(Second(0)), time("--until", until)?);
+    let since = time("--since", since)?.unwrap_or(Second(0));
+    let until = time("--until", until)?;
     ensure(until.is_none_or(|until| since <= until), "--until", "must not be before --since")?;
     let condition = condition.unwrap_or_default().to_owned();
     ensure(condition.len() <= LONGEST_CONDITION, "--where", "must not exceed 2,000 bytes")?;

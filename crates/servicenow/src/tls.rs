@@ -48,7 +48,8 @@ pub(crate) fn client_config(
 
 fn read(config: &Config, key: &str, allowed: &AllowedPaths) -> Result<Option<Vec<u8>>, Problem> {
     let Some(path) = config.given(key) else { return Ok(None) };
-    let (file, mut pem) = (allowed.open(path.as_ref(), OpenOptions::new().read(true)), Vec::new());
+    let file = allowed.open(path.as_ref(), OpenOptions::new().read(true));
+    let mut pem = Vec::new();
     file.and_then(|file| file.take(pem::MAX_FILE_BYTES).read_to_end(&mut pem))
         .map_err(|it| unusable(key, it))?;
     Ok(Some(pem))

@@ -66,7 +66,8 @@ impl SqlSinkConnector {
 
     fn settings(&self, config: &Config) -> Result<Settings, ConnectorError> {
         self.checked(config).map_err(|Problem { key, message }| {
-            let (what, remedy) = (format!("{key} {message}"), format!("correct {key}"));
+            let what = format!("{key} {message}");
+            let remedy = format!("correct {key}");
             ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
         })
     }

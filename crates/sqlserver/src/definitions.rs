@@ -172,7 +172,8 @@ impl Collector {
         rows: &[Fields],
         layout: Option<&Layout>,
     ) {
-        let (id, rules) = (source.object.id, &settings.source.options.columns);
+        let id = source.object.id;
+        let rules = &settings.source.options.columns;
         let mut table = Table::default();
         table.name = Name::new(None, &*source.name.schema, &*source.name.table);
         table.is_captured = source.is_tracked;
@@ -204,7 +205,8 @@ impl Collector {
 
     /// Returns the column whose table and column ids begin `row`, if its table is selected.
     fn column(&mut self, row: &Fields) -> Option<&mut Column> {
-        let (table, number) = (row.int(0)?, row.int(1)?);
+        let table = row.int(0)?;
+        let number = row.int(1)?;
         let name = self.column_names.get(&(table, number))?;
         self.tables.get_mut(&table)?.columns.iter_mut().find(|column| column.name == *name)
     }
@@ -321,7 +323,8 @@ impl Collector {
                     self.list(Some(id), "foreign key", &key.name, definition);
                 }
                 Some(parent) if first.flag(6) => {
-                    let (parent, columns) = (parent.dotted(), quoted_list(&key.parent_columns));
+                    let parent = parent.dotted();
+                    let columns = quoted_list(&key.parent_columns);
                     let definition = format!("{start} {parent} ({columns}){}", key.actions);
                     self.list(Some(id), "disabled foreign key", &key.name, definition);
                 }
@@ -344,7 +347,8 @@ impl Collector {
 
     fn sequences(&mut self, rows: &[Fields]) {
         let sequence = |row: &Fields| {
-            let (mut sequence, increment) = (Sequence::default(), big_number(row, 2)?);
+            let mut sequence = Sequence::default();
+            let increment = big_number(row, 2)?;
             sequence.name = Name::new(None, row.text(0)?, row.text(1)?);
             // An unused sequence shows its first value, which is then skipped.
             let next = big_number(row, 3).map(|current| current.saturating_add(increment));

@@ -49,7 +49,8 @@ impl SqlServer {
     }
 
     pub(crate) fn change_status(&self) -> Status {
-        let (offset, database) = (&self.context.offset, &self.session.database);
+        let offset = &self.context.offset;
+        let database = &self.session.database;
         let lsn = offset.lsn;
         let committed = offset.anchor.map(|anchor| self.session.clock.utc(anchor.time));
         let age = committed.map(|time| (now_us() - time).max(0) / 1_000_000);

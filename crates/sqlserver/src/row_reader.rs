@@ -103,7 +103,8 @@ impl Open {
         mut take: impl FnMut(&Values),
     ) -> Result<(usize, Option<Values>), ReadError> {
         let mut rows = self.reader.query(query).await.map_err(failed)?;
-        let (mut count, mut last) = (0, None);
+        let mut count = 0;
+        let mut last = None;
         while let Some(row) = rows.next().await.map_err(failed)? {
             take(last.insert(row));
             count += 1;
@@ -128,7 +129,8 @@ impl SqlServerRows {
         is_sample: bool,
         take: &mut dyn FnMut(Vec<ReadValue>),
     ) -> Result<Option<Vec<String>>, ReadError> {
-        let (name, changed) = (name_of(table), || incomplete("the table's columns have changed"));
+        let name = name_of(table);
+        let changed = || incomplete("the table's columns have changed");
         let layout = self.layouts.get(&name).ok_or_else(changed)?;
         let index = |name: &&str| layout.columns.iter().position(|it| it.name == *name);
         let indexes: Vec<_> =
@@ -140,7 +142,8 @@ impl SqlServerRows {
                 indexes.iter().map(|at| value(row.get(*at), &layout.columns[*at].sql_type));
             take(values.collect());
         };
-        let (open, order) = (Open::get(&mut self.open, &self.settings).await?, layout.order());
+        let open = Open::get(&mut self.open, &self.settings).await?;
+        let order = layout.order();
         match rows {
             RowChoice::Page { after, rows } => {
                 let top = Some(rows).filter(|_| is_sample || !order.is_empty());
@@ -186,7 +189,8 @@ impl RowReader for SqlServerRows {
     }
 
     async fn layout(&mut self, table: &ReadTable) -> Result<ReadLayout, ReadError> {
-        let (settings, name) = (&self.settings, name_of(table));
+        let settings = &self.settings;
+        let name = name_of(table);
         let Open { session, computed, .. } = Open::get(&mut self.open, settings).await?;
         let Session { connection, catalog, database, .. } = session;
         let instances = catalog.tables().filter(|(own, _)| **own == name).flat_map(|(_, all)| all);

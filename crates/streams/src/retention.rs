@@ -27,7 +27,8 @@ pub(crate) async fn measure(log: &dyn Log, stream: &Stream) -> Result<Retention,
     let end = offset(OffsetSpec::Latest).await?.unwrap_or(start);
     let recent =
         offset(OffsetSpec::Timestamp((Timestamp::now().as_second() - RECENT) * 1_000)).await?;
-    let (records, measured_seconds) = ((end - start) as f64, age(log, &source, start).await?);
+    let records = (end - start) as f64;
+    let measured_seconds = age(log, &source, start).await?;
     let recent_rate = (end - recent.unwrap_or(end)) as f64 / RECENT as f64;
     let records_per_second = recent_rate.max(records / measured_seconds.max(1.0));
     let sessions = stream.sessions();
@@ -61,23 +62,24 @@ async fn limits(log: &dyn Log, topic: &str) -> Result<Retention, KafkaError> {
 /// Returns the seconds since the first record at or after `offset` was appended, or 0 if there is
 /// none.
 async fn age(log: &dyn Log, source: &TopicPartition, offset: i64) -> Result<f64, KafkaError> {
-    let (record, now) =
-        (first_record(log, source, offset).await?, Timestamp::now().as_millisecond());
+    let record = first_record(log, source, offset).await?;
+    let now = Timestamp::now().as_millisecond();
     Ok(record.map_or(0, |record| now.saturating_sub(record.timestamp).max(0)) as f64 / 1_000.0)
 }
 
 /// Returns the lag of the stream's slowest connection, both in seconds and as a fraction of the
 /// topic's retention limit.
 pub(crate) async fn lag(log: &dyn Log, stream: &Stream) -> Result<[f64; 2], KafkaError> {
-    let (sessions, source) = (stream.sessions(), stream.resource.source());
+    let sessions = stream.sessions();
+    let source = stream.resource.source();
     let behind = sessions.iter().filter(|session| session.lag() > Some(0));
     let Some(next) = behind.map(|session| session.progress.lock().next).min() else {
         return Ok([0.0; 2]);
     };
     let start = log.start_offset(&source).await?;
     let end = log.end_offset(&source).await?;
-    let (seconds, limits) =
-        (age(log, &source, next.max(start)).await?, limits(log, &source.topic).await?);
+    let seconds = age(log, &source, next.max(start)).await?;
+    let limits = limits(log, &source.topic).await?;
     let by_age = limits.limit_seconds.map_or(0.0, |limit| seconds / limit);
     let by_size = match limits.limit_bytes {
         Some(limit) => {

@@ -62,7 +62,8 @@ impl Service {
     pub(crate) async fn turn(&self) -> Result<MutexGuard<'_, i64>, KafkaError> {
         let mut followed = self.changing.lock().await;
         if self.config.is_shared {
-            let (log, topic) = (self.log.as_ref(), &self.config.state_topic);
+            let log = self.log.as_ref();
+            let topic = &self.config.state_topic;
             let end = log.end_offset(&TopicPartition::first(topic)).await?;
             if end != *followed {
                 self.registry.follow(store::read(log, topic).await?);

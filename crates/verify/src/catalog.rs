@@ -139,7 +139,8 @@ impl Database {
         let sql = if self.engine == Engine::Postgres { POSTGRES_COLUMNS } else { MYSQL_COLUMNS };
         let rows = self.rows(&format!("{sql} IN ({endings})")).await?;
         Ok(rows.iter().any(|row| {
-            let (schema, table) = (text(row, 0).to_owned(), text(row, 1).to_owned());
+            let schema = text(row, 0).to_owned();
+            let table = text(row, 1).to_owned();
             TableName { schema, table }.is_column(text(row, 2), name)
         }))
     }
@@ -226,7 +227,8 @@ impl Database {
     }
 
     async fn describe_mysql(&mut self, name: &TableName) -> Result<Table, Error> {
-        let (engine, from) = (self.engine, name.quoted(self.engine));
+        let engine = self.engine;
+        let from = name.quoted(self.engine);
         // The catalog silently omits columns without a privilege, whereas this statement fails.
         self.rows(&format!("SELECT * FROM {from} LIMIT 0")).await?;
         let column = |row: &Vec<String>| Column {

@@ -114,7 +114,8 @@ impl Changes {
         };
         let [source, target] = &pair.sides;
         let part = |at: &usize| {
-            let (own, copy) = (&source.columns[*at].0, &target.columns[*at].0);
+            let own = &source.columns[*at].0;
+            let copy = &target.columns[*at].0;
             let place = rows.columns.iter().position(|name| *name == own.name)?;
             own.is_found_by_printed_text(copy.engine).then_some((place, own.kind))
         };

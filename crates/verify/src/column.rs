@@ -158,7 +158,8 @@ impl Column {
 
     /// Returns a nullable column of a type as SHOW COLUMNS prints it.
     pub(crate) fn of_mysql(name: &str, declared: &str) -> Self {
-        let (kind, mut words) = (Kind::of_mysql(declared), declared.split(['(', ')', ' ']));
+        let kind = Kind::of_mysql(declared);
+        let mut words = declared.split(['(', ')', ' ']);
         let type_name = words.next().unwrap_or_default();
         let digits = words.next().and_then(|digits| digits.parse().ok()).unwrap_or(0);
         Self {

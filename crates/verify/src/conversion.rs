@@ -42,7 +42,8 @@ pub(crate) fn converted(
             compared.kind = Kind::Decimal { has_fraction: scale > 0 };
         }
         if rules.long_decimals == LongDecimals::RoundOrNull {
-            let (value, largest) = (compared.sql(), largest(Digits { precision, scale }));
+            let value = compared.sql();
+            let largest = largest(Digits { precision, scale });
             // PostgreSQL orders NaN after all numbers, and a numeric column can hold it.
             let is_number = if engine == Engine::Postgres {
                 format!(" AND {value} <> 'NaN'")

@@ -40,7 +40,8 @@ impl Database {
             Engine::Postgres => "SELECT current_database()",
             Engine::MySql => "SELECT DATABASE()",
         };
-        let (server, name) = (session.value(server).await?, session.value(name).await?);
+        let server = session.value(server).await?;
+        let name = session.value(name).await?;
         Ok(Self { session, engine, name, server })
     }
 

@@ -145,7 +145,8 @@ mod tests {
 
     #[test]
     fn only_the_spelling_of_a_value_is_ignored() {
-        let (single, double) = (Form::Float { is_single: true }, Form::Float { is_single: false });
+        let single = Form::Float { is_single: true };
+        let double = Form::Float { is_single: false };
         for (form, left, right, is_equal) in [
             (Form::Json, r#"{"b":1.50,"a":["\u00e9"]}"#, r#"{"a": ["é"], "b": 15e-1}"#, true),
             (Form::Json, "[0.0, 100, 0.01]", "[-0, 1E+2, 1e-2]", true),

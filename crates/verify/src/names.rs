@@ -111,7 +111,9 @@ impl TargetNames {
         let values =
             [("${source.db}", database), ("${source.schema}", schema), ("${source.table}", table)];
         // Only a dot of the format itself separates the schema from the table.
-        let (mut parts, mut part, mut rest) = (Vec::new(), String::new(), format.as_str());
+        let mut parts = Vec::new();
+        let mut part = String::new();
+        let mut rest = format.as_str();
         while let Some(letter) = rest.chars().next() {
             let value = values.iter().find(|(name, _)| rest.starts_with(name));
             match value {

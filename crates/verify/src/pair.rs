@@ -50,8 +50,9 @@ impl Pair {
         rules: Rules,
         is_ignored: impl Fn(&str) -> bool,
     ) -> Self {
-        let (mut columns, mut missing_columns, mut ignored_columns) =
-            ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
+        let mut columns = [Vec::new(), Vec::new()];
+        let mut missing_columns = Vec::new();
+        let mut ignored_columns = Vec::new();
         for column in &source.columns {
             // MySQL ignores the case of column names.
             let is_alike = |it: &&Column| {
@@ -105,7 +106,8 @@ impl Pair {
     /// Hashes the value of the column at index `at`, as the query from [`Side::details`] returned
     /// it. Equal values in the source and the target get equal hashes.
     pub(crate) fn digest(&self, at: usize, detail: Option<&str>) -> u64 {
-        let ((_, form), (copy, _)) = (&self.sides[0].columns[at], &self.sides[1].columns[at]);
+        let (_, form) = &self.sides[0].columns[at];
+        let (copy, _) = &self.sides[1].columns[at];
         // PostgreSQL's `json` and MariaDB's JSON store any document as it is.
         let is_parsed =
             copy.kind == Kind::Json && (copy.engine == Engine::MySql || copy.type_name == "jsonb");
@@ -151,7 +153,8 @@ impl Side {
     fn hash(&self, has: fn(Form) -> bool) -> String {
         let columns = self.columns.iter().filter(|(_, form)| has(*form));
         let tokens = columns.map(|(column, form)| form.token(column)).chain(["''".to_owned()]);
-        let (engine, tokens) = (self.engine, joined(tokens, ", "));
+        let engine = self.engine;
+        let tokens = joined(tokens, ", ");
         match engine {
             // A PostgreSQL function takes at most 100 arguments.
             Engine::Postgres => {

@@ -74,7 +74,8 @@ pub(crate) fn choose(tables: &[Listed], copied: &BTreeSet<&TableName>) -> Vec<Su
         tables.iter().map(|table| &table.name).filter(|name| copied.contains(name)).collect();
     let mut subjects: Vec<Subject> = Vec::new();
     for table in tables {
-        let (name, is_copied) = (table.name.clone(), copied.contains(&table.name));
+        let name = table.name.clone();
+        let is_copied = copied.contains(&table.name);
         if table.ancestors.iter().any(|parent| whole.contains(parent))
             || table.is_partitioned && !is_copied
         {

@@ -74,7 +74,8 @@ pub(crate) async fn hashes_by_key(
     lead: usize,
     (range, limit): (Selection<'_>, u64),
 ) -> Result<[Hashes; 2], Error> {
-    let (mut sides, other) = (<[Hashes; 2]>::default(), 1 - lead);
+    let mut sides = <[Hashes; 2]>::default();
+    let other = 1 - lead;
     let sql = pair.sides[lead].hashes(range, limit);
     databases[lead].session.each(&sql, &mut |row| sides[lead].add(row)).await?;
     let keys: Vec<Key> = sides[lead].sums.keys().cloned().collect();

@@ -88,7 +88,8 @@ impl Sessions {
         match self {
             Self::Databases(both) => table.next_range(both, cursor, allows_extra).await,
             Self::Rows(source, target) => {
-                let (options, table) = (&table.0.options, row_match(table));
+                let options = &table.0.options;
+                let table = row_match(table);
                 PageScan { source, target, options, table, allows_extra }.advance(cursor).await
             }
         }

@@ -114,12 +114,13 @@ mod tests {
     /// value.
     fn outcome(looks: &str) -> Option<(DifferenceKind, Vec<usize>)> {
         let row = |text: &str| {
-            let (mut row, cells) =
-                (Row::default(), text.bytes().map(u64::from).collect::<Vec<_>>());
+            let mut row = Row::default();
+            let cells = text.bytes().map(u64::from).collect::<Vec<_>>();
             (!text.is_empty()).then(|| row.add(&cells, &[]));
             row
         };
-        let (mut suspect, mut now) = (Suspect::default(), Instant::now());
+        let mut suspect = Suspect::default();
+        let mut now = Instant::now();
         for (source, target) in looks.split(' ').filter_map(|look| look.split_once('/')) {
             now += Duration::from_secs(1);
             if suspect.observe([row(source), row(target)], now) == Observation::Equal {

@@ -44,7 +44,9 @@ fn offset(input: &[u8]) {
         headers.extend(parts.next().map(|value| (name.to_owned(), value)));
     }
     let value = parts.next();
-    let (offset, timestamp, leader_epoch) = (3, 0, 0);
+    let offset = 3;
+    let timestamp = 0;
+    let leader_epoch = 0;
     let record = ReadRecord { offset, timestamp, leader_epoch, key, value, headers };
     offset_store::apply(&mut Default::default(), &record);
 }

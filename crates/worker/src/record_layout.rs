@@ -30,7 +30,8 @@ impl Worker {
     /// that does not exist or whose configuration is invalid.
     pub fn record_layout(&self, connector: &str) -> Option<RecordLayout> {
         let plan = self.herder.plan(connector).ok()?;
-        let (topics, source) = (plan.topics.as_ref()?, plan.tasks.first()?.source()?);
+        let topics = plan.topics.as_ref()?;
+        let source = plan.tasks.first()?.source()?;
         let config = &source.config;
         let has_modes = matches!(ValueModes::read(config, true), Ok(Some(_)));
         let excluded = patterns(config.text("cdc.columns.exclude"));

@@ -59,8 +59,10 @@ impl Worker {
     /// The log cannot be used within [`WorkerConfig::start_timeout`], or the worker group has
     /// members of another type.
     pub async fn start(config: WorkerConfig, connectors: Vec<Plugin>) -> Result<Self, WorkerError> {
-        let (bootstrap, group) = (config.bootstrap.to_string(), config.group_id.clone());
-        let (sharing, address) = (config.sharing.clone(), bootstrap.clone());
+        let bootstrap = config.bootstrap.to_string();
+        let group = config.group_id.clone();
+        let sharing = config.sharing.clone();
+        let address = bootstrap.clone();
         // Boxed, so that callers' futures stay within the compiler's nesting limit.
         let herder = Box::pin(Herder::start(config, Plugins::new(connectors)))
             .await

@@ -44,7 +44,8 @@ impl AuthorizationHeader {
         }
         let pair = Zeroizing::new(BASE64.decode(rest).map_err(|_| wrong)?);
         let colon = pair.iter().position(|byte| *byte == b':').ok_or(wrong)?;
-        let (name, password) = (&pair[..colon], &pair[colon + 1..]);
+        let name = &pair[..colon];
+        let password = &pair[colon + 1..];
         let name = std::str::from_utf8(name).map_err(|_| wrong)?;
         if name.is_empty() || password.is_empty() {
             return Err(wrong);

@@ -75,8 +75,10 @@ mod tests {
 
     #[test]
     fn failures_are_allowed_in_a_burst_then_one_per_interval() {
-        let (attempts, now) = (LoginRateLimit::default(), Instant::now());
-        let (guesser, other) = (address("192.0.2.1"), address("192.0.2.2"));
+        let attempts = LoginRateLimit::default();
+        let now = Instant::now();
+        let guesser = address("192.0.2.1");
+        let other = address("192.0.2.2");
         for _ in 0..BURST {
             assert!(attempts.may_try(guesser, now));
             attempts.failed(guesser, now);
@@ -98,7 +100,8 @@ mod tests {
 
     #[test]
     fn number_of_tracked_addresses_is_bounded() {
-        let (attempts, now) = (LoginRateLimit::default(), Instant::now());
+        let attempts = LoginRateLimit::default();
+        let now = Instant::now();
         for number in 0..u32::try_from(ADDRESSES).unwrap() + 100 {
             attempts.failed(IpAddr::V4(number.into()), now);
         }

@@ -68,7 +68,8 @@ impl Grant {
     }
 
     fn reaches(&self, resource: Resource<'_>) -> bool {
-        let (kind, name) = (resource.kind(), resource.name());
+        let kind = resource.kind();
+        let name = resource.name();
         // A grant on a table covers its columns.
         let table = || name.rsplit_once('.').map_or("", |(table, _)| table);
         match (self.kind, kind) {
@@ -179,7 +180,8 @@ mod tests {
 
     #[test]
     fn prefix_grant_matches_by_prefix_and_literal_grant_exactly() {
-        let (prefix, name) = (grant("read topic shop.*"), grant("read topic shop"));
+        let prefix = grant("read topic shop.*");
+        let name = grant("read topic shop");
         let covers = |grant: &Grant, topic| grant.covers(Operation::Read, Resource::Topic(topic));
         assert!(covers(&prefix, "shop.a") && !covers(&prefix, "shop"));
         assert!(covers(&name, "shop") && !covers(&name, "shop.a"));

@@ -138,7 +138,9 @@ mod tests {
 
     fn user(role: Option<Role>, grants: &[&str]) -> Users {
         let grants = grants.iter().map(|grant| grant.parse().unwrap()).collect();
-        let (name, verifiers, tokens) = ("u".to_owned(), Vec::new(), Vec::new());
+        let name = "u".to_owned();
+        let verifiers = Vec::new();
+        let tokens = Vec::new();
         Users::new([User { name, role, grants, verifiers, tokens }])
     }
 

@@ -56,7 +56,9 @@ pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, R
         return unsupported_version(call, body);
     }
     let header = RequestHeader::decode(&mut body)?;
-    let (node, version, asked) = (&auth.node, call.version, IncomingRequest { auth, call, body });
+    let node = &auth.node;
+    let version = call.version;
+    let asked = IncomingRequest { auth, call, body };
     match call.api {
         ApiKey::Produce => match asked.authorize()? {
             Authorization::Go(request, refused) => {

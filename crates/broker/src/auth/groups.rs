@@ -216,7 +216,8 @@ impl AccessFilter for DescribeGroupsRequest {
             ..Default::default()
         });
         let mut refused: Vec<_> = refused.collect();
-        let (operations, auth) = (self.include_authorized_operations, auth.clone());
+        let operations = self.include_authorized_operations;
+        let auth = auth.clone();
         Authorization::rest(self, move |answer| {
             // An unknown group (an error from version 6) gets no authorized operations.
             let there = answer.groups.iter_mut().filter(|group| group.error_code.is_ok());

@@ -312,7 +312,8 @@ impl Requests {
 /// read their responses.
 async fn cover(node: &Node, reply: &mut Reply) -> Result<(), ConnectionError> {
     let Reply::Ready(answer) = reply else { return Ok(()) };
-    let (stall, held) = (node.config.limits.stall, answer.held());
+    let stall = node.config.limits.stall;
+    let held = answer.held();
     timeout(stall, node.memory.cover(&mut answer.share, held))
         .await
         .map_err(|_| ConnectionError::NoMemory(stall))

@@ -15,7 +15,8 @@ use crate::node::Node;
 pub(crate) async fn run(node: Arc<Node>, listener: TcpListener) {
     let mut connections = JoinSet::new();
     let limits = &node.config.limits;
-    let (limit, per_address) = (limits.connections, limits.connections_per_address);
+    let limit = limits.connections;
+    let per_address = limits.connections_per_address;
     let mut limiter = ConnectionLimiter::with_places_per_address(
         "Kafka",
         limit,

@@ -118,7 +118,8 @@ impl Authenticator {
         let answer = call.answer(&SaslHandshakeResponse { error_code, mechanisms });
         match chosen.filter(|_| error_code.is_ok()) {
             Some(mechanism) => {
-                let (mechanism, raw) = (*mechanism, call.version == 0);
+                let mechanism = *mechanism;
+                let raw = call.version == 0;
                 self.exchange = Some(Exchange { mechanism, login: Login::begin(mechanism), raw });
                 Ok(LoginOutcome::Answered(answer))
             }

@@ -215,7 +215,8 @@ fn promised_length(buffer: &[u8]) -> Result<usize, FrameError> {
 /// Checks a frame's length against the limit for its API key and version.
 fn check_length(length: usize, buffer: &[u8], policy: &FramePolicy) -> Result<(), FrameError> {
     let [_, _, _, _, k0, k1, v0, v1, ..] = *buffer else { return Err(FrameError::Cut) };
-    let (key, version) = (i16::from_be_bytes([k0, k1]), i16::from_be_bytes([v0, v1]));
+    let key = i16::from_be_bytes([k0, k1]);
+    let version = i16::from_be_bytes([v0, v1]);
     let limit = (policy.limit)(key, version);
     if length > limit {
         return Err(FrameError::TooLong { key, version, length, limit });

@@ -36,7 +36,8 @@ pub(crate) struct Channel {
 impl Channel {
     pub(crate) fn plain(stream: TcpStream) -> Self {
         let (source, sink) = stream.into_split();
-        let (source, sink) = (Source::Plain(source), Sink::Plain(SendfileWriter::new(sink)));
+        let source = Source::Plain(source);
+        let sink = Sink::Plain(SendfileWriter::new(sink));
         Self { source, sink, is_tls: false, certificate: None }
     }
 

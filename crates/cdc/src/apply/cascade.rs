@@ -22,7 +22,8 @@ pub fn runs_action<T: PartialEq>(
 /// Returns the indexes of the foreign key `first` and of every key whose action it can trigger,
 /// directly or indirectly.
 pub fn reached_keys(keys: &[&Cascade], first: usize) -> Vec<usize> {
-    let (mut reached, mut next) = (vec![first], 0);
+    let mut reached = vec![first];
+    let mut next = 0;
     while let Some(key) = reached.get(next).map(|index| keys[*index]) {
         let deletes = key.on_delete == KeyAction::Cascade;
         for (index, other) in

@@ -139,7 +139,9 @@ impl ColumnType {
 /// Splits a type declaration such as `decimal(10,2)`. Returns its words, the numbers in its
 /// parentheses, and whether the parentheses contain only numbers.
 pub fn split_type(declared: &str) -> (String, Vec<i64>, bool) {
-    let (mut words, mut sizes, mut is_plain) = (String::new(), Vec::new(), true);
+    let mut words = String::new();
+    let mut sizes = Vec::new();
+    let mut is_plain = true;
     let mut rest = declared;
     while let Some((head, tail)) = rest.split_once('(') {
         let (inside, tail) = tail.split_once(')').unwrap_or(("?", ""));

@@ -31,7 +31,8 @@ impl HistoryEntry {
         names: &[String],
         key: &[usize],
     ) -> Self {
-        let (before, after) = (images.before.as_deref(), images.after.as_deref());
+        let before = images.before.as_deref();
+        let after = images.after.as_deref();
         let has_key = |row: &&[Cell<T>]| key.iter().all(|at| row[*at].text().is_some());
         let rows = before.filter(has_key).zip(after.filter(has_key));
         let moved =

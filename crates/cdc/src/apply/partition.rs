@@ -140,7 +140,8 @@ mod tests {
 
     fn hw(lane: Option<&str>, position: &str, index: u64, count: Option<u64>) -> Hw {
         let header = br#"{"v":1,"g":"0000000000000001","pos":"","i":0}"#;
-        let (lane, position) = (lane.map(str::to_owned), position.to_owned());
+        let lane = lane.map(str::to_owned);
+        let position = position.to_owned();
         Hw { lane, position, index, count, ..Hw::decode(header).unwrap() }
     }
 

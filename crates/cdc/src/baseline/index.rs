@@ -136,7 +136,8 @@ impl SnapshotIndex {
     /// # Errors
     /// The tables of which the trail holds no usable snapshot.
     pub fn start(&self, tables: &[String]) -> Result<Start, Vec<String>> {
-        let (mut offset, mut missing) = (self.next, Vec::new());
+        let mut offset = self.next;
+        let mut missing = Vec::new();
         for table in tables {
             match self.snapshot(table) {
                 Some(offsets) => offset = offset.min(offsets.start),
@@ -200,7 +201,8 @@ fn voided_names(event: &ChangeEvent<'_>) -> Vec<String> {
 }
 
 fn table_start(marks: &[Mark], until: i64) -> Option<TableStart> {
-    let (mut start, mut begun) = (None::<TableStart>, None);
+    let mut start = None::<TableStart>;
+    let mut begun = None;
     for &Mark { offset, kind } in marks.iter().take_while(|mark| mark.offset < until) {
         let after = offset + 1;
         match (kind, &mut start) {

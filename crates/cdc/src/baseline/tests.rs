@@ -51,7 +51,8 @@ fn snapshot(table: &'static str) -> [Record; 2] {
 
 /// Runs a source that inserts rows, and starts, continues and abandons snapshots.
 fn history(steps: &[(usize, u8)]) -> Vec<Record> {
-    let (mut trail, mut reads) = (Vec::<Record>::new(), BTreeMap::<&str, Vec<Record>>::new());
+    let mut trail = Vec::<Record>::new();
+    let mut reads = BTreeMap::<&str, Vec<Record>>::new();
     for (row, &(table, action)) in steps.iter().enumerate() {
         let table = TABLES[table];
         let read = reads.entry(table).or_default();

@@ -37,7 +37,8 @@ impl Source {
     fn observe(&mut self, table: &str, observed: ObservedColumns) -> String {
         self.position += 1;
         let shown = self.describe(table, observed.clone());
-        let (stored, first) = (self.stored.len(), self.last.clone());
+        let stored = self.stored.len();
+        let first = self.last.clone();
         // Neither a replay nor a later look at the same table may produce another version.
         assert_eq!(self.describe(table, observed.clone()), shown);
         self.position += 1;

@@ -55,7 +55,8 @@ impl ColumnRules {
             })
         };
         let list = |key: &str| compile(key, &patterns(config.text(key)));
-        let (include, exclude) = (list("column.include.list")?, list("column.exclude.list")?);
+        let include = list("column.include.list")?;
+        let exclude = list("column.exclude.list")?;
         if !include.is_empty() && !exclude.is_empty() {
             let message = "cannot be combined with column.include.list";
             return Err(Problem::new("column.exclude.list", message));
@@ -78,7 +79,8 @@ impl ColumnRules {
                 keys.push(compile(KEY_COLUMNS, &[pattern])?);
             }
         }
-        let (filter, types) = (NameFilter { include, exclude }, TypeRules::read(config)?);
+        let filter = NameFilter { include, exclude };
+        let types = TypeRules::read(config)?;
         Ok(Self { filter, masks, keys, types, ..Self::default() })
     }
 

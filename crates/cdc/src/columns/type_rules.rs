@@ -75,7 +75,8 @@ pub fn converter_keys(classes: &[&str]) -> Vec<ConfigKey> {
 /// Validates the `converters` setting. Reports each converter whose class is not in `classes`, and
 /// each option of a converter that is not listed.
 pub fn converter_problems(classes: &[&str], config: &Config) -> Vec<Problem> {
-    let (names, mut problems) = (config.list(CONVERTERS), Vec::new());
+    let names = config.list(CONVERTERS);
+    let mut problems = Vec::new();
     for key in names.iter().map(|name| format!("{name}.type")) {
         if !classes.contains(&config.text(&key).trim()) {
             let known = classes.join(", ");
@@ -122,7 +123,8 @@ impl Effect {
         use LogicalType as T;
         let is_integer = matches!(kind, T::Int16 | T::Int32 | T::Int64 | T::PreciseInteger { .. });
         let is_number = is_integer || matches!(kind, T::Float32 | T::Float64 | T::Decimal { .. });
-        let (name, is_short) = (declared.name.as_str(), declared.length == Some(1));
+        let name = declared.name.as_str();
+        let is_short = declared.length == Some(1);
         match self {
             Self::TinyIntToBoolean { checks_length } => {
                 let fits = matches!(name, "TINYINT" | "TINYINT UNSIGNED");

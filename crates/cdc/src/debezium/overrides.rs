@@ -44,7 +44,8 @@ impl SnapshotFilter {
         })?;
         let mut conditions = Vec::new();
         for table in config.list(OVERRIDES) {
-            let (name, key) = (table.replace(['"', '`'], ""), format!("{OVERRIDES}.{table}"));
+            let name = table.replace(['"', '`'], "");
+            let key = format!("{OVERRIDES}.{table}");
             let statement =
                 config.given(&key).or_else(|| config.given(&format!("{OVERRIDES}.{name}")));
             let statement = statement
@@ -121,7 +122,8 @@ pub(super) fn select(statement: &str) -> Result<(String, Option<String>), String
 /// Returns an SQL condition with its literals, quoted names and parenthesized parts replaced by
 /// spaces.
 fn outside_parentheses(condition: &str) -> String {
-    let (mut depth, mut quote) = (0, None);
+    let mut depth = 0;
+    let mut quote = None;
     let visible = |letter: char| {
         match (quote, letter) {
             (Some(open), _) => quote = Some(open).filter(|open| *open != letter),

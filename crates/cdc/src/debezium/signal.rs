@@ -86,8 +86,8 @@ impl Signal {
                 return Self { id: String::new(), action: Err(why) };
             }
         };
-        let (data, text) =
-            (signal["data"].take(), |name: &str| signal[name].as_str().unwrap_or_default());
+        let data = signal["data"].take();
+        let text = |name: &str| signal[name].as_str().unwrap_or_default();
         Self { id: text("id").to_owned(), action: action(text("type"), data) }
     }
 }

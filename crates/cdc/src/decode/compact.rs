@@ -14,7 +14,10 @@ use super::event::{Envelope, Source};
 #[inline(always)]
 pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
     let mut input = JsonScanner(text);
-    let (mut op, mut source, mut before, mut after) = (None, None, None, None);
+    let mut op = None;
+    let mut source = None;
+    let mut before = None;
+    let mut after = None;
     input.object(|input, name| match name {
         "op" => once(&mut op, input.text()?),
         "before" => once(&mut before, input.nullable(JsonScanner::raw)?),
@@ -42,8 +45,8 @@ fn skip(input: &mut JsonScanner<'_>) -> Option<()> {
 
 #[inline(always)]
 fn read_source<'a>(input: &mut JsonScanner<'a>) -> Option<Source<'a>> {
-    let ([mut name, mut db, mut schema, mut table, mut pdb], [mut ts_us, mut ts_ms]) =
-        ([None; 5], [None; 2]);
+    let [mut name, mut db, mut schema, mut table, mut pdb] = [None; 5];
+    let [mut ts_us, mut ts_ms] = [None; 2];
     let text = |input: &mut JsonScanner<'a>| input.nullable(JsonScanner::text);
     let time = |input: &mut JsonScanner<'a>| input.nullable(JsonScanner::number::<i64>);
     input.object(|input, member| match member {

@@ -76,7 +76,8 @@ pub(crate) fn item(text: &str) -> Option<(Option<Cow<'_, str>>, &str)> {
         // A brace starts a second dimension.
         return (!bare.starts_with('{')).then(|| ((bare != "NULL").then(|| bare.into()), rest));
     };
-    let (mut letters, mut unescaped) = (quoted.chars(), String::new());
+    let mut letters = quoted.chars();
+    let mut unescaped = String::new();
     loop {
         match letters.next()? {
             '"' => return Some((Some(unescaped.into()), letters.as_str())),

@@ -228,7 +228,8 @@ impl Format {
             let name = format!("connector.{}.{noun}", self.connector);
             debezium(Schema::of_fields(fields.iter().cloned()), &name)
         };
-        let (prefix, schemas) = (("prefix", optional(Type::String)), self.schemas(table));
+        let prefix = ("prefix", optional(Type::String));
+        let schemas = self.schemas(table);
         let content = type_schema(&LogicalType::Binary, self.modes.as_ref()).optional(true);
         let block = own(&[prefix.clone(), ("content", content)], "Message");
         let value = [

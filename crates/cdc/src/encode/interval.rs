@@ -47,15 +47,18 @@ impl Interval {
     /// Formats the interval as ISO 8601, including the parts that are zero.
     pub(super) fn iso(self) -> String {
         let Self { years, months, days, micros } = self;
-        let (sign, size) = (if micros < 0 { "-" } else { "" }, micros.abs());
+        let sign = if micros < 0 { "-" } else { "" };
+        let size = micros.abs();
         let signed = |part: i128| if part == 0 { "0".to_owned() } else { format!("{sign}{part}") };
-        let (whole, fraction) = (size / 1_000_000 % 60, size % 1_000_000);
+        let whole = size / 1_000_000 % 60;
+        let fraction = size % 1_000_000;
         let seconds = if fraction == 0 {
             signed(whole)
         } else {
             format!("{sign}{whole}.{}", format!("{fraction:06}").trim_end_matches('0'))
         };
-        let (hours, minutes) = (signed(size / 3_600_000_000), signed(size / 60_000_000 % 60));
+        let hours = signed(size / 3_600_000_000);
+        let minutes = signed(size / 60_000_000 % 60);
         format!("P{years}Y{months}M{days}DT{hours}H{minutes}M{seconds}S")
     }
 }
@@ -64,7 +67,8 @@ fn clock(text: &str) -> Option<i128> {
     let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
     let mut fields = text.trim_start_matches('+').splitn(3, ':');
     let mut next = || fields.next()?.parse::<i128>().ok();
-    let (hours, minutes) = (next()?, next()?);
+    let hours = next()?;
+    let minutes = next()?;
     let micros = seconds(fields.next()?)?;
     Some(sign * ((hours * 60 + minutes) * 60_000_000 + micros))
 }

@@ -133,7 +133,8 @@ impl JsonEncoder {
     }
 
     fn source<R, S: SourceFields>(&mut self, change: &Change<'_, R, S>) {
-        let (json, origin) = (&mut self.json, &change.origin);
+        let json = &mut self.json;
+        let origin = &change.origin;
         let [before_sequence, after_sequence] = &self.format.layout(change.table).source;
         json.raw(&self.source_head);
         if self.time_us.replace(origin.time_us) != Some(origin.time_us) {

@@ -87,7 +87,8 @@ impl NameMode {
     /// Replaces the characters in `name` that Avro rejects, according to this mode. Dots are kept
     /// if `is_qualified` is true.
     pub(crate) fn adjust(self, name: &str, is_qualified: bool) -> String {
-        let (mut adjusted, mut is_first) = (String::with_capacity(name.len()), true);
+        let mut adjusted = String::with_capacity(name.len());
+        let mut is_first = true;
         for letter in name.chars() {
             let is_dot = is_qualified && letter == '.';
             let is_valid =

@@ -28,7 +28,9 @@ pub(crate) fn date(text: &str) -> Option<i128> {
     let (text, bc) = text.strip_suffix(" BC").map_or((text, false), |rest| (rest, true));
     let mut fields = text.splitn(3, '-').map(str::parse::<i128>);
     let mut next = || fields.next()?.ok();
-    let (year, month, day) = (next()?, next()?, next()?);
+    let year = next()?;
+    let month = next()?;
+    let day = next()?;
     let year = if bc { 1 - year } else { year };
     ((1..=12).contains(&month) && (1..=31).contains(&day)).then(|| days(year, month, day))
 }
@@ -37,7 +39,8 @@ pub(crate) fn date(text: &str) -> Option<i128> {
 pub(super) fn time(text: &str) -> Option<i128> {
     let mut fields = text.splitn(3, ':');
     let mut next = || fields.next()?.parse::<u32>().ok().map(i128::from);
-    let (hours, minutes) = (next()?, next()?);
+    let hours = next()?;
+    let minutes = next()?;
     let micros = seconds(fields.next()?)?;
     Some((hours * 60 + minutes) * 60_000_000 + micros)
 }
@@ -84,7 +87,8 @@ pub(super) fn iso_date(days: i128) -> String {
 /// trailing zeros are dropped.
 pub(super) fn iso_time(micros: i128, digits: Option<usize>) -> String {
     let micros = micros.rem_euclid(DAY);
-    let (whole, fraction) = (micros / 1_000_000, micros % 1_000_000);
+    let whole = micros / 1_000_000;
+    let fraction = micros % 1_000_000;
     let fraction = format!("{fraction:06}");
     let fraction = match digits {
         Some(digits) => fraction.get(..digits.min(6)).unwrap_or_default(),
@@ -112,7 +116,8 @@ fn days(year: i128, month: i128, day: i128) -> i128 {
 /// Converts days since 1970 to year, month and day. It is the inverse of [`days`].
 fn civil(days: i128) -> (i128, i128, i128) {
     let days = days + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let era = days.div_euclid(146_097);
+    let day_of_era = days.rem_euclid(146_097);
     let year_of_era =
         (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);

@@ -111,7 +111,8 @@ impl ValuesEncoder {
     }
 
     fn source<R, S: SourceFields>(&self, change: &Change<'_, R, S>) -> Result<Value, ValueError> {
-        let (origin, [database, schema, table]) = (&change.origin, &change.table.names);
+        let origin = &change.origin;
+        let [database, schema, table] = &change.table.names;
         let mut source = Builder::new(&self.format.schemas(change.table).source);
         let sequence = origin.sequence.map(|(first, second)| format!(r#"["{first}","{second}"]"#));
         source.text("version", Some(env!("CARGO_PKG_VERSION")));

@@ -246,7 +246,8 @@ impl RecordFactory {
         let record =
             SourceRecord { partition: None, key: None, value: None, boundary: false, ..plain };
         if self.path == RecordPath::Direct {
-            let (key, value) = (json(&key, self.has_schemas[0]), json(&value, self.has_schemas[1]));
+            let key = json(&key, self.has_schemas[0]);
+            let value = json(&value, self.has_schemas[1]);
             return SourceRecord { key, value, ..record };
         }
         let values = RecordValues { key, value, headers: Vec::new() };

@@ -140,7 +140,8 @@ impl TopicRegistry {
     /// # Errors
     /// When Kafka would reject the name, or it is reserved or belongs to another table.
     pub fn claim(&mut self, table: &str, wanted: &str) -> Result<Arc<str>, TopicError> {
-        let (is_debezium, topic) = (self.rule == TopicRule::Debezium, self.valid_name(wanted));
+        let is_debezium = self.rule == TopicRule::Debezium;
+        let topic = self.valid_name(wanted);
         let error = |reason| TopicError { table: table.into(), topic: topic.to_string(), reason };
         if topic.len() > MAX_NAME_BYTES || ["", ".", ".."].contains(&&*topic) {
             return Err(error(format!(

@@ -142,7 +142,8 @@ impl Test<'_> {
     }
 
     fn check_type(self) -> Result<(), Doubt> {
-        let (kind, value) = (Comparison::of(self.column), self.operand.value);
+        let kind = Comparison::of(self.column);
+        let value = self.operand.value;
         let is_comparable = || kind.order(&"0".into(), value).is_some();
         match kind {
             Comparison::Boolean if value.is_number() && self.is_in(Family::Postgres) => {
@@ -209,7 +210,8 @@ impl Test<'_> {
 
     fn check_timestamp(self) -> Result<(), Doubt> {
         let valid = Doubt::Operand("a date or time such as 2026-07-13 or 2026-07-13 06:00:00");
-        let (text, is_collated) = (self.text(), self.is_in(Family::Collated));
+        let text = self.text();
+        let is_collated = self.is_in(Family::Collated);
         match text {
             "infinity" | "-infinity" => return require(!is_collated, valid),
             "0000-00-00" | "0000-00-00 00:00:00" => return require(is_collated, valid),
@@ -261,7 +263,8 @@ impl Test<'_> {
             let literal = label.replace('\\', r"\\").replace('\'', "''");
             ['(', ','].iter().any(|before| declared.contains(&format!("{before}'{literal}'")))
         };
-        let (text, labels) = (self.text(), self.facts.map_or(&[][..], |facts| &facts.labels));
+        let text = self.text();
+        let labels = self.facts.map_or(&[][..], |facts| &facts.labels);
         let is_label = match declared.split_once('(').map(|(name, _)| name) {
             Some("enum") => is_declared(text),
             Some("set") => text.is_empty() || text.split(',').all(is_declared),

@@ -64,7 +64,8 @@ impl Comparison {
 
     /// Orders `value` relative to `operand`. Returns `None` if they cannot be compared.
     pub(super) fn order(self, value: &Value, operand: &Value) -> Option<Ordering> {
-        let (left, right) = (text(value)?, text(operand)?);
+        let left = text(value)?;
+        let right = text(operand)?;
         // MySQL's TRUE is the number 1.
         let number = operand.as_bool().map_or(right, |flag| if flag { "1" } else { "0" });
         let numbers = |left: &str| Some(Decimal::parse(left)?.compare(&Decimal::parse(number)?));

@@ -202,7 +202,8 @@ impl Rules {
         }
         let tables = existing(tables);
         let warning = |table: &&DescribedTable| {
-            let (name, aliases) = (table.description.table.as_str(), Some(&table.aliases));
+            let name = table.description.table.as_str();
+            let aliases = Some(&table.aliases);
             let is_excluded = rules(Action::Exclude).any(|(_, Rule { filter, .. })| {
                 !filter.object_names.is_empty() && filter.names(Some(name), aliases) == Match::Yes
             });
@@ -508,7 +509,8 @@ fn compare(one: &Value, other: &Value) -> Match {
     if one.is_null() || other.is_null() || (one.is_string() && other.is_string()) {
         return (one == other).into();
     }
-    let (one, other) = (plain(one), plain(other));
+    let one = plain(one);
+    let other = plain(other);
     if one == other {
         return Match::Yes;
     }

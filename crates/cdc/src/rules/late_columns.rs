@@ -34,7 +34,8 @@ fn late_names(versions: &[&TableDescription]) -> BTreeMap<String, LateName> {
     let position = |table: &TableDescription, id: &String| {
         table.columns.iter().position(|column| column.id.as_ref() == Some(id))
     };
-    let (mut late, mut meanings) = (BTreeMap::new(), BTreeMap::new());
+    let mut late = BTreeMap::new();
+    let mut meanings = BTreeMap::new();
     for (index, version) in versions.iter().enumerate() {
         for (name, id) in version.columns.iter().filter_map(|it| Some((&it.name, it.id.as_ref()?)))
         {
@@ -233,7 +234,8 @@ mod tests {
 
     #[test]
     fn a_late_column_matters_while_readers_have_earlier_rows() {
-        let (late, rules) = (history(&["1=a", "1=zone"]), rules());
+        let late = history(&["1=a", "1=zone"]);
+        let rules = rules();
         let column = late.suspects(&rules, Some(&BTreeSet::new())).remove(0);
         let stale_and_warns = |trail: &RowVersions| {
             [column.stale_table(Some(trail)).is_some(), column.warning(Some(trail)).is_some()]

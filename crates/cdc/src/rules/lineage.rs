@@ -147,7 +147,8 @@ impl Lineage {
     /// Adds the next table description from the schema topic, and derives the former names of its
     /// table and columns.
     pub fn add(&mut self, description: Arc<TableDescription>) {
-        let (name, identity) = (description.table.clone(), description.identity.clone());
+        let name = description.table.clone();
+        let identity = description.identity.clone();
         for parent in &identity.parents {
             if let Some(id) = &parent.id {
                 self.parent_names.entry(id.clone()).or_default().insert(parent.table.clone());
@@ -403,7 +404,8 @@ impl Version {
         if relation != Relation::SameTree {
             self.tables.extend(earlier.tables.iter().cloned());
         }
-        let (old, new) = (&earlier.description, &self.description);
+        let old = &earlier.description;
+        let new = &self.description;
         let origins: Vec<Option<usize>> =
             (0..self.columns.len()).map(|index| origin(earlier, self, index, relation)).collect();
         let is_accounted_for = |index: usize, column: &Column| {

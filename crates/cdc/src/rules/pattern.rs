@@ -3,7 +3,8 @@
 /// Returns true if the whole name matches the pattern, ignoring case. `*` matches any text.
 pub(super) fn fits(pattern: &str, name: &str) -> bool {
     // Use upper case, because the lower case of a Greek sigma depends on the following character.
-    let (pattern, name) = (pattern.to_uppercase(), name.to_uppercase());
+    let pattern = pattern.to_uppercase();
+    let name = name.to_uppercase();
     let mut parts = pattern.split('*');
     let (Some(head), Some(tail)) = (parts.next(), parts.next_back()) else {
         return pattern == name;

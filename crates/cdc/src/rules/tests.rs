@@ -45,7 +45,8 @@ fn decide(filter: &Value, source_type: &str, mut envelope: Value) -> Option<bool
         count: None,
         repeats_from_us: None,
     };
-    let (value, headers) = (envelope.to_string(), [(HW_HEADER.to_owned(), hw.encode().into())]);
+    let value = envelope.to_string();
+    let headers = [(HW_HEADER.to_owned(), hw.encode().into())];
     let mut change = ChangeEvent::decode(0, None, Some(value.as_bytes()), &headers).unwrap();
     change.states.unchanged.extend(envelope["unchanged"].as_str().map(str::to_owned));
     let aliases = orders(source_type).aliases;
@@ -241,7 +242,8 @@ fn a_mask_hides_generated_copies_whole_also_in_versions_that_lack_the_inputs() {
     let mut inputs = Inputs::default();
     inputs.add(names.get(1), &names[..1]);
     inputs.add(names.get(2), &names[1..2]);
-    let (mut history, mut lineage) = (SchemaHistory::default(), Lineage::default());
+    let mut history = SchemaHistory::default();
+    let mut lineage = Lineage::default();
     lineage.add(history.resolve("s.t", seen.clone(), ("1", 0)).description);
     // The last three steps read the log again.
     for (position, version) in [("3", 2), ("2", 1), ("3", 2), ("4", 2)] {

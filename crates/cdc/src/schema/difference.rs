@@ -248,12 +248,14 @@ fn is_same_place(old: &Parent, new: &Parent) -> bool {
 fn departures(before: &TableDescription, after: &TableDescription) -> Vec<SchemaAction> {
     let TableIdentity { dropped_columns, hidden, .. } = &after.identity;
     let is_dropped = |id: Option<&String>| id.is_some_and(|id| dropped_columns.contains(id));
-    let (mut dropped, mut removed) = (Vec::new(), Vec::new());
+    let mut dropped = Vec::new();
+    let mut removed = Vec::new();
     for old in &before.columns {
         if after.columns.iter().any(|new| is_same_column(old, new)) {
             continue;
         }
-        let (id, name) = (old.id.clone(), old.name.clone());
+        let id = old.id.clone();
+        let name = old.name.clone();
         if is_dropped(id.as_ref()) {
             dropped.push(SchemaAction::ColumnDropped { id, name });
             continue;
@@ -275,26 +277,34 @@ fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
         after.iter().filter_map(|new| Some((before.get(earlier(new)?)?, new))).collect();
     let mut actions = Vec::new();
     for (old, new) in kept.iter().filter(|(old, new)| old.name != new.name) {
-        let (id, from, to) = (new.id.clone(), old.name.clone(), new.name.clone());
+        let id = new.id.clone();
+        let from = old.name.clone();
+        let to = new.name.clone();
         actions.push(SchemaAction::ColumnRenamed { id, from, to });
     }
     for (old, new) in kept.iter().filter(|(old, new)| type_of(old) != type_of(new)) {
-        let (from, to) = (old.source_type.clone(), new.source_type.clone());
-        let (id, name) = (new.id.clone(), new.name.clone());
+        let from = old.source_type.clone();
+        let to = new.source_type.clone();
+        let id = new.id.clone();
+        let name = new.name.clone();
         actions.push(SchemaAction::ColumnRetyped { id, name, from, to });
     }
     for (_, new) in kept.iter().filter(|(old, new)| old.nullable != new.nullable) {
-        let (id, name) = (new.id.clone(), new.name.clone());
+        let id = new.id.clone();
+        let name = new.name.clone();
         actions.push(SchemaAction::NullabilityChanged { id, name, nullable: new.nullable });
     }
     for new in after.iter().filter(|new| earlier(new).is_none()) {
-        let (id, name, source_type) = (new.id.clone(), new.name.clone(), new.source_type.clone());
+        let id = new.id.clone();
+        let name = new.name.clone();
+        let source_type = new.source_type.clone();
         actions.push(SchemaAction::ColumnAdded { id, name, source_type });
     }
     let key = |columns: &[Column]| -> Vec<String> {
         columns.iter().filter(|column| column.key).map(|column| column.name.clone()).collect()
     };
-    let (from, to) = (key(before), key(after));
+    let from = key(before);
+    let to = key(after);
     let kept_key = kept.iter().filter(|(old, new)| old.key && new.key).count();
     if kept_key != from.len() || kept_key != to.len() {
         actions.push(SchemaAction::KeyChanged { from, to });

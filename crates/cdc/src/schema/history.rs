@@ -362,7 +362,8 @@ fn in_force(versions: &[Arc<TableDescription>], at: At<'_>) -> Option<Arc<TableD
 }
 
 fn fits(known: &TableDescription, table: &str, seen: &ObservedColumns) -> bool {
-    let (stored, observed) = (&known.identity, &seen.identity);
+    let stored = &known.identity;
+    let observed = &seen.identity;
     let same = |(known, column): (&Column, &Column)| {
         (column.id.is_none() || known.id == column.id)
             && (known.key == column.key || !seen.keys_certain)

@@ -69,7 +69,8 @@ struct Script<'a> {
 
 impl Script<'_> {
     fn add(&mut self, action: &SchemaAction) {
-        let (dialect, table) = (self.dialect, self.table.clone());
+        let dialect = self.dialect;
+        let table = self.table.clone();
         match action {
             SchemaAction::TableCreated => self.create_table(),
             SchemaAction::TableRenamed { from } => self.rename_table(from, &self.change.table),
@@ -126,7 +127,8 @@ impl Script<'_> {
     }
 
     fn create_table(&mut self) {
-        let (dialect, columns) = (self.dialect, &self.change.columns);
+        let dialect = self.dialect;
+        let columns = &self.change.columns;
         let mut parts: Vec<String> =
             columns.iter().map(|column| column_definition(dialect, column)).collect();
         let key = columns.iter().filter(|column| column.key).map(|column| &column.name);
@@ -139,7 +141,8 @@ impl Script<'_> {
 
     fn rename_table(&mut self, from: &str, to: &str) {
         let dialect = self.dialect;
-        let (old, new) = (name_parts(from), name_parts(to));
+        let old = name_parts(from);
+        let new = name_parts(to);
         let mut current = quote_table(dialect, from);
         let ([.., old_schema, old_name], [.., schema, name], false) =
             (&old[..], &new[..], dialect == Dialect::MySql)
@@ -189,7 +192,8 @@ impl Script<'_> {
 
 /// Returns the `ALTER TABLE` clause that adds a column, or changes its type or nullability.
 fn column_clause(dialect: Dialect, action: &SchemaAction, column: &Column) -> String {
-    let (name, definition) = (dialect.quote(&column.name), column_definition(dialect, column));
+    let name = dialect.quote(&column.name);
+    let definition = column_definition(dialect, column);
     match (action, dialect) {
         (SchemaAction::ColumnAdded { .. }, Dialect::Postgres | Dialect::MySql) => {
             format!("ADD COLUMN {definition}")

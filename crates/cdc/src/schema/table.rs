@@ -204,7 +204,9 @@ impl TableSchema {
         columns: Vec<ColumnSchema>,
         key: Key,
     ) -> Self {
-        let (names, json, connect) = (names.map(str::to_owned), OnceLock::new(), OnceLock::new());
+        let names = names.map(str::to_owned);
+        let json = OnceLock::new();
+        let connect = OnceLock::new();
         Self { names, topic, version, columns, key, is_binlog: false, json, connect }
     }
 

@@ -106,7 +106,8 @@ fn a_description_without_ids_gets_them_without_a_change() {
 #[test]
 fn only_a_proved_drop_is_reported_as_a_drop() {
     let first = |after| change(seen("T", "1=id 2=b"), after).unwrap().actions.remove(0);
-    let (id, name) = (Some("2".to_owned()), "b".to_owned());
+    let id = Some("2".to_owned());
+    let name = "b".to_owned();
     let dropped = SchemaAction::ColumnDropped { id: id.clone(), name: name.clone() };
     assert_eq!(first(dropping(seen("T", "1=id 3=b"), "2")), dropped);
     let removed = SchemaAction::ColumnRemoved { id, name, reason: RemovalReason::Unproven };
@@ -155,7 +156,8 @@ fn a_renamed_key_column_is_no_change_of_the_key() {
 #[test]
 fn a_partition_is_attached_renamed_with_its_parent_and_detached() {
     let under = |parent: &str| {
-        let (from, to) = (vec![Limit::Min], vec![Limit::Value("9".to_owned())]);
+        let from = vec![Limit::Min];
+        let to = vec![Limit::Value("9".to_owned())];
         let bounds = Some(Bounds::Range { columns: vec!["id".to_owned()], from, to });
         let mut observed = seen("T", "1=id");
         observed.identity.parents =

@@ -136,8 +136,9 @@ impl<P, C, R> Chunk<P, C, R> {
             marked(&mut progress, SnapshotEdge::Begin)
         });
         let chunk = Arc::new((progress.clone(), self.table.clone(), self.order.clone()));
-        let (first, is_scoped, is_new) =
-            (progress.records, progress.is_scoped(), progress.is_untouched());
+        let first = progress.records;
+        let is_scoped = progress.is_scoped();
+        let is_new = progress.is_untouched();
         self.advance(&mut progress);
         progress.records += self.rows.len() as u64;
         let after_rows = progress.records;

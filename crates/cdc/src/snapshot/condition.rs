@@ -16,7 +16,9 @@ pub fn check_condition(condition: &str) -> Result<(), &'static str> {
     if condition.trim().is_empty() || condition.len() > MAX_CONDITION_BYTES {
         return Err("is empty or longer than 4000 bytes");
     }
-    let (mut depth, mut quote, mut before) = (0_u32, None, ' ');
+    let mut depth = 0_u32;
+    let mut quote = None;
+    let mut before = ' ';
     // A cast is not a bind variable.
     for letter in condition.replace("::", "  ").chars() {
         match (quote, before, letter) {

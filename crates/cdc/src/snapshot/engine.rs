@@ -98,7 +98,9 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
             (configured, asked) => configured.or(asked).map(str::to_owned),
         };
         let after = ahead.frontier(&table, &order).map(<[String]>::to_vec);
-        let (rows, max_rows, bytes) = (Vec::new(), self.rows, 0);
+        let rows = Vec::new();
+        let max_rows = self.rows;
+        let bytes = 0;
         Chunk {
             table,
             until,

@@ -129,7 +129,8 @@ impl Progress {
         let of = self.scope.as_ref().map_or("all tables".to_owned(), |scope| scope.join(", "));
         let state = if self.paused { "is paused" } else { "is running" };
         let at = begun.first().map(|(table, _)| format!(", and {table} is in progress"));
-        let (done, at) = (done.len(), at.unwrap_or_default());
+        let done = done.len();
+        let at = at.unwrap_or_default();
         self.is_running()
             .then(|| format!("A snapshot of {of} {state}: {done} tables are complete{at}."))
     }
@@ -227,7 +228,8 @@ impl Progress {
 
     /// Records that `table` was delivered up to the row whose sort key is `frontier`.
     pub(super) fn reach(&mut self, table: &str, order: &[String], frontier: &[String]) {
-        let (by, frontier) = (Some(order.to_vec()), frontier.to_vec());
+        let by = Some(order.to_vec());
+        let frontier = frontier.to_vec();
         self.tables.insert(table.to_owned(), TableProgress { done: false, by, frontier });
     }
 
@@ -259,7 +261,8 @@ mod tests {
 
     #[test]
     fn frontier_applies_only_to_its_own_order() {
-        let (id, mut snapshot) = (["ID".to_owned()], Progress::default());
+        let id = ["ID".to_owned()];
+        let mut snapshot = Progress::default();
         snapshot.begin(None, None);
         snapshot.reach("A.B", &id, &["7".to_owned()]);
         let read = Progress::read(Some(&snapshot.write())).unwrap();

@@ -319,7 +319,8 @@ impl Output {
             }
         };
         let (before, after) = change.op.images();
-        let (row, name) = (after.or(before), table_name(table));
+        let row = after.or(before);
+        let name = table_name(table);
         let key = row.and_then(|row| self.key(table, row));
         let shown =
             key.as_deref().map_or("unknown".into(), |key| row_data(String::from_utf8_lossy(key)));

@@ -112,7 +112,8 @@ impl<I: Eq + Hash> Journal<I> {
         );
         let mut journal =
             Self { epoch, sequence, current: HashMap::new(), obsolete: VecDeque::new() };
-        let (mut entries, epoch) = (Vec::new(), journal.epoch_text());
+        let mut entries = Vec::new();
+        let epoch = journal.epoch_text();
         for (number, value) in records.0 {
             match value.filter(|value| value.epoch == epoch && number <= sequence) {
                 Some(value) => {

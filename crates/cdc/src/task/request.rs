@@ -65,8 +65,9 @@ pub fn cancellation(prefix: &str) -> Outcome {
 fn signal(prefix: &str, mut signal: Value, mut answer: Value) -> Outcome {
     let id = Generation::mint().to_string();
     (signal["id"], answer["request"]) = (id.as_str().into(), id.as_str().into());
-    let (topic, key, value) =
-        (signals_topic(prefix), prefix.to_owned().into(), signal.to_string().into());
+    let topic = signals_topic(prefix);
+    let key = prefix.to_owned().into();
+    let value = signal.to_string().into();
     Outcome { writes: vec![ActionWrite::Record { topic, key, value }], answer }
 }
 

@@ -68,7 +68,8 @@ impl Search {
         position: String,
         generation: Generation,
     ) -> Self {
-        let (topic, names) = (Arc::clone(table.topic()), Some(table.names.clone()));
+        let topic = Arc::clone(table.topic());
+        let names = Some(table.names.clone());
         let server = topics.server.clone();
         Self {
             is_shared: topics.is_shared(&topic),
@@ -92,7 +93,8 @@ impl Search {
     ///
     /// The connector must not write to the topic during the search.
     pub async fn run(self, store: Arc<dyn TaskStore>, found: mpsc::Sender<Vanished>) {
-        let (hasher, mut shares) = (RandomState::new(), vec![(0_u64, 1_u64)]);
+        let hasher = RandomState::new();
+        let mut shares = vec![(0_u64, 1_u64)];
         while let Some((share, of)) = shares.pop() {
             let is_in_share = |key: &Bytes| hasher.hash_one(payload(key)) % of == share;
             match self.pass(store.as_ref(), is_in_share).await {
@@ -115,7 +117,9 @@ impl Search {
         store: &dyn TaskStore,
         is_in_share: impl Fn(&Bytes) -> bool + Send + Sync,
     ) -> Result<Option<Vec<(i32, Bytes)>>, ConnectorError> {
-        let (mut seen, mut bytes, mut vanished) = (HashSet::new(), 0, Vec::new());
+        let mut seen = HashSet::new();
+        let mut bytes = 0;
+        let mut vanished = Vec::new();
         let mut delivered = HashSet::new();
         let mut take = |record: LoggedRecord, header: Option<Bytes>| {
             let Some(key) = record.key.filter(&is_in_share) else {
@@ -242,7 +246,8 @@ mod tests {
 
     #[test]
     fn a_record_belongs_to_the_table_that_its_envelope_names() {
-        let (mysql, other) = (search(["a.b", "", "c"], &["old"]), search(["d", "s", "t"], &[]));
+        let mysql = search(["a.b", "", "c"], &["old"]);
+        let other = search(["d", "s", "t"], &[]);
         for (search, connector, names, is_own) in [
             (&mysql, "mysql", r#""db":"a.b","table":"c""#, true),
             (&mysql, "mysql", r#""db":"a","table":"b.c""#, false),
@@ -264,7 +269,8 @@ mod tests {
 
     #[test]
     fn a_record_that_names_no_table_is_kept_if_it_may_be_another_tables() {
-        let (names, avro) = (["d", "s", "t"], [0, 0, 0, 0, 7, 2, 4]);
+        let names = ["d", "s", "t"];
+        let avro = [0, 0, 0, 0, 7, 2, 4];
         assert!(search(names, &["own"]).is_own(&avro));
         assert!(!search(names, &["old"]).is_own(&avro));
         assert!(!search(names, &[]).is_own(br#"{"id":1,"source":"web"}"#));

@@ -52,7 +52,8 @@ impl Store for FileStore {
 
     async fn save(&mut self, checkpoint: &Checkpoint) -> Result<(), Error> {
         checkpoint.taken_unless(self.load(&checkpoint.scope).await? == checkpoint.previous)?;
-        let (path, pos) = (self.path(&checkpoint.scope), checkpoint.pos.clone());
+        let path = self.path(&checkpoint.scope);
+        let pos = checkpoint.pos.clone();
         let saved = tokio::task::spawn_blocking(move || replace(&path, &pos));
         saved.await.map_err(failed)?.map_err(failed)
     }

@@ -228,9 +228,10 @@ impl Hw {
     /// # Ok::<(), highwater_connector::HwError>(())
     /// ```
     pub fn record_id_text(&self) -> String {
-        let (mut text, generation) =
-            (String::with_capacity(self.position.len() + 48), self.generation.digits());
-        let (mut index, mut part) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let mut text = String::with_capacity(self.position.len() + 48);
+        let generation = self.generation.digits();
+        let mut index = itoa::Buffer::new();
+        let mut part = itoa::Buffer::new();
         text.extend([
             str::from_utf8(&generation).unwrap_or_default(),
             ":",

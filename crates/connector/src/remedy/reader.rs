@@ -225,7 +225,9 @@ pub fn verbs() -> impl Iterator<Item = &'static str> {
 
 /// Splits a remedy into its prose and the parts that can be pasted.
 pub fn pieces(text: &str) -> Vec<Piece<'_>> {
-    let (mut pieces, mut prose, mut rest) = (Vec::new(), text, text);
+    let mut pieces = Vec::new();
+    let mut prose = text;
+    let mut rest = text;
     while let Some(letter) = rest.chars().next() {
         let earlier = before(text, rest);
         let starts_word = earlier.is_empty() || earlier.ends_with([' ', '(', '\n']);
@@ -284,7 +286,8 @@ fn next_word(text: &str) -> Option<Parsed<'_, String>> {
     }
     // Inside the worker, a row's ID still has its marks.
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:=@,+⟦⟧".contains(letter);
-    let (mut value, mut rest) = (String::new(), start);
+    let mut value = String::new();
+    let mut rest = start;
     loop {
         let (part, after) = if let Some(quoted) = rest.strip_prefix('\'') {
             quoted.split_once('\'')?
@@ -346,7 +349,8 @@ fn sql<'a>(earlier: &str, text: &'a str) -> Option<Parsed<'a, Piece<'a>>> {
 /// Returns the text after the statement with which `text` starts.
 fn after_statement(text: &str) -> Option<&str> {
     SQL_VERBS.iter().find(|verb| text.starts_with(**verb))?;
-    let (mut rest, mut depth) = (text, 0_usize);
+    let mut rest = text;
+    let mut depth = 0_usize;
     while let Some(letter) = rest.chars().next() {
         let starts_with_any = |texts: &[&str]| texts.iter().any(|text| rest.starts_with(*text));
         if depth == 0 && (rest == "." || starts_with_any(&SQL_ENDS)) {

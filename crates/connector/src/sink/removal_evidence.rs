@@ -1,4 +1,4 @@
-//! The worker's knowledge that bears on whether a sink may remove rows of a copy (rule R13).
+//! The worker's evidence on whether a sink may remove rows of a copy (rule R13).
 
 use async_trait::async_trait;
 

@@ -50,7 +50,8 @@ impl Submission {
                 |kind: &str, key: &str| with_unix_newlines(text(fields, &format!("{kind}:{key}")));
             let (key, change) = match name.split_once(':') {
                 Some(("value", key)) => {
-                    let (typed, password) = (field("value", key), field("password", key));
+                    let typed = field("value", key);
+                    let password = field("password", key);
                     if !password.is_empty() {
                         (key, Some(submission.with_password(key, &typed, &password).into()))
                     } else if typed == field("shown", key) {

@@ -32,7 +32,8 @@ fn difference(
     fields: &Fields,
     destination: &str,
 ) -> Result<Option<SelectionEdit>, &'static str> {
-    let (ticked, mut edit) = (ticked(listed, fields), SelectionEdit::default());
+    let ticked = ticked(listed, fields);
+    let mut edit = SelectionEdit::default();
     if ticked == *listed {
         return Ok(None);
     } else if !ticked.tables.iter().any(|table| table.is_selected) {
@@ -74,7 +75,8 @@ pub(super) fn addition(
     let form = forms.iter().find(|form| form.name == text(fields, "kind"));
     let form = form.ok_or("no kind of destination is chosen")?;
     let own = |part: &str| text(fields, &format!("{}_{part}", form.name)).to_owned();
-    let (name, url) = (text(fields, "destination").trim(), own("url").trim().to_owned());
+    let name = text(fields, "destination").trim();
+    let url = own("url").trim().to_owned();
     if name.is_empty() {
         return Err("the destination has no name");
     } else if form.url.is_some() && url.is_empty() {

@@ -135,7 +135,8 @@ fn show_form(
 }
 
 async fn plan(Extension(drafts): SharedDrafts, visit: Visit) -> Page {
-    let (action, id) = (visit.field("action"), visit.field("draft"));
+    let action = visit.field("action");
+    let id = visit.field("draft");
     if action == "remove" {
         let request = form::removal(&visit.fields);
         let plan = visit.post(&path(&visit, "edit"), &request).await?;

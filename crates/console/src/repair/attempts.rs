@@ -27,7 +27,8 @@ async fn render(visit: &Visit, status: StatusCode, outcome: Value) -> Page {
     let mut data = heading(visit, "attempts").await?;
     // Each refresh would otherwise log a denied request.
     let may_read = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
-    let (mut attempts, mut failures) = (Vec::new(), Vec::new());
+    let mut attempts = Vec::new();
+    let mut failures = Vec::new();
     if may_read {
         let tasks = visit.get(&connect(visit, "status")).await?;
         for task in items(&tasks["tasks"]) {

@@ -171,7 +171,8 @@ async fn patch(visit: &Visit, settings: Value) -> Result<Value, Failure> {
 async fn skip(visit: &Visit, row: &str) -> Result<Value, Failure> {
     // Other users see a mask instead of the row and the list, and must not store that mask.
     if !sees_row_data(&visit.pass) {
-        let (what, remedy) = ("skipping a row needs the admin role", "ask an administrator");
+        let what = "skipping a row needs the admin role";
+        let remedy = "ask an administrator";
         return Err(visit.fail(StatusCode::FORBIDDEN, "HTTP_NOT_ALLOWED", what, remedy));
     }
     let invalid = |what: &str, remedy: &str| {

@@ -107,7 +107,8 @@ impl Draft {
 
     /// Takes over a form's URL and secret. `is_password` tells whether the secret replaces the URL's.
     fn read_login(&mut self, form: &str, is_password: bool, fields: &Map<String, Value>) {
-        let (field, secret) = (format!("{form}_url"), format!("{form}_secret"));
+        let field = format!("{form}_url");
+        let secret = format!("{form}_secret");
         if fields.contains_key(&field) {
             let has_new_password = is_password && !text(fields, &secret).is_empty();
             let url = unmasked(text(fields, &field).trim(), self.url(form), has_new_password);
@@ -140,7 +141,8 @@ impl Draft {
             self.excluded_columns = names("excluded_columns");
             return;
         };
-        let (mut tables, mut excluded) = (Vec::new(), Vec::new());
+        let mut tables = Vec::new();
+        let mut excluded = Vec::new();
         for (row, table) in catalog.iter().enumerate() {
             if fields.contains_key(&format!("t{row}")) {
                 tables.push(plain(&table["argument"]));
@@ -275,7 +277,8 @@ fn masked(url: &str) -> String {
 /// Puts the password of the `earlier` URL back in place of its mask in the `typed` one. If the user
 /// has also typed a new password, removes the mask instead, because a URL's password would win.
 fn unmasked(typed: &str, earlier: &str, has_new_password: bool) -> String {
-    let (shown, login) = (masked(earlier), format!(":{MASK}@"));
+    let shown = masked(earlier);
+    let login = format!(":{MASK}@");
     if has_new_password && typed.contains(&login) {
         return typed.replacen(&login, "@", 1);
     } else if typed == shown {

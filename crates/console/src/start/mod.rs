@@ -80,7 +80,8 @@ async fn submit(Extension(drafts): Extension<Arc<Drafts<Draft>>>, visit: Visit) 
         visit.call(Method::POST, Action::Create.path(), None).await?;
     }
     let noticed = |notice| Feedback { notice: Some(notice), ..Feedback::default() };
-    let (id, step) = (visit.field("draft"), Step::named(visit.field("step")));
+    let id = visit.field("draft");
+    let step = Step::named(visit.field("step"));
     let (id, mut draft) = match drafts.find(id, &visit.owner, Instant::now()) {
         Some(draft) if step != Step::Source && !draft.has_revision(visit.field("revision")) => {
             return Ok(render(&visit, id, &draft, noticed(OUTDATED)));

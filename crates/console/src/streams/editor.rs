@@ -107,7 +107,8 @@ impl Editor<'_> {
 
     /// Stores the stream, and returns the address of its page.
     async fn save(&mut self) -> Result<String, Failure> {
-        let (visit, config) = (self.visit, self.config()?);
+        let visit = self.visit;
+        let config = self.config()?;
         if self.stored.is_null() {
             let name = &self.form.name;
             if name.is_empty() {
@@ -116,7 +117,8 @@ impl Editor<'_> {
             visit.call(Method::POST, &strict(name), Some(config)).await?;
             return Ok(format!("/console/streams/{}?done=create", segment(name)));
         }
-        let (name, current) = (visit.param("name"), version_of(&self.stored));
+        let name = visit.param("name");
+        let current = version_of(&self.stored);
         if self.version != current {
             self.version = current;
             let what = format!("stream {name} has changed since this form was opened");
@@ -136,7 +138,8 @@ impl Editor<'_> {
 
     /// Returns what the form's stream would deliver, or why that is not known.
     async fn preview(&self) -> Value {
-        let (visit, topic) = (self.visit, self.topic());
+        let visit = self.visit;
+        let topic = self.topic();
         if topic.is_empty() {
             return json!({ "needs": "topic" });
         }

@@ -57,7 +57,8 @@ impl TestForm {
     }
 
     fn add_to(&self, conditions: &mut Value) -> Result<(), String> {
-        let (column, value) = (self.column.trim(), self.value.trim());
+        let column = self.column.trim();
+        let value = self.value.trim();
         if column.is_empty() {
             return if value.is_empty() {
                 Ok(())

@@ -29,7 +29,8 @@ impl Kind {
     }
 
     pub(super) fn parse_list(self, list: &str) -> Result<Vec<Value>, String> {
-        let (mut is_quoted, mut is_escaped) = (false, false);
+        let mut is_quoted = false;
+        let mut is_escaped = false;
         let is_separator = |letter: char| {
             is_quoted ^= letter == '"' && !is_escaped;
             is_escaped = is_quoted && letter == '\\' && !is_escaped;

@@ -202,7 +202,8 @@ impl Draft {
         class: &str,
         settings: Settings,
     ) -> Result<Map<String, Value>, CommandError> {
-        let (name, stored) = (&self.sink, self.stored_sink.as_ref());
+        let name = &self.sink;
+        let stored = self.stored_sink.as_ref();
         if stored.is_some_and(|stored| {
             stored["topics"] != self.trail || target.sink_match(stored) != SinkMatch::Exact
         }) {

@@ -137,7 +137,8 @@ impl Narrowing {
         table: &Listed,
         columns: &[Column],
     ) -> Result<(), CommandError> {
-        let (names, known) = (names_of(table), self.hidden_columns(&qualified(&table.name)));
+        let names = names_of(table);
+        let known = self.hidden_columns(&qualified(&table.name));
         let (hidden, written): (Vec<_>, Vec<_>) = columns.iter().partition(|column| {
             known.contains(&column.name) || self.0.selection().excludes_column(&names, &column.name)
         });

@@ -41,7 +41,9 @@ pub fn is_bookkeeping(table: &str) -> bool {
 pub fn selected(config: &Value, tables: &[Listed]) -> Result<Vec<Listed>, CommandError> {
     let [databases, schemas, names] =
         ["database", "schema", "table"].map(|it| name_filter(config, it));
-    let (databases, schemas, names) = (databases?, schemas?, names?);
+    let databases = databases?;
+    let schemas = schemas?;
+    let names = names?;
     let accepts = |name: &TableName| {
         databases.accepts(&name.schema)
             && schemas.accepts(&name.schema)
@@ -54,7 +56,8 @@ pub fn selected(config: &Value, tables: &[Listed]) -> Result<Vec<Listed>, Comman
     let engine =
         if databases.include.is_empty() { filter::Engine::Postgres } else { filter::Engine::MySql };
     let is_selected = |table: &&Listed| {
-        let (name, mut lineage) = (&table.name, table.ancestors.iter().chain([&table.name]));
+        let name = &table.name;
+        let mut lineage = table.ancestors.iter().chain([&table.name]);
         let work = WorkTable::recognize(engine, &name.schema, &name.table);
         let is_left_out = work.is_some_and(|it| it.original.is_none())
             || is_bookkeeping(&name.table)

@@ -116,7 +116,8 @@ impl Narrowing {
             return tables;
         }
         // A partitioned table may have no description, but its partitions know its former names.
-        let (mut with_selected, mut with_others) = (BTreeSet::new(), BTreeSet::new());
+        let mut with_selected = BTreeSet::new();
+        let mut with_others = BTreeSet::new();
         for table in tables.iter().filter(|table| !table.is_partitioned) {
             let parents =
                 if self.selects_listed(table) { &mut with_selected } else { &mut with_others };

@@ -36,7 +36,8 @@ pub struct Watch<'a> {
 impl<'a> Watch<'a> {
     /// Returns a watch on a connector that does not exist yet.
     pub const fn new(api: &'a dyn Server, name: &'a str) -> Self {
-        let (timeout, retry_timeout) = (Duration::from_secs(30), Duration::from_secs(3));
+        let timeout = Duration::from_secs(30);
+        let retry_timeout = Duration::from_secs(3);
         Self { api, name, stale: Vec::new(), timeout, retry_timeout }
     }
 
@@ -70,8 +71,10 @@ impl<'a> Watch<'a> {
     /// Waits until the connector's tasks run, fail, or are paused or stopped, and returns the
     /// status. Returns `None` on a timeout.
     pub async fn settled(&self) -> Result<Option<Value>, CommandError> {
-        let (began, mut progress) = (Instant::now(), self.api.operator().progress());
-        let (mut running, mut retrying) = (None, None);
+        let began = Instant::now();
+        let mut progress = self.api.operator().progress();
+        let mut running = None;
+        let mut retrying = None;
         loop {
             let status = self.status().await?;
             let is_stale = |part: &Value| {
@@ -102,7 +105,8 @@ impl<'a> Watch<'a> {
 
     /// Returns the error for tasks that have not settled.
     pub fn timed_out(&self) -> CommandError {
-        let (name, seconds) = (self.name, self.timeout.as_secs());
+        let name = self.name;
+        let seconds = self.timeout.as_secs();
         let what = format!("connector {name} has not started within {seconds} s");
         CommandError::new(Exit::Failed, "CONNECTOR_NOT_RUNNING", what)
             .kept("the change was made, and the server continues to start the connector")

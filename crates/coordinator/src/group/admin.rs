@@ -67,8 +67,8 @@ impl GroupRegistry {
     pub fn list(&self, request: &ListGroupsRequest) -> Result<Vec<ListedGroup>, ErrorCode> {
         let state = self.state.lock();
         state.check_ready()?;
-        let (types, states) =
-            (Filter::of(&request.types_filter), Filter::of(&request.states_filter));
+        let types = Filter::of(&request.types_filter);
+        let states = Filter::of(&request.states_filter);
         if !types.wants(CLASSIC) {
             return Ok(Vec::new());
         }
@@ -162,7 +162,8 @@ impl GroupRegistry {
 
     /// Deletes the expired offsets and groups.
     pub(crate) fn expire(self: &Arc<Self>) {
-        let (retention_ms, clock) = (self.settings.offsets_retention_ms, self.clock);
+        let retention_ms = self.settings.offsets_retention_ms;
+        let clock = self.clock;
         for group_id in self.having(|slot| slot.has_expired(retention_ms, clock.now())) {
             let choose = move |slot: &Slot| Ok((slot.expired(retention_ms, clock.now()), ()));
             // If the write fails, the next expiry check retries it.
@@ -199,8 +200,9 @@ impl GroupRegistry {
         }
         let chosen = Arc::new(Mutex::new(None));
         let choosing = {
-            let (groups, group_id, chosen) =
-                (Arc::clone(self), group_id.clone(), Arc::clone(&chosen));
+            let groups = Arc::clone(self);
+            let group_id = group_id.clone();
+            let chosen = Arc::clone(&chosen);
             move || {
                 let choice = groups.choose(&group_id, choose);
                 let records = choice

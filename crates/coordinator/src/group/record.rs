@@ -132,7 +132,8 @@ mod tests {
         for expire_ms in [None, Some(7)] {
             let committed = offset(expire_ms);
             let read = read(of_offset("g", "t", 3, Some(&committed)), 9).unwrap();
-            let (group, topic) = ("g".to_owned(), "t".to_owned());
+            let group = "g".to_owned();
+            let topic = "t".to_owned();
             let committed = Some(committed);
             assert_eq!(read, GroupRecord::Offset { group, topic, partition: 3, committed });
         }

@@ -240,7 +240,8 @@ impl GroupRegistry {
         run: impl FnOnce(&mut Group, &mut Step<'_>) -> T,
     ) -> Option<T> {
         let slot = state.slots.get_mut(group_id)?;
-        let (settings, now) = (&self.settings, self.clock.now());
+        let settings = &self.settings;
+        let now = self.clock.now();
         let mut step = Step { settings, now, effects: Effects::default() };
         let answer = run(&mut slot.group, &mut step);
         slot.is_stored |= !step.effects.stores.is_empty();
@@ -277,7 +278,8 @@ impl GroupRegistry {
     fn store(self: &Arc<Self>, group_id: &str, store: Store) {
         let Store { value, purpose } = store;
         let record = record::of_group(group_id, Some(&value));
-        let (groups, group_id) = (Arc::clone(self), group_id.to_owned());
+        let groups = Arc::clone(self);
+        let group_id = group_id.to_owned();
         let done =
             move |written: Result<i64, NotWritten>| groups.stored(&group_id, purpose, written);
         self.write_queue.submit(Write::Records(vec![record]), Box::new(done));

@@ -138,7 +138,8 @@ impl GroupRegistry {
             Ok(()) => state.slots.get_mut(&request.group_id).map_or(
                 ErrorCode::UNKNOWN_MEMBER_ID,
                 |slot| {
-                    let (generation, member_id) = (request.generation_id, &request.member_id);
+                    let generation = request.generation_id;
+                    let member_id = &request.member_id;
                     let instance_id = request.group_instance_id.as_deref();
                     // A heartbeat only postpones a deadline, which the timer notices when the old
                     // one fires.

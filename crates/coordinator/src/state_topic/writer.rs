@@ -171,7 +171,8 @@ impl Writer {
 
     async fn write(&self, batches: Vec<Batch>) {
         let now = self.clock.now();
-        let (mut contents, mut done) = (Vec::new(), Vec::new());
+        let mut contents = Vec::new();
+        let mut done = Vec::new();
         for batch in batches {
             contents.push(batch.content);
             done.push(batch.done);

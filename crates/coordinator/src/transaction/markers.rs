@@ -44,7 +44,8 @@ impl From<TransactionResult> for MarkerKind {
 impl Shared {
     /// Spawns a task that writes the markers and completes the transaction.
     pub(super) fn complete_later(self: &Arc<Self>, entry: &Arc<Entry>) {
-        let (shared, entry) = (Arc::clone(self), Arc::clone(entry));
+        let shared = Arc::clone(self);
+        let entry = Arc::clone(entry);
         self.spawner.spawn(async move { shared.complete(&entry).await });
     }
 
@@ -148,7 +149,8 @@ impl Shared {
     /// producer's next state change comes later in the same log, so its fsync also covers this
     /// record.
     async fn note_complete(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), String> {
-        let (shared, noted) = (Arc::clone(self), Arc::clone(entry));
+        let shared = Arc::clone(self);
+        let noted = Arc::clone(entry);
         let plan = |slot: &mut TransactionalId| Ok(slot.complete(now_ms()));
         let written = blocking(move || shared.plan_and_append(&noted, plan)).await;
         written.map_err(|error| error.to_string())?;

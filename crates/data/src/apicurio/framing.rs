@@ -158,7 +158,8 @@ mod tests {
 
     #[test]
     fn a_header_outranks_data_that_looks_like_an_id() {
-        let (mut headers, data) = (Vec::new(), [0; 9]);
+        let mut headers = Vec::new();
+        let data = [0; 9];
         framing(true, 8).write(ID, Some(&mut headers), &mut Vec::new()).unwrap();
         let headers: Vec<_> =
             headers.into_iter().map(|(name, value)| (name.into_owned(), value)).collect();

@@ -100,7 +100,8 @@ pub(super) fn to_json(schema: &Schema, value: &Value) -> Result<Json, DataError>
             Json::Object(row.entries().map(member).collect::<Result<_, DataError>>()?)
         }
         (kind, value) => {
-            let (found, wanted) = (value.kind_name(), kind.name());
+            let found = value.kind_name();
+            let wanted = kind.name();
             return Err(DataError::unfit(format!(
                 "invalid default value: expected {wanted}, found {found}"
             )));

@@ -76,7 +76,8 @@ impl Shape {
 
 impl Node {
     fn new(shape: Shape, schema: Option<Schema>) -> Result<Arc<Self>, DataError> {
-        let (mut size, mut depth) = (1_usize, 0_usize);
+        let mut size = 1_usize;
+        let mut depth = 0_usize;
         for part in shape.parts() {
             size = size.saturating_add(part.size);
             depth = depth.max(part.depth + 1);
@@ -221,7 +222,8 @@ impl Parser {
 
     fn record(&mut self, full: &str, members: &Members<String, Json>, namespace: &str) -> Parsed {
         let list = members.get("fields").and_then(Json::as_array);
-        let (mut fields, mut parts) = (Fields::default(), Vec::new());
+        let mut fields = Fields::default();
+        let mut parts = Vec::new();
         let mut docs = Vec::new();
         for field in list.ok_or_else(|| unfit("an Avro record has no fields"))? {
             let name = field.get("name").and_then(Json::as_str).filter(|name| !name.is_empty());

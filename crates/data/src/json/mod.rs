@@ -85,7 +85,8 @@ impl JsonConverter {
             _ => None,
         };
         let size = options.schemas_cache_size;
-        let (read, written) = (Mutex::new(Cache::new(size)), Mutex::new(Cache::new(size)));
+        let read = Mutex::new(Cache::new(size));
+        let written = Mutex::new(Cache::new(size));
         Ok(Self { options, fixed, read, written })
     }
 
@@ -165,7 +166,8 @@ impl JsonConverter {
         schema: &str,
         payload: &[u8],
     ) -> Result<SchemaAndValue, DataError> {
-        let (schema, replaces) = (self.schema_of(schema)?, self.options.replace_null_with_default);
+        let schema = self.schema_of(schema)?;
+        let replaces = self.options.replace_null_with_default;
         let value = read::value(schema.as_ref(), Some(&parse(payload)?), replaces)?;
         Ok(SchemaAndValue { schema, value })
     }

@@ -80,7 +80,8 @@ impl Writer {
             (Type::Struct(_), Value::Struct(row)) => self.fields(out, schema, row),
             (kind, value) if of_kind(kind, value) => self.schemaless(out, value),
             (kind, value) => {
-                let (wanted, found) = (kind.name(), value.kind_name());
+                let wanted = kind.name();
+                let found = value.kind_name();
                 Err(DataError::unfit(format!("expected {wanted}, found {found}")))
             }
         }

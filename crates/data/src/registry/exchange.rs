@@ -38,7 +38,8 @@ pub(super) fn tls_config(file: Option<&str>) -> Result<ClientConfig, String> {
 }
 
 fn read_roots(file: &str) -> std::io::Result<RootCertStore> {
-    let (mut text, mut roots) = (Vec::new(), RootCertStore::empty());
+    let mut text = Vec::new();
+    let mut roots = RootCertStore::empty();
     File::open(file)?.take(pem::MAX_FILE_BYTES).read_to_end(&mut text)?;
     match pem::certificates(&text) {
         Ok(certificates) => _ = roots.add_parsable_certificates(certificates),

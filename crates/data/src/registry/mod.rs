@@ -98,7 +98,8 @@ impl Registry {
         path: &str,
         body: Option<&Json>,
     ) -> Result<Json, DataError> {
-        let (headers, body) = (Vec::new(), body.map(Json::to_string));
+        let headers = Vec::new();
+        let body = body.map(Json::to_string);
         let call = Call { method, path: path.to_owned(), media_type: MEDIA_TYPE, headers, body };
         serde_json::from_slice(&self.body(&call).await?).map_err(|_| strange(path, "invalid JSON"))
     }
@@ -141,7 +142,8 @@ impl Registry {
 }
 
 fn rejected(call: &Call, status: StatusCode, text: &[u8]) -> DataError {
-    let (Call { method, path, .. }, said) = (call, said(status, text));
+    let Call { method, path, .. } = call;
+    let said = said(status, text);
     DataError::RegistryRefused(format!("the schema registry rejected {method} {path} with {said}"))
 }
 

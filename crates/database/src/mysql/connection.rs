@@ -161,7 +161,8 @@ impl Connection {
     /// Returns the next packet if it has arrived whole.
     fn buffered(&mut self) -> Option<Bytes> {
         let header = self.buffer.first_chunk::<4>()?;
-        let (length, sequence) = (little_endian(&header[..3]) as usize, header[3]);
+        let length = little_endian(&header[..3]) as usize;
+        let sequence = header[3];
         if self.buffer.len() < 4 + length {
             self.buffer.reserve(4 + length - self.buffer.len());
             return None;
@@ -299,7 +300,8 @@ impl Connection {
 
     /// Runs a statement and returns its rows.
     pub async fn query(&mut self, sql: &str) -> Answer<Vec<Row>> {
-        let (mut rows, has_rows) = (Vec::new(), self.start(sql).await?);
+        let mut rows = Vec::new();
+        let has_rows = self.start(sql).await?;
         while has_rows && let Some(row) = self.next_row().await? {
             let texts = fields(&row).map(|field| Ok(field?.map(lossy)));
             rows.push(Row(texts.collect::<Parsed<_>>()?));

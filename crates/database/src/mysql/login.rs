@@ -218,7 +218,8 @@ impl Login {
 
     async fn connect_one(&self) -> Result<Connection> {
         let late = |_| {
-            let (address, millis) = (self.address(), self.connect_timeout.as_millis());
+            let address = self.address();
+            let millis = self.connect_timeout.as_millis();
             connection(format!("the login to {address} did not finish within {millis} ms"))
         };
         let mut opened =
@@ -241,7 +242,8 @@ impl Login {
         }
         let opened = self.connect_one().await?;
         if opened.server != server {
-            let (address, other) = (self.address(), &opened.server);
+            let address = self.address();
+            let other = &opened.server;
             return Err(connection(format!(
                 "{address} led to server {server} and then to {other}"
             )));
@@ -340,22 +342,24 @@ impl Login {
         greeting: &HandshakePacket<'_>,
         capabilities: CapabilityFlags,
     ) -> Result<(), ClientError> {
-        let (password, is_encrypted) =
-            (self.password.reveal(), capabilities.contains(CapabilityFlags::CLIENT_SSL));
+        let password = self.password.reveal();
+        let is_encrypted = capabilities.contains(CapabilityFlags::CLIENT_SSL);
         // The server asks for another method if the account has one.
         let mut plugin = match greeting.auth_plugin() {
             Some(AuthPlugin::CachingSha2Password) => AuthPlugin::CachingSha2Password,
             _ => AuthPlugin::MysqlNativePassword,
         };
         let mut nonce = greeting.nonce();
-        let (mut challenge, mut method) = (nonce.clone(), plugin.init().ok());
+        let mut challenge = nonce.clone();
+        let mut method = plugin.init().ok();
         for round in 0..8 {
             let exchange =
                 Exchange { password, nonce: &nonce, is_encrypted, is_socket: self.is_socket() };
             let response = method.as_mut().and_then(|it| it.run(exchange, &challenge).ok());
             let response = response.ok_or_else(|| self.unsupported(&plugin))?;
             if round == 0 {
-                let (user, plugin) = (Some(self.user.as_bytes()), Some(plugin.borrow()));
+                let user = Some(self.user.as_bytes());
+                let plugin = Some(plugin.borrow());
                 let login = HandshakeResponse::new(
                     response.data(),
                     (8, 0, 0),

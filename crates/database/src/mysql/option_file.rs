@@ -25,7 +25,8 @@ pub(crate) enum Line {
 /// Parses a MySQL option file. Returns its include directives and the options in the client groups,
 /// such as `[client]`.
 pub(crate) fn parse(text: &str) -> Vec<Line> {
-    let (mut lines, mut is_client) = (Vec::new(), false);
+    let mut lines = Vec::new();
+    let mut is_client = false;
     for line in text.split(['\n', '\r']).map(str::trim) {
         if let Some(folder) = line.strip_prefix("!includedir") {
             lines.push(Line::Folder(folder.trim().into()));
@@ -47,7 +48,8 @@ pub(crate) fn parse(text: &str) -> Vec<Line> {
 
 /// Removes the comment that a `#` outside quotes begins.
 fn without_comment(line: &str) -> &str {
-    let (mut quote, mut is_escaped) = (None, false);
+    let mut quote = None;
+    let mut is_escaped = false;
     for (at, letter) in line.char_indices() {
         match letter {
             '#' if quote.is_none() => return &line[..at],
@@ -87,7 +89,9 @@ pub(super) fn read(
     file: PathBuf,
     warnings: &mut Vec<String>,
 ) -> Vec<(String, Option<String>)> {
-    let (mut pending, mut options, mut files) = (vec![Line::File(file)], Vec::new(), 0);
+    let mut pending = vec![Line::File(file)];
+    let mut options = Vec::new();
+    let mut files = 0;
     while let Some(line) = pending.pop() {
         files += usize::from(!matches!(line, Line::Option { .. }));
         match line {

@@ -64,7 +64,8 @@ pub(crate) fn resolve(
     url: &DatabaseUrl,
     client: Option<Client<'_>>,
 ) -> Result<ConnectionSettings, String> {
-    let (mut all, mut warnings) = (of_url(url, client.is_some())?, Vec::new());
+    let mut all = of_url(url, client.is_some())?;
+    let mut warnings = Vec::new();
     if let Some(client) = client {
         add_client_defaults(&mut all, client, &mut warnings)?;
     } else if all.contains_key("option file") {
@@ -138,7 +139,8 @@ fn hosts(names: &str, ports: &str) -> Result<(String, u16), String> {
     if ports.len() > 1 && ports.len() != names.split(',').count() {
         return Err("its lists of hosts and ports differ in length".to_owned());
     }
-    let (mut entries, mut last) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut last = 0;
     for (entry, port) in names.split(',').zip(ports.iter().cycle()) {
         let (name, own_port) = name_and_port(entry.trim());
         if name.is_empty() {

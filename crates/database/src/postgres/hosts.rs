@@ -57,7 +57,8 @@ impl HostList {
     /// Builds the host list from a source connector's settings. `text` returns the value of a
     /// configuration key.
     pub(super) fn new(text: &dyn Fn(&str) -> String, prefix: &str) -> Result<Self, String> {
-        let (names, addresses) = (text("database.hostname"), text("database.hostaddr"));
+        let names = text("database.hostname");
+        let addresses = text("database.hostaddr");
         let default_port = port_number(&text("database.port"))?;
         if !addresses.is_empty() && addresses.split(',').count() != names.split(',').count() {
             return Err(format!("{prefix}hostaddr must have one address for each host"));
@@ -177,7 +178,8 @@ impl Login {
         // One share remains for the connection that follows.
         let share = self.connect_timeout / u32::try_from(hosts.len() + 1).unwrap_or(u32::MAX);
         let mut reasons = Vec::new();
-        let (mut best, mut fallback) = (Rating::Unsuitable, None);
+        let mut best = Rating::Unsuitable;
+        let mut fallback = None;
         let mut connection_limit = None;
         for host in hosts {
             let login = self.at(host);

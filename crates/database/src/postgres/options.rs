@@ -40,7 +40,8 @@ pub(crate) struct Options {
 
 impl Options {
     pub(crate) fn parse(text: &str) -> Self {
-        let (mut options, mut forwarded) = (Self::default(), Vec::new());
+        let mut options = Self::default();
+        let mut forwarded = Vec::new();
         let mut words = words(text).into_iter();
         while let Some(word) = words.next() {
             let setting = match word.strip_prefix("-c").or_else(|| word.strip_prefix("--")) {
@@ -69,7 +70,9 @@ impl Options {
 
 /// Splits the text at white space, as the server does. A backslash escapes the next character.
 fn words(text: &str) -> Vec<String> {
-    let (mut words, mut word, mut letters) = (Vec::new(), String::new(), text.chars());
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut letters = text.chars();
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => word.extend(letters.next()),

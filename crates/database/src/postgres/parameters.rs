@@ -79,7 +79,8 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
     ];
     let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
     let mut all: Parameters = given.map(|(name, value)| (name, value.clone())).collect();
-    let (mut hosts_with_ports, mut switch) = (Vec::new(), None);
+    let mut hosts_with_ports = Vec::new();
+    let mut switch = None;
     for (name, value) in &url.parameters {
         let key = normalized(name);
         let is_named = |known: &&Known| {

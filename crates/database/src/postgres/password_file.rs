@@ -20,7 +20,8 @@ pub(crate) fn find(text: &str, wanted: [&str; 4]) -> Option<String> {
 
 /// Returns the first field, and the text after its colon if it ends with one.
 fn field(line: &str) -> (String, Option<&str>) {
-    let (mut value, mut letters) = (String::new(), line.chars());
+    let mut value = String::new();
+    let mut letters = line.chars();
     while let Some(letter) = letters.next() {
         match letter {
             ':' => return (value, Some(letters.as_str())),

@@ -57,7 +57,9 @@ impl SchemaChoice {
 
 /// Splits a search path. As in PostgreSQL, a name without quotes is converted to lower case.
 fn names(search_path: &str) -> Vec<String> {
-    let (mut names, mut name, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut names = Vec::new();
+    let mut name = String::new();
+    let mut is_quoted = false;
     let mut letters = search_path.chars().peekable();
     while let Some(letter) = letters.next() {
         match letter {

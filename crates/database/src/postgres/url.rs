@@ -39,7 +39,8 @@ pub(crate) fn resolve(
     let text = |name: &str| all.get(name).cloned().unwrap_or_default();
     let user = all.get("user").cloned().or_else(|| client?.user()).ok_or("it has no user")?;
     let database = all.get("dbname").unwrap_or(&user).clone();
-    let (mut hosts, mut warnings) = (hosts(&all)?, Vec::new());
+    let mut hosts = hosts(&all)?;
+    let mut warnings = Vec::new();
     let mut password = text("password");
     if let Some(client) = client.filter(|_| password.is_empty()) {
         let file = all.get("passfile").map(PathBuf::from).or_else(|| client.home_file(".pgpass"));
@@ -132,7 +133,9 @@ fn service(client: Client<'_>, name: &str, own: Option<PathBuf>) -> Result<Param
 /// Pairs the lists in `host`, `hostaddr` and `port`. One port applies to all hosts.
 fn hosts(all: &Parameters) -> Result<Vec<Host>, String> {
     let list = |name: &str| all.get(name).map_or(Vec::new(), |list| list.split(',').collect());
-    let (names, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+    let names = list("host");
+    let addresses = list("hostaddr");
+    let ports = list("port");
     let count = names.len().max(addresses.len()).max(1);
     let fits = |list: &[&str]| list.is_empty() || list.len() == count;
     if !fits(&names) || !fits(&addresses) || !fits(&ports) && ports.len() > 1 {
@@ -140,12 +143,14 @@ fn hosts(all: &Parameters) -> Result<Vec<Host>, String> {
     }
     let host = |index: usize| {
         let item = |list: &[&str]| list.get(index).map_or("", |item| item.trim()).to_owned();
-        let (entry, address) = (item(&names), item(&addresses));
+        let entry = item(&names);
+        let address = item(&addresses);
         let (name, own_port) = name_and_port(&entry);
         let port = ports.get(index).or(ports.first()).filter(|port| !port.is_empty());
         let port = own_port.map_or_else(|| port.map_or(Ok(5432), |port| port_number(port)), Ok)?;
         let name = [name, &address].into_iter().find(|it| !it.is_empty()).unwrap_or("localhost");
-        let (name, is_same) = (name.to_owned(), name == address);
+        let is_same = name == address;
+        let name = name.to_owned();
         Ok(Host { name, address: if is_same { String::new() } else { address }, port })
     };
     (0..count).map(host).collect()

@@ -26,7 +26,8 @@ pub(super) fn scheme(text: &str) -> Option<&'static str> {
 pub(super) fn parse(scheme: &str, text: &str) -> Result<DatabaseUrl, String> {
     let is_psql = scheme == "postgres";
     let mut words = words(text)?.into_iter();
-    let (mut options, mut operands) = (Vec::new(), Vec::new());
+    let mut options = Vec::new();
+    let mut operands = Vec::new();
     // This also consumes the program's name.
     for assignment in words.by_ref().take_while(|word| is_assignment(word)) {
         options.extend(assignment.split_once('=').map(|(name, value)| pair(name, value)));
@@ -110,7 +111,9 @@ fn long_name(letter: &str, is_psql: bool) -> Option<&'static str> {
 
 /// Splits a command line as a POSIX shell does, without expanding anything.
 fn words(text: &str) -> Result<Vec<String>, String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut letters = text.chars().peekable();
     while let Some(letter) = letters.next() {
         let literal = match (letter, quote) {

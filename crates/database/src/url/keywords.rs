@@ -11,7 +11,8 @@ fn is_name(text: &str) -> bool {
 
 /// Returns the names and values. A backslash escapes the next character, also inside quotes.
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
-    let (mut rest, mut pairs) = (text, Vec::new());
+    let mut rest = text;
+    let mut pairs = Vec::new();
     while !rest.is_empty() {
         let (name, after) =
             rest.split_once('=').filter(|(name, _)| is_name(name.trim_end())).ok_or(
@@ -27,7 +28,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
 /// Returns the value at the start of `text`, and the text after it.
 fn value(text: &str) -> Result<(String, &str), String> {
     let quoted = text.strip_prefix('\'');
-    let (mut letters, mut value) = (quoted.unwrap_or(text).chars(), String::new());
+    let mut letters = quoted.unwrap_or(text).chars();
+    let mut value = String::new();
     loop {
         match (letters.next(), quoted) {
             (None, Some(_)) => return Err("a quote has no closing quote".to_owned()),

@@ -49,7 +49,8 @@ fn value(text: &str) -> Option<(String, &str)> {
         let (value, rest) = text.split_once(';').unwrap_or((text, ""));
         return Some((value.trim_end().to_owned(), rest));
     };
-    let (mut value, mut rest) = (String::new(), &text[1..]);
+    let mut value = String::new();
+    let mut rest = &text[1..];
     loop {
         let (part, after) = rest.split_once(quote)?;
         value += part;

@@ -58,7 +58,8 @@ impl Omission {
         operation: Operation,
         is_written: bool,
     ) -> Option<Self> {
-        let (table, name) = (&verdict.table, &verdict.table.table);
+        let table = &verdict.table;
+        let name = &verdict.table.table;
         let hidden = || verdict.hidden.iter().map(|it| it.id.as_ref().unwrap_or(&it.name));
         let changed = |change: &dyn Fn(&mut Self)| {
             let blank =

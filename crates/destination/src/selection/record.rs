@@ -45,7 +45,8 @@ pub(super) fn narrowed(
     change: Option<SchemaChange>,
     verdict: &Verdict,
 ) -> Option<LogRecord> {
-    let (value, envelope) = (record.value.as_deref()?, &event.envelope);
+    let value = record.value.as_deref()?;
+    let envelope = &event.envelope;
     let mut edits: Vec<(&RawValue, Vec<u8>)> = Vec::new();
     for image in [envelope.before, envelope.after].into_iter().flatten() {
         edits.push((image, narrowed_row(image, verdict)?));
@@ -58,7 +59,8 @@ pub(super) fn narrowed(
     }
     // Each part borrows from the value. All other bytes stay, because the sinks' parsers rely on them.
     edits.sort_by_key(|(part, _)| part.get().as_ptr().addr());
-    let (mut narrowed, mut done) = (Vec::with_capacity(value.len()), 0);
+    let mut narrowed = Vec::with_capacity(value.len());
+    let mut done = 0;
     for (part, replacement) in edits {
         let start = part.get().as_ptr().addr().checked_sub(value.as_ptr().addr())?;
         narrowed.extend_from_slice(value.get(done..start)?);
@@ -81,7 +83,8 @@ pub(super) fn narrowed(
             headers.push((STATES_HEADER.to_owned(), states.encode().into()));
         }
     }
-    let (from, key) = (record.from.clone(), record.key.clone());
+    let from = record.from.clone();
+    let key = record.key.clone();
     Some(LogRecord { from, key, value: Some(narrowed.into()), headers, ..*record })
 }
 

@@ -189,7 +189,8 @@ impl Selector {
             }
         };
         let position = format!("{:020}", self.steps);
-        let (name, at) = (table.table.as_str(), (position.as_str(), 0));
+        let name = table.table.as_str();
+        let at = (position.as_str(), 0);
         let source = SourceTable {
             table: name,
             names: &spellings(names),
@@ -385,7 +386,8 @@ impl Selector {
         let lost =
             self.merged_partitions().filter(|(own, root)| own.is_selected && !root.is_selected);
         all.extend(lost.map(|(own, root)| {
-            let (own, root) = (&own.table.table, &root.table.table);
+            let own = &own.table.table;
+            let root = &root.table.table;
             format!("partition {own} is not written, because the source publishes its rows as those of {root}; select {root}")
         }));
         all
@@ -416,7 +418,8 @@ fn all_columns(table: &TableDescription) -> Vec<Column> {
 fn in_order(mut tables: Vec<Arc<TableDescription>>) -> Vec<Arc<TableDescription>> {
     tables.sort_by_cached_key(|it| (it.from_position.clone(), it.from_index, it.key()));
     let mut earlier = vec![Vec::<usize>::new(); tables.len()];
-    let (mut by_name, mut by_id) = (BTreeSet::new(), BTreeSet::new());
+    let mut by_name = BTreeSet::new();
+    let mut by_id = BTreeSet::new();
     for (at, table) in tables.iter().enumerate() {
         by_name.insert((&table.table, table.version, at));
         by_id.extend(table.identity.id.as_ref().map(|id| (id, table.identity.revision, at)));
@@ -426,7 +429,8 @@ fn in_order(mut tables: Vec<Arc<TableDescription>>) -> Vec<Arc<TableDescription>
             earlier[after.2].extend((before.0 == after.0).then_some(before.2));
         }
     }
-    let (mut sorted, mut is_seen) = (Vec::new(), vec![false; tables.len()]);
+    let mut sorted = Vec::new();
+    let mut is_seen = vec![false; tables.len()];
     for first in 0..tables.len() {
         let mut path = Vec::from_iter((!is_seen[first]).then_some(first));
         while let Some(&at) = path.last() {

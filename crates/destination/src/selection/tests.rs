@@ -152,7 +152,9 @@ fn patterns_are_spelled_as_for_a_source() {
 #[test]
 fn unlogged_actions_reach_only_selected_children_and_need_their_parent() {
     let mut tables = [table("p", 1, "s.p", 1, "1:id"), table("c", 1, "s.c", 1, "1:id")];
-    let (parent_id, table, table_id) = ("p".into(), "s.c".into(), "c".into());
+    let parent_id = "p".into();
+    let table = "s.c".into();
+    let table_id = "c".into();
     tables[0].identity.cascades.push(Cascade { parent_id, table, table_id, ..Cascade::default() });
     let parent = selector(INCLUDED_TABLES, "s.p", &tables).narrowed(&tables[0].key()).unwrap();
     assert!(parent.identity.cascades.is_empty());

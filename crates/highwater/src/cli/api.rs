@@ -83,7 +83,8 @@ impl Api {
 
     /// Returns the client of the server at `url`, with the command line's login.
     pub(crate) fn at(cli: &Cli, url: &str) -> Result<Self, CommandError> {
-        let (authorization, tls) = (cli.login.authorization()?, cli.login.tls()?);
+        let authorization = cli.login.authorization()?;
+        let tls = cli.login.tls()?;
         let (authority, secure) = parts(url)?;
         if authorization.is_some() && !secure && !origin_check::is_ours(host(&authority), &[]) {
             output::note("the credentials are sent unencrypted because --url uses http");
@@ -142,7 +143,8 @@ impl Api {
         request: impl AsyncFn() -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         let is_first = !self.is_used.swap(true, Ordering::Relaxed);
-        let (began, mut progress) = (Instant::now(), output::Progress::new());
+        let began = Instant::now();
+        let mut progress = output::Progress::new();
         loop {
             let result = request().await;
             let timeout = match &result {
@@ -199,7 +201,8 @@ impl Api {
             max_response_bytes: MAX_RESPONSE_BYTES,
         };
         let response = self.exchange(client, request, is_change).await?;
-        let (status, text) = (response.status(), String::from_utf8_lossy(response.body()));
+        let status = response.status();
+        let text = String::from_utf8_lossy(response.body());
         let body = serde_json::from_str(&text).unwrap_or(Value::Null);
         if status.is_success() {
             self.has_changed.fetch_or(is_change, Ordering::Relaxed);

@@ -30,7 +30,8 @@ pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report,
     let result = match &asked.data_dir {
         None => by_server(cli, "backup", &build!(BackupRequest { dir: asked.dir.clone() })).await?,
         Some(data_dir) => {
-            let (data_dir, dir) = (data_dir.clone(), asked.dir.clone());
+            let data_dir = data_dir.clone();
+            let dir = asked.dir.clone();
             here(move |progress| {
                 let log = open(&data_dir)?;
                 let done = log.backup(&dir, progress)?;
@@ -54,7 +55,8 @@ pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report,
 
 /// Runs `highwater restore`.
 pub(crate) async fn restore(asked: &RestoreArguments) -> Result<Report, CommandError> {
-    let (dir, data_dir) = (asked.dir.clone(), asked.data_dir.clone());
+    let dir = asked.dir.clone();
+    let data_dir = asked.data_dir.clone();
     let result = here(move |progress| {
         let fs = Arc::new(RealFileSystem);
         Ok(restored(&highwater_log::restore(fs, &dir, &data_dir, progress)?))
@@ -81,8 +83,10 @@ pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Rep
             by_server(cli, "restore", &body).await?
         }
         Some(data_dir) => {
-            let (data_dir, dir) = (data_dir.clone(), dir.clone());
-            let (topic, name) = (topic.clone(), name.clone());
+            let data_dir = data_dir.clone();
+            let dir = dir.clone();
+            let topic = topic.clone();
+            let name = name.clone();
             here(move |progress| {
                 let log = open(&data_dir)?;
                 let done = log.restore_topic(&dir, &topic, name.as_deref(), progress)?;
@@ -133,7 +137,8 @@ async fn here<T: Send + 'static>(
 
 /// Starts a backup or restore job on the server and waits for its result.
 async fn by_server(cli: &Cli, what: &str, body: &impl Serialize) -> Result<Value, CommandError> {
-    let (api, path) = (Api::of(cli)?, format!("/highwater/v1/{what}"));
+    let api = Api::of(cli)?;
+    let path = format!("/highwater/v1/{what}");
     api.call(Method::POST, &path, Some(&json!(body))).await?;
     let mut shown = Progress::new();
     loop {

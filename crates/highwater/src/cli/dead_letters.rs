@@ -107,9 +107,10 @@ async fn resolve(
     format: Output,
 ) -> Result<(), CommandError> {
     let ids = if ids.is_empty() { pending_ids(api, name).await? } else { ids.to_vec() };
-    let (path, mut progress) =
-        (own_path(name, &format!("/dead-letters/{verb}")), output::Progress::new());
-    let (mut results, mut notes) = (Vec::new(), BTreeSet::new());
+    let path = own_path(name, &format!("/dead-letters/{verb}"));
+    let mut progress = output::Progress::new();
+    let mut results = Vec::new();
+    let mut notes = BTreeSet::new();
     let mut sent = Vec::new();
     for chunk in ids.chunks(PAGE) {
         let mut remaining = chunk.to_vec();

@@ -95,7 +95,8 @@ fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
 /// Checks the configured listen addresses, and returns a finding for each problem that would
 /// prevent the server from starting.
 fn addresses(settings: &Settings) -> Vec<Finding> {
-    let (kafka, http) = (settings.kafka_listen, settings.http_listen);
+    let kafka = settings.kafka_listen;
+    let http = settings.http_listen;
     let of_kafka = |error| BrokerError::listening(kafka, error).code();
     let of_http = |_| HTTP_ADDRESS;
     [

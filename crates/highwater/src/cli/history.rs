@@ -48,7 +48,8 @@ impl Search<'_> {
     async fn run(&mut self, api: &Api) -> Result<(), CommandError> {
         let arguments = self.arguments;
         let topic = topic(api, arguments).await?;
-        let (mut continuation, mut progress) = (arguments.continuation.clone(), Progress::new());
+        let mut continuation = arguments.continuation.clone();
+        let mut progress = Progress::new();
         let mut left = arguments.max as usize;
         loop {
             let path = path(&topic, arguments, continuation.as_deref(), left.min(PIECE_ENTRIES));
@@ -160,15 +161,16 @@ fn entry_text(entry: &HistoryEntry, topic: &str, arguments: &HistoryArguments) -
     let has_before = columns.iter().any(|column| column.before.is_some());
     let width = columns.iter().map(|column| column.name.chars().count()).max();
     for column in columns {
-        let (before, after) =
-            (value_text(column.before.as_ref()), value_text(column.after.as_ref()));
+        let before = value_text(column.before.as_ref());
+        let after = value_text(column.after.as_ref());
         let values = match entry.kind {
             EntryKind::Delete => before,
             EntryKind::Insert | EntryKind::Snapshot if !has_before => after,
             _ => format!("{before} -> {after}"),
         };
         let cut = if column.truncated { " (truncated)" } else { "" };
-        let (name, width) = (&column.name, width.unwrap_or(0));
+        let name = &column.name;
+        let width = width.unwrap_or(0);
         lines.push(format!("  {name:<width$}  {values}{cut}"));
     }
     for (key, label) in [(&entry.old_key, "Earlier changes"), (&entry.new_key, "Later changes")] {

@@ -17,12 +17,15 @@ pub(crate) async fn run(cli: &Cli, command: &OffsetsCommand) -> Result<(), Comma
         OffsetsCommand::Show { name } => return show(&api, cli.output, name).await,
         OffsetsCommand::History { name } => offset_moves::history(&api, name).await,
         OffsetsCommand::Set(asked) => {
-            let (name, reason, resume) = (&asked.name, &asked.reason, asked.resume);
+            let name = &asked.name;
+            let reason = &asked.reason;
+            let resume = asked.resume;
             let partition = pairs(&asked.partition, |text| Value::from(text))?;
-            let ((fields, count), allow_skip) =
-                (asked.fields_and_count()?, asked.allow_skip.is_some());
+            let (fields, count) = asked.fields_and_count()?;
+            let allow_skip = asked.allow_skip.is_some();
             if asked.to.is_some() || asked.dry_run || asked.plan.is_some() || count.is_some() {
-                let (to, hash) = (asked.target(&fields)?, asked.plan.as_deref());
+                let to = asked.target(&fields)?;
+                let hash = asked.plan.as_deref();
                 let planned = Move { name, to, partition, hash, reason, allow_skip: count, resume };
                 if asked.dry_run { planned.dry_run(&api).await } else { planned.apply(&api).await }
             } else if asked.to_scn.scn.is_some() {

@@ -70,7 +70,8 @@ fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), Co
 /// Returns the problems that the new connector would report for the translated configuration.
 fn problems(given: BTreeMap<String, String>) -> Vec<Problem> {
     let instances = Instances::new(anywhere());
-    let (source, sink) = (ServiceNowSource::new(instances.clone()), ServiceNowSink::new(instances));
+    let source = ServiceNowSource::new(instances.clone());
+    let sink = ServiceNowSink::new(instances);
     let (Ok(problems) | Err(problems)) = match given.contains_key("snow.tables") {
         true => own(source.config(), given).map(|config| source.problems(&config)),
         false => own(sink.config(), given).map(|config| sink.problems(&config)),
@@ -80,7 +81,8 @@ fn problems(given: BTreeMap<String, String>) -> Vec<Problem> {
 
 async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), CommandError> {
     let VerifyArguments { file, alias, since, grace, records } = arguments;
-    let (secrets, instances) = (local_secrets(), Instances::new(anywhere()));
+    let secrets = local_secrets();
+    let instances = Instances::new(anywhere());
     let config = secrets
         .reveal(&declared(file, "source")?.properties)
         .and_then(|given| own(ServiceNowSource::new(instances.clone()).config(), given))

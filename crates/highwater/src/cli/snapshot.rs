@@ -28,7 +28,8 @@ const GRACE: Duration = Duration::from_secs(60);
 const REPORT_GRACE: Duration = Duration::from_secs(15);
 
 pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CommandError> {
-    let (api, name) = (Api::of(cli)?, &asked.connector);
+    let api = Api::of(cli)?;
+    let name = &asked.connector;
     let see = format!("highwater snapshot {} --status shows the progress", shell_word(name));
     let servicenow = Source::find(&api, name).await;
     if asked.cancel {
@@ -73,7 +74,8 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), Comm
         let request = Request { accepted, earlier, flags, taken: Vec::new() };
         return wait(&api, name, servicenow.as_ref(), request, cli.output).await;
     }
-    let (tables, id) = (accepted.tables.join(", "), accepted.request);
+    let tables = accepted.tables.join(", ");
+    let id = accepted.request;
     let text = format!("connector {name}: snapshot of {tables} requested as {id}; {see}");
     Ok(output::result(cli.output, &answer, &text)?)
 }
@@ -94,7 +96,8 @@ async fn report(
     }
     let mut report = fetch(api, &path(name)).await?;
     let is = |entry: &TableSnapshot, name: &str| {
-        let (table, name) = (entry.table.to_lowercase(), name.to_lowercase());
+        let table = entry.table.to_lowercase();
+        let name = name.to_lowercase();
         table == name || table.ends_with(&format!(".{name}"))
     };
     if !named.is_empty() {
@@ -169,7 +172,9 @@ impl Request {
         if report.pending_requests.contains(id) {
             return RequestState::Running;
         }
-        let (mut ended, mut unreported, mut is_running) = (Vec::new(), None, false);
+        let mut ended = Vec::new();
+        let mut unreported = None;
+        let mut is_running = false;
         for table in &self.accepted.tables {
             let own = entries(report, table).find(|entry| entry.request.as_ref() == Some(id));
             if own.is_some() && !self.taken.contains(table) {
@@ -209,7 +214,8 @@ async fn wait(
     mut request: Request,
     format: Output,
 ) -> Result<(), CommandError> {
-    let (mut progress, mut last_healthy) = (output::Progress::new(), Instant::now());
+    let mut progress = output::Progress::new();
+    let mut last_healthy = Instant::now();
     loop {
         // The status is read first, so that a snapshot which ends just before a stop counts as done.
         let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
@@ -258,7 +264,8 @@ async fn wait(
 /// Returns the error for the first table that was not completed.
 fn failure(name: &str, tables: &[TableSnapshot], flags: &str) -> Option<CommandError> {
     let entry = tables.iter().find(|entry| entry.state != SnapshotState::Completed)?;
-    let (table, state) = (&entry.table, &entry.state);
+    let table = &entry.table;
+    let state = &entry.state;
     let reason = entry.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     let error = incomplete(format!("the snapshot of {table} ended as {state}{reason}"))
         .kept("the rows that were already delivered")
@@ -271,7 +278,8 @@ fn failure(name: &str, tables: &[TableSnapshot], flags: &str) -> Option<CommandE
 }
 
 fn dropped(name: &str, table: &str, request: &Request) -> CommandError {
-    let (id, quoted) = (&request.accepted.request, shell_word(name));
+    let id = &request.accepted.request;
+    let quoted = shell_word(name);
     incomplete(format!(
         "connector {name} reports no snapshot of {table} for request {id}: the task rejected it, or another request replaced it"
     ))
@@ -323,8 +331,8 @@ mod tests {
 
     #[test]
     fn an_earlier_job_is_not_taken_for_a_dropped_request() {
-        let (now, unreported) =
-            (report(&[], &[("a", "completed", "1")]), RequestState::Unreported("a".to_owned()));
+        let now = report(&[], &[("a", "completed", "1")]);
+        let unreported = RequestState::Unreported("a".to_owned());
         for earlier in [now.clone(), report(&["1"], &[]), report(&[], &[("a", "reading", "0")])] {
             assert_eq!(request(earlier).state(&now), unreported);
         }

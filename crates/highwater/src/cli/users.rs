@@ -80,7 +80,8 @@ fn add(file: &UsersFile, asked: &UserAdd) -> Result<String, CommandError> {
     check_name(name).map_err(command_error)?;
     let grants = grants(&asked.grants)?;
     let verifiers = if asked.no_password { Vec::new() } else { verifiers(&asked.source)? };
-    let (role, tokens) = (asked.role.map(role), Vec::new());
+    let role = asked.role.map(role);
+    let tokens = Vec::new();
     let user = User { name: name.clone(), role, grants, verifiers, tokens };
     let put = |users: &mut Users| match users.get(name) {
         Some(_) => Err(AccessError::Exists { name: name.clone() }),
@@ -106,7 +107,8 @@ fn set_password(
 }
 
 fn change(file: &UsersFile, asked: &UserChange) -> Result<String, CommandError> {
-    let (given, taken) = (grants(&asked.grants)?, grants(&asked.revoke)?);
+    let given = grants(&asked.grants)?;
+    let taken = grants(&asked.revoke)?;
     edit(file, &asked.name, |user| {
         user.grants.retain(|grant| !taken.contains(grant));
         // Keep existing grants in order. A stream position relies on that order to detect that
@@ -147,7 +149,8 @@ fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), Comm
         .ok_or_else(|| AccessError::Unknown { name: name.clone() })
         .map_err(command_error)?;
     if user.tokens.iter().any(|token| token.label() == label) {
-        let (name, label) = (name.clone(), label.clone());
+        let name = name.clone();
+        let label = label.clone();
         return Err(command_error(AccessError::Token {
             name,
             label,
@@ -196,7 +199,8 @@ fn revoke(file: &UsersFile, asked: &UserToken) -> Result<String, CommandError> {
     if gone {
         return Ok(format!("user {name} has no token {label} any more"));
     }
-    let (name, label) = (name.clone(), label.clone());
+    let name = name.clone();
+    let label = label.clone();
     Err(command_error(AccessError::Token { name, label, why: "has no token labelled" }))
 }
 

@@ -133,7 +133,8 @@ fn dashboard_uses_only_documented_metrics() {
     let mut seen = 0;
     for target in targets {
         let text = |key: &str| target[key].as_str().unwrap();
-        let (expression, legend) = (text("expr"), text("legendFormat"));
+        let expression = text("expr");
+        let legend = text("legendFormat");
         assert!(!named(expression).metrics.is_empty(), "{expression}");
         assert_eq!(problems(&all, expression, legend), Vec::<String>::new(), "{expression}");
         seen += 1;

@@ -19,7 +19,8 @@ fn page() -> PathBuf {
 
 /// Replaces the text between the begin and end markers of `name` with `table`.
 pub(crate) fn with_section(page: &str, name: &str, table: &str) -> String {
-    let (begin, end) = (format!("<!-- begin {name} -->\n"), format!("<!-- end {name} -->"));
+    let begin = format!("<!-- begin {name} -->\n");
+    let end = format!("<!-- end {name} -->");
     let (before, rest) = page.split_once(&begin).expect("the page has the mark");
     let (_, after) = rest.split_once(&end).expect("the page has the end mark");
     format!("{before}{begin}\n{table}\n{end}{after}")
@@ -81,7 +82,8 @@ fn client_table(fate: OverrideHandling) -> String {
         let reason = if group.reason == previous_reason { "as above" } else { group.reason };
         previous_reason = group.reason;
         let clients: Vec<_> = group.clients.iter().map(|client| client.name()).collect();
-        let (names, met) = (coded(group.names), coded(group.met));
+        let names = coded(group.names);
+        let met = coded(group.met);
         format!("| {names} | {} | {met} | {reason} |\n", clients.join(", "))
     };
     let rows: String = CLIENT_SETTINGS.iter().filter(|group| group.fate == fate).map(row).collect();
@@ -217,7 +219,8 @@ fn configuration_reference_matches_the_code() {
     let reading = highwater_servicenow::ServiceNowSource::new(instances.clone());
     let trail = highwater_servicenow::trail_source(instances.clone());
     let writing = highwater_servicenow::ServiceNowSink::new(instances);
-    let (reading, writing) = (reading.config().keys(), writing.config().keys());
+    let reading = reading.config().keys();
+    let writing = writing.config().keys();
     let shared =
         reading.iter().zip(writing).take_while(|(one, other)| one.name == other.name).count();
     let fresh = with_section(&fresh, "servicenow keys", &table(&reading[..shared]));

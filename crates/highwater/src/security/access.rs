@@ -178,7 +178,8 @@ impl AccessRequest {
     }
 
     pub(crate) fn of(request: &Request<Body>) -> Self {
-        let (method, path) = (request.method(), request.uri().path());
+        let method = request.method();
+        let path = request.uri().path();
         let upgrade = request.headers().contains_key(header::UPGRADE);
         let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
         Self {

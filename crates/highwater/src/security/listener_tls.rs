@@ -66,7 +66,8 @@ impl Listener {
 /// Registers the descriptions of the TLS metrics.
 pub(crate) fn describe_metrics() {
     for listener in [Listener::Kafka, Listener::Http] {
-        let ([failed, ends], name) = (listener.gauges(), listener.name());
+        let [failed, ends] = listener.gauges();
+        let name = listener.name();
         describe_gauge!(
             failed,
             format!(

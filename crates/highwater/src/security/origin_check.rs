@@ -109,7 +109,9 @@ pub(crate) fn check<B>(
     opens_stream: bool,
     allowed: &Allowed,
 ) -> Result<(), Refusal> {
-    let (method, path, headers) = (request.method(), request.uri().path(), request.headers());
+    let method = request.method();
+    let path = request.uri().path();
+    let headers = request.headers();
     let host = text(headers, header::HOST).and_then(host_name);
     if !host.is_some_and(|host| is_ours(&host, &allowed.hosts) || is_monitoring(path, &host)) {
         return Err(Refusal::Host);
@@ -199,7 +201,8 @@ mod tests {
     fn decide_at(path: &str, method: Method, pairs: &[(&str, &str)]) -> Result<(), Refusal> {
         let request = pairs.iter().fold(Request::builder(), |it, pair| it.header(pair.0, pair.1));
         let opens_stream = method == Method::GET && path.starts_with("/services");
-        let (hosts, origins) = (vec!["cdc.example".into()], vec!["https://app.example".into()]);
+        let hosts = vec!["cdc.example".into()];
+        let origins = vec!["https://app.example".into()];
         let request = request.method(method).uri(path).body(()).unwrap();
         check(&request, opens_stream, &Allowed { hosts, origins })
     }
@@ -211,7 +214,8 @@ mod tests {
     #[test]
     fn a_listed_origin_opens_streams_and_nothing_else() {
         let from = |origin| [("host", "localhost"), ("upgrade", "websocket"), ("origin", origin)];
-        let (stream, listed) = ("/services/v2/stream/shop", from("https://app.example"));
+        let stream = "/services/v2/stream/shop";
+        let listed = from("https://app.example");
         assert_eq!(decide_at(stream, Method::GET, &listed), Ok(()));
         assert_eq!(decide_at(stream, Method::DELETE, &listed), Err(Refusal::Origin));
         assert_eq!(decide(Method::POST, &listed), Err(Refusal::Origin));

@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn a_ticket_opens_its_own_stream_once_and_expires() {
-        let (tickets, now) = (Tickets::default(), Instant::now());
+        let tickets = Tickets::default();
+        let now = Instant::now();
         let pass = Session::of_everybody(&Arc::new(Access::open())).unwrap();
         let issue = || tickets.issue(pass.clone(), "shop", now).unwrap();
         let ticket = issue();

@@ -200,7 +200,8 @@ fn shows_series(line: &str, pass: &Session) -> bool {
 
 /// Returns a label's value, and the text after its closing quote.
 fn unquote(text: &str) -> (String, &str) {
-    let (mut value, mut characters) = (String::new(), text.chars());
+    let mut value = String::new();
+    let mut characters = text.chars();
     while let Some(character) = characters.next().filter(|it| *it != '"') {
         value.extend(if character == '\\' { characters.next() } else { Some(character) });
     }

@@ -112,7 +112,8 @@ impl BackupJobs {
         let job = Job { dir, progress: Arc::default(), ended: Arc::default() };
         *slot(&mut jobs) = Some(job.clone());
         drop(jobs);
-        let (log, answer) = (self.log.clone(), (StatusCode::ACCEPTED, Json(job.report())));
+        let log = self.log.clone();
+        let answer = (StatusCode::ACCEPTED, Json(job.report()));
         tokio::task::spawn_blocking(move || {
             let ended = work(&log, &job.dir, &job.progress);
             if let Err(error) = &ended {
@@ -339,7 +340,8 @@ mod tests {
     #[test]
     fn containment_check_resolves_symbolic_links() {
         let dir = tempfile::tempdir().unwrap();
-        let (root, outside) = (dir.path().join("root"), dir.path().join("outside"));
+        let root = dir.path().join("root");
+        let outside = dir.path().join("outside");
         std::fs::create_dir_all(root.join("in")).unwrap();
         std::fs::create_dir(&outside).unwrap();
         std::os::unix::fs::symlink(&outside, root.join("link")).unwrap();

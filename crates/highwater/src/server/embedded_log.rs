@@ -74,7 +74,8 @@ impl EmbeddedLog {
         log: &Log,
         coordinator: &Coordinator,
     ) -> Result<Self, CommandError> {
-        let (log, coordinator) = (log.clone(), coordinator.clone());
+        let log = log.clone();
+        let coordinator = coordinator.clone();
         let guard = settings.kafka_security.open(users)?;
         let config = broker_config(settings, &guard, files);
         let broker = Broker::start(config, log.clone(), coordinator.clone())
@@ -138,7 +139,8 @@ async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, CommandError>
             .remedy("create the folder, or choose another one with --data-dir")
     })?;
     let total_max_bytes = settings.disk_quota.bytes(&dir)?;
-    let (archive, compaction) = (settings.archive.clone(), settings.compaction.clone());
+    let archive = settings.archive.clone();
+    let compaction = settings.compaction.clone();
     let fs = Arc::new(RealFileSystem);
     let config = LogConfig {
         total_max_bytes,

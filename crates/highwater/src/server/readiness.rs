@@ -81,7 +81,8 @@ impl Readiness {
         match &*self.cluster.lock() {
             Some(why) => parts(self.phase(), "stored in Apache Kafka", why, "reachable"),
             None => {
-                let (opened, all) = (self.opening.opened(), self.opening.partitions());
+                let opened = self.opening.opened();
+                let all = self.opening.partitions();
                 let log = log_text(self.phase(), opened, all);
                 parts(self.phase(), &log, "opening the listeners", "listening")
             }

@@ -44,7 +44,8 @@ pub(crate) fn apart(key: &str, text: &str, config: &Config) -> Result<(), Proble
 
 /// Rejects a folder that is inside `other` or contains it. `name` describes `other` in the error.
 pub(crate) fn apart_from(key: &str, text: &str, other: &str, name: &str) -> Result<(), Problem> {
-    let (dir, other) = (absolute(text), absolute(other));
+    let dir = absolute(text);
+    let other = absolute(other);
     if !dir.starts_with(&other) && !other.starts_with(&dir) {
         return Ok(());
     }

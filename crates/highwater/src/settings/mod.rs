@@ -408,7 +408,8 @@ fn settings(
     let http_listen = address(&config, "http.listen").map_err(one)?;
     let given =
         |key: &str| Some(config.text(key).trim().to_owned()).filter(|text| !text.is_empty());
-    let (kafka_advertise, http_advertise) = (given("kafka.advertise"), given("http.advertise"));
+    let kafka_advertise = given("kafka.advertise");
+    let http_advertise = given("http.advertise");
     let insecure = config.flag("insecure_listen");
     let kafka_security = KafkaSecurity::of(&config).map_err(one)?;
     let http_security =

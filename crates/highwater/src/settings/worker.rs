@@ -91,7 +91,8 @@ impl ConverterKeys {
 }
 
 fn converters(config: &Config) -> Result<DefaultConverters, Vec<Problem>> {
-    let (key, value) = (KEY.read(config)?, VALUE.read(config)?);
+    let key = KEY.read(config)?;
+    let value = VALUE.read(config)?;
     Ok(DefaultConverters { key, value, header: HEADER.read(config)? })
 }
 

@@ -185,7 +185,8 @@ impl Encoder {
         change: &ChangeEvent<'_>,
         aliases: Option<&Aliases>,
     ) -> Selected {
-        let (rules, is_resumed) = (&self.settings.rules, self.drift.is_resumed);
+        let rules = &self.settings.rules;
+        let is_resumed = self.drift.is_resumed;
         let selected = match self.settings.mode {
             Some(Mode::Events) => {
                 let is_selected = rules.show(change, aliases);
@@ -306,7 +307,8 @@ impl Encoder {
         offsets: Range<i64>,
         topic_id: &str,
     ) -> Option<Message> {
-        let (offset, timestamp) = (offsets.end - 1, jiff::Timestamp::now().as_millisecond());
+        let offset = offsets.end - 1;
+        let timestamp = jiff::Timestamp::now().as_millisecond();
         let what = format!(
             "retention deleted offsets {} to {offset} of topic {} before they were sent",
             offsets.start, partition.topic
@@ -315,7 +317,8 @@ impl Encoder {
             "before": null, "after": null, "source": {}, "transaction": null,
             "op": "gap", "code": "SINK_MOVED", "what": what, "ts_ms": timestamp,
         });
-        let (from, value) = (partition.clone(), Some(value.to_string().into()));
+        let from = partition.clone();
+        let value = Some(value.to_string().into());
         let record = LogRecord { from, offset, timestamp, key: None, value, headers: Vec::new() };
         let gap = (&SinkRecord::raw(record), true);
         let message = Message::new(gap, topic_id, self.settings.body, &self.converter).ok()?;
@@ -357,8 +360,9 @@ impl Encoder {
         change: &ChangeEvent<'_>,
         aliases: Option<&Aliases>,
     ) -> Result<Vec<Message>, String> {
-        let (settings, original, table) =
-            (&*self.settings, &record.original, change.qualified_table());
+        let settings = &*self.settings;
+        let original = &record.original;
+        let table = change.qualified_table();
         let format = RowFormat {
             masks: &settings.masks,
             typed_values: settings.typed_values,
@@ -410,8 +414,8 @@ impl Encoder {
         is_delete: bool,
     ) -> Result<Route, String> {
         let url = self.settings.path.as_ref().map(|path| {
-            let (table, key) =
-                (table.map(name_parts).unwrap_or_default(), key_image(record.key.as_deref()));
+            let table = table.map(name_parts).unwrap_or_default();
+            let key = key_image(record.key.as_deref());
             let url = path
                 .url(&self.settings.url, &PathValues { topic: &record.from.topic, table, key })?;
             let outside = |_| "has a path that could lead outside worker.allowed_urls".to_owned();

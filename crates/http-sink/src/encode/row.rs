@@ -61,7 +61,8 @@ pub(super) fn is_replaced_by_snapshot(change: &ChangeEvent<'_>) -> bool {
 
 /// Returns an update's old key, if it differs from the new one.
 pub(super) fn old_key(change: &ChangeEvent<'_>) -> Option<String> {
-    let (new, before) = (key_image(change.key)?, Image::parse(change.envelope.before?)?);
+    let new = key_image(change.key)?;
+    let before = Image::parse(change.envelope.before?)?;
     let old = new.0.iter().map(|(name, _)| Some((&**name, before.value(name)?)));
     let old = old.collect::<Option<Vec<_>>>()?;
     old.iter().any(|(name, value)| new.value(name) != Some(value)).then(|| object(old))

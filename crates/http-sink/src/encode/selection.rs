@@ -214,7 +214,8 @@ mod tests {
     #[test]
     fn a_row_that_enters_has_its_unchanged_large_values() {
         let row = |state: &str, text: Option<&str>| json!({"id": 1, "state": state, "text": text});
-        let (marked, omitted) = (row("on", Some("?")), json!({"id": 1, "state": "on"}));
+        let marked = row("on", Some("?"));
+        let omitted = json!({"id": 1, "state": "on"});
         let whole = json!(["c", 1, null, row("on", Some("long")), []]);
         let partial = json!(["c", 1, null, marked, ["text"]]);
         for (old, after, expected) in [
@@ -234,8 +235,8 @@ mod tests {
     #[test]
     fn only_a_second_read_deletes_the_rows_that_are_not_selected() {
         let read = change_record(json!({"op": "r", "after": {"id": 1, "state": "off"}}));
-        let (filter, mut selection) =
-            (json!({"where": {"state": {"eq": "on"}}}), Selection::default());
+        let filter = json!({"where": {"state": {"eq": "on"}}});
+        let mut selection = Selection::default();
         for expected in [None, Some(json!(["d", 1, {"id": 1}, null, []]))] {
             sent(&mut selection, &filter, &change_record(json!({"op": "snapshot_begin"})));
             assert_eq!(sent(&mut selection, &filter, &read), expected);

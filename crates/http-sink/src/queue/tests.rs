@@ -39,7 +39,8 @@ fn name(partition: i32) -> TopicPartition {
 }
 
 fn message(partition: i32, offset: i64, order_key: Option<u64>, bytes: usize) -> Message {
-    let (from, headers) = (name(partition), Vec::new());
+    let from = name(partition);
+    let headers = Vec::new();
     let record = LogRecord { from, offset, timestamp: 0, key: None, value: None, headers };
     Message {
         id: String::new(),

@@ -144,7 +144,8 @@ impl RestCatalog {
         let metadata = TableMetadata::parse(response.metadata.get().as_bytes())
             .map_err(|error| error.context(format_args!("table {name}")))?;
         if self.settings.uses_vended {
-            let (catalog, name) = (self.this.clone(), name.clone());
+            let catalog = self.this.clone();
+            let name = name.clone();
             let renewal: Renewal = Arc::new(move || {
                 catalog.upgrade().map_or(Ok(()), |catalog| catalog.load(&name).map(drop))
             });

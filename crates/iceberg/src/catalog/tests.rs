@@ -82,7 +82,8 @@ fn each_race_has_one_winner_and_a_stalled_writer_loses() {
 fn a_load_finishes_a_commit_that_crashed_after_its_link() {
     let lake = Lake::new();
     assert!(lake.append(&lake.create("t")));
-    let (table, folder) = (lake.create("t"), lake.path("n/t/metadata"));
+    let table = lake.create("t");
+    let folder = lake.path("n/t/metadata");
     fs::hard_link(folder.join("v2.metadata.json"), folder.join(".staged")).unwrap();
     for hint in ["1", "", "2\n", "9"] {
         fs::write(folder.join("version-hint.text"), hint).unwrap();
@@ -125,7 +126,8 @@ fn a_moved_table_is_rejected() {
 
 #[test]
 fn storage_stays_inside_the_allowed_folders() {
-    let (lake, outside) = (Lake::new(), Lake::new());
+    let lake = Lake::new();
+    let outside = Lake::new();
     fs::write(outside.path("file"), "kept").unwrap();
     std::os::unix::fs::symlink(outside.path(""), lake.path("link")).unwrap();
     let sibling = lake.path("..").join(outside.folder.path().file_name().unwrap());
@@ -152,7 +154,8 @@ fn storage_stays_inside_the_allowed_folders() {
 #[test]
 fn an_unfinished_file_is_removed_and_a_finished_one_is_never_overwritten() {
     let lake = Lake::new();
-    let (storage, file) = (lake.catalog.storage(), lake.path("a/b").display().to_string());
+    let storage = lake.catalog.storage();
+    let file = lake.path("a/b").display().to_string();
     drop(storage.create(&file).unwrap());
     storage.write(&file, "first").unwrap();
     assert!(storage.write(&file, "second").is_err());
@@ -196,7 +199,8 @@ fn a_bad_url_is_rejected_without_being_quoted() {
 
 #[test]
 fn a_bad_setting_is_named() {
-    let (bucket, rest) = ("iceberg:s3://b?endpoint=http://s", "iceberg:http://c?sigv4=glue");
+    let bucket = "iceberg:s3://b?endpoint=http://s";
+    let rest = "iceberg:http://c?sigv4=glue";
     for (url, key, value, expected) in [
         (bucket, "iceberg.s3.access.key.id", "", "is required"),
         (bucket, "iceberg.s3.endpoint", "http://other", "is not named"),

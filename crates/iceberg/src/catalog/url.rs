@@ -116,7 +116,8 @@ impl TargetUrl {
             Some(_) => (CATALOG_URI, [REST_PARAMETERS, S3_PARAMETERS].concat()),
             None => (WAREHOUSE, S3_PARAMETERS.to_vec()),
         };
-        let (mut url, mut keys) = (format!("iceberg:{}", settings.get(place)?), vec![place]);
+        let mut url = format!("iceberg:{}", settings.get(place)?);
+        let mut keys = vec![place];
         for (name, key) in parameters {
             let Some(value) = settings.get(key) else { continue };
             let separator = if keys.len() == 1 { '?' } else { '&' };

@@ -45,7 +45,8 @@ pub(super) fn write<T>(
     to_value: impl Fn(&T) -> Value,
 ) -> Result<Vec<u8>> {
     let text = schema.to_string();
-    let (schema, block_schema) = (AvroSchema::parse(&text)?, AvroSchema::parse(BLOCK_SCHEMA)?);
+    let schema = AvroSchema::parse(&text)?;
+    let block_schema = AvroSchema::parse(BLOCK_SCHEMA)?;
     let standard = [("avro.schema", text), ("avro.codec", "deflate".to_owned())];
     let entries = standard.iter().chain(header);
     let entries =
@@ -89,10 +90,12 @@ pub(super) fn read<T>(file: &[u8], convert: impl Fn(Record<'_>) -> Result<T>) ->
     let mut rest = file.strip_prefix(MAGIC).ok_or_else(|| invalid("it has no Avro header"))?;
     let header = AvroSchema::parse(HEADER_SCHEMA)?.decode_next(&mut rest)?;
     let schema = header_text(&header, "avro.schema").ok_or_else(|| invalid("it has no schema"))?;
-    let (schema, block_schema) = (AvroSchema::parse(schema)?, AvroSchema::parse(BLOCK_SCHEMA)?);
+    let schema = AvroSchema::parse(schema)?;
+    let block_schema = AvroSchema::parse(BLOCK_SCHEMA)?;
     let codec = header_text(&header, "avro.codec").unwrap_or("null");
     let marker = rest.split_off(..MARKER_BYTES).ok_or_else(|| invalid("it is truncated"))?;
-    let (mut items, mut budget) = (Vec::new(), MAX_CONTENT_BYTES);
+    let mut items = Vec::new();
+    let mut budget = MAX_CONTENT_BYTES;
     while !rest.is_empty() {
         let block = block_schema.decode_next(&mut rest)?;
         rest = rest.strip_prefix(marker).ok_or_else(|| invalid("a block has no sync marker"))?;

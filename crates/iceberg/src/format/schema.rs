@@ -60,7 +60,8 @@ impl Type {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         if let Some(arguments) = text.strip_prefix("decimal(") {
             let (precision, scale) = arguments.strip_suffix(')')?.split_once(',')?;
-            let (precision, scale) = (precision.trim().parse().ok()?, scale.trim().parse().ok()?);
+            let precision = precision.trim().parse().ok()?;
+            let scale = scale.trim().parse().ok()?;
             let is_valid = (1..=38).contains(&precision) && scale <= precision;
             return is_valid.then_some(Self::Decimal { precision, scale });
         }

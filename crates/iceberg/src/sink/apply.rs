@@ -196,7 +196,8 @@ impl Applier {
         if servicenow::is_plain_record(change.record) {
             return self.layout_of_plain_row(change);
         }
-        let (version, has_row_id) = (change.event.hw.table_version, row_id(change.event).is_some());
+        let version = change.event.hw.table_version;
+        let has_row_id = row_id(change.event).is_some();
         if let Some(known) = self.layouts.get(change.table)
             && Some(known.description.version) == version
             && known.has_row_id == has_row_id

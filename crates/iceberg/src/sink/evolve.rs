@@ -318,7 +318,8 @@ impl<'a> Planner<'a> {
 /// Appends a number to a name that is taken. Spark and Trino cannot read a table in which two names
 /// differ only in case.
 fn make_unique(field: &mut Field, taken: &mut HashSet<String>) {
-    let (wanted, mut number) = (field.name.clone(), 1);
+    let wanted = field.name.clone();
+    let mut number = 1;
     while !taken.insert(field.name.to_lowercase()) {
         number += 1;
         field.name = format!("{wanted}_{number}");

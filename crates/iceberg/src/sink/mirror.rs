@@ -119,7 +119,8 @@ impl Mirror {
 
     /// Fails if `schema` lacks a field by which the table is partitioned.
     pub(super) fn check_partitions(&self, schema: &Schema) -> Result<()> {
-        let (metadata, present) = (self.writer.metadata(), self.writer.schema());
+        let metadata = self.writer.metadata();
+        let present = self.writer.schema();
         let spec = metadata.spec(metadata.default_spec_id, present)?;
         // Java also rejects a partition field that has the name of another column.
         let lost = spec.fields.iter().find(|field| {
@@ -196,7 +197,8 @@ impl Mirror {
 
     /// Drops the fields whose columns have left the mapping.
     pub(super) fn drop_unmapped(&mut self) -> Result<()> {
-        let (mut schema, key) = (self.writer.schema().clone(), self.writer.key().to_vec());
+        let mut schema = self.writer.schema().clone();
+        let key = self.writer.key().to_vec();
         schema.fields.retain(|it| self.checkpoint.mapping.has_field(it.id) || key.contains(&it.id));
         self.check_partitions(&schema)?;
         self.layout = None;
@@ -286,7 +288,8 @@ impl Mirror {
     }
 
     fn convert(&mut self, layout: &Layout, cells: &[Cell<'_>], missing: &Value) -> Result<Row> {
-        let (fields, rules) = (&self.writer.schema().fields, self.settings.rules);
+        let fields = &self.writer.schema().fields;
+        let rules = self.settings.rules;
         let mut row = Vec::with_capacity(fields.len());
         for (at, (cell, field)) in cells.iter().zip(fields).enumerate() {
             let is_key = layout.description.columns[at].key;

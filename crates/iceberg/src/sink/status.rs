@@ -156,7 +156,8 @@ impl<'a> Status<'a> {
     }
 
     fn add_hidden(&mut self, lake: &'a Lake, departed: &BTreeSet<String>) {
-        let (mut hidden, mut overdue) = (Vec::new(), Vec::new());
+        let mut hidden = Vec::new();
+        let mut overdue = Vec::new();
         for (name, _, entry) in
             lake.tables().filter(|(name, it, _)| it.writer.has_draft() && !departed.contains(*name))
         {

@@ -119,8 +119,9 @@ impl Store for IcebergStore {
                 "the sink reads only one partition, but {partition} is a further one"
             )));
         }
-        let (settings, shared, claimed) =
-            (Arc::clone(&self.settings), Arc::clone(context), partition.clone());
+        let settings = Arc::clone(&self.settings);
+        let shared = Arc::clone(context);
+        let claimed = partition.clone();
         let lake = blocking(move || claim(settings, &*shared, &claimed)).await?;
         let ledger = &lake.state.ledger;
         let checkpoints = [(partition.clone(), ledger.applied())].into();

@@ -88,7 +88,8 @@ impl Writer {
                 "the record at offset {offset} of {from} is not a trail record in the default format"
             ))
         };
-        let (key, value) = (key.as_deref(), value.as_deref());
+        let key = key.as_deref();
+        let value = value.as_deref();
         let decoded = match hw.take() {
             Some(hw) => ChangeEvent::decode_with(hw, *offset, key, value, headers),
             // This reports why the header is unreadable.

@@ -105,7 +105,8 @@ impl LocalFile {
     }
 
     pub(super) fn files(&self, depth: Depth) -> io::Result<Vec<(String, SystemTime)>> {
-        let (mut files, mut prefixes) = (Vec::new(), vec![String::new()]);
+        let mut files = Vec::new();
+        let mut prefixes = vec![String::new()];
         while let Some(prefix) = prefixes.pop() {
             let entries = match fs::read_dir(self.path.join(&prefix)) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,

@@ -120,7 +120,8 @@ impl TableWriter {
 
     /// Numbers the writer's schema, and returns the updates that make it the table's.
     fn schema_updates(&mut self) -> Vec<Update> {
-        let (base, schema) = (&self.table.metadata, &mut self.contents.schema);
+        let base = &self.table.metadata;
+        let schema = &mut self.contents.schema;
         schema.schema_id = base.current_schema_id;
         if schema == base.schema() {
             return Vec::new();

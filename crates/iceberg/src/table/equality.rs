@@ -25,7 +25,8 @@ impl<'a> EqualityDeletes<'a> {
         metadata: &TableMetadata,
         entry: &'a ManifestEntry,
     ) -> Result<Self> {
-        let (path, ids) = (&entry.data_file.file_path, &entry.data_file.equality_ids);
+        let path = &entry.data_file.file_path;
+        let ids = &entry.data_file.equality_ids;
         // The file also applies if one of its columns has been dropped since.
         let identity = metadata.schemas.iter().rev().find_map(|it| Identity::new(it, ids).ok());
         let mut identity = identity

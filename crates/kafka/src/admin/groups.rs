@@ -140,7 +140,8 @@ impl Admin {
     pub async fn remove_own_members(&self, group: &str) -> Result<(), KafkaError> {
         let members = self.describe_group(group).await?.into_iter().flat_map(|it| it.members);
         for own in members.filter(|it| it.client_id == CLIENT_ID && it.instance_id.is_none()) {
-            let (group_id, member_id) = (group.to_owned(), own.member_id);
+            let group_id = group.to_owned();
+            let member_id = own.member_id;
             let member = MemberIdentity { member_id: member_id.clone(), ..Default::default() };
             let request = LeaveGroupRequest { group_id, member_id, members: vec![member] };
             let coordinator = self.coordinator(group);

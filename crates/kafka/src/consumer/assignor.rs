@@ -50,7 +50,8 @@ pub(super) fn range(
 fn runs(count: i32, members: usize) -> impl Iterator<Item = std::ops::Range<i32>> {
     // Clamping is harmless: there are never more than `i32::MAX` partitions.
     let members = i32::try_from(members).unwrap_or(i32::MAX).max(1);
-    let (each, more) = (count.max(0) / members, count.max(0) % members);
+    let each = count.max(0) / members;
+    let more = count.max(0) % members;
     (0..members).map(move |index| {
         let start = each * index + index.min(more);
         start..start + each + i32::from(index < more)

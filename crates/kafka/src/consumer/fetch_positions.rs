@@ -56,7 +56,9 @@ impl FetchPositions {
         offset: i64,
         edges: watch::Receiver<Watermarks>,
     ) {
-        let (waiting, unproven, gone) = (VecDeque::new(), true, false);
+        let waiting = VecDeque::new();
+        let unproven = true;
+        let gone = false;
         let place = FetchPosition { next_fetch: offset, waiting, edges, unproven, gone };
         self.held.insert(partition, place);
     }
@@ -180,7 +182,9 @@ mod tests {
     use super::*;
 
     fn record(offset: i64) -> ReadRecord {
-        let (key, value, headers) = (None, Some(vec![0; 36].into()), Vec::new());
+        let key = None;
+        let value = Some(vec![0; 36].into());
+        let headers = Vec::new();
         ReadRecord { offset, timestamp: 0, leader_epoch: 0, key, value, headers }
     }
 

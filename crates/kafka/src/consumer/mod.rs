@@ -198,7 +198,8 @@ impl Consumer {
         let awaited = self.settings.subscription.awaited(self.reader.shared_cluster(), &wanted);
         // Informational only: the group leader checks for missing topics.
         self.awaited = awaited.await.unwrap_or(None);
-        let (mut places, mut begins) = (FetchPositions::default(), GroupOffsets::new());
+        let mut places = FetchPositions::default();
+        let mut begins = GroupOffsets::new();
         for partition in wanted {
             match self.begin(&partition, committed.get(&partition).copied()).await {
                 Ok((offset, edges)) => {
@@ -247,7 +248,8 @@ impl Consumer {
             OffsetReset::Latest => OffsetSpec::Latest,
             OffsetReset::None => return Err(otherwise()),
         };
-        let (topic, index) = (&partition.topic, partition.partition);
+        let topic = &partition.topic;
+        let index = partition.partition;
         let found = self.reader.list_offset(topic, index, spec).await?;
         found.map(|found| found.offset).ok_or_else(otherwise)
     }
@@ -259,7 +261,8 @@ impl Consumer {
             self.settings;
         while let Some((partition, offset)) = self.places.to_fetch(max_poll_records, max_poll_bytes)
         {
-            let (topic, index) = (&partition.topic, partition.partition);
+            let topic = &partition.topic;
+            let index = partition.partition;
             let fetched = tokio::select! {
                 event = self.member.event() => {
                     self.take(event);

@@ -212,7 +212,9 @@ mod tests {
     #[test]
     fn java_subscriptions_and_assignments_are_decoded() {
         let topics = [text("orders"), text("shop.items")].concat();
-        let (version, two, none) = ([0, 3], [0, 0, 0, 2], [0xff; 4]);
+        let version = [0, 3];
+        let two = [0, 0, 0, 2];
+        let none = [0xff; 4];
         let owned = [&[0, 0, 0, 1], &text("orders")[..], &[0, 0, 0, 1, 0, 0, 0, 5]].concat();
         let behind = [&owned[..], &[0, 0, 0, 7], &[0xff; 2]].concat();
         let said = [&version[..], &two, &topics, &none, &behind].concat();

@@ -267,7 +267,8 @@ impl<P: GroupProtocol> MemberTask<P> {
 
     /// Joins the group, retrying until it succeeds, fails permanently or exceeds `join_timeout`.
     async fn join(&mut self) -> Result<Assigned, KafkaError> {
-        let (mut backoff, mut silent_since) = (Backoff::default(), Instant::now());
+        let mut backoff = Backoff::default();
+        let mut silent_since = Instant::now();
         loop {
             let pause = match self.try_join().await {
                 Ok(Some(assigned)) => return Ok(assigned),
@@ -361,7 +362,8 @@ impl<P: GroupProtocol> MemberTask<P> {
                 if !self.lease.renew(asked) {
                     self.lease = Lease::from(asked, lease_span(&self.settings));
                 }
-                let (identity, leads) = (self.identity.clone(), self.leads);
+                let identity = self.identity.clone();
+                let leads = self.leads;
                 let lease = self.lease.clone();
                 Ok(Some(Assigned { identity, leads, assignment: answer.assignment, lease }))
             }
@@ -405,7 +407,8 @@ impl<P: GroupProtocol> MemberTask<P> {
         orders: &mut mpsc::Receiver<MemberCommand>,
     ) -> Option<Option<MemberCommand>> {
         let Self { coordinator, settings, protocol, identity, lease, owner, .. } = self;
-        let (leads, longest) = (self.leads, settings.rebalance_timeout);
+        let leads = self.leads;
+        let longest = settings.rebalance_timeout;
         let event = tokio::select! {
             event = beat(coordinator, settings, identity, lease, Holding::On) => event,
             () = stale(protocol, settings, leads) => GroupEvent::Revoking,
@@ -562,7 +565,8 @@ async fn beat_on(
         if identity.member_id.is_empty() {
             continue;
         }
-        let (asked, mut identity) = (Instant::now(), identity.clone());
+        let asked = Instant::now();
+        let mut identity = identity.clone();
         let beat = beat_once(coordinator, settings, &mut identity).await;
         if matches!(beat, Ok(Next::Go | Next::Rejoin)) {
             lease.renew(asked);
@@ -696,7 +700,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_do_not_renew_the_lease_past_the_release_deadline() {
-        let (span, begun) = (Duration::from_secs(6), Instant::now());
+        let span = Duration::from_secs(6);
+        let begun = Instant::now();
         let holding = Holding::LettingGo(begun + Duration::from_secs(50));
         let lease = Lease::from(begun, span);
         for _ in 0..49 {

@@ -144,7 +144,8 @@ impl Connection {
         limits: &Limits,
     ) -> Self {
         let (outgoing, queue) = mpsc::channel(IN_FLIGHT);
-        let (address, ended) = (Arc::<str>::from(address), Arc::default());
+        let address = Arc::<str>::from(address);
+        let ended = Arc::default();
         let task = run(io, queue, limits.max_frame, Arc::clone(&address), Arc::clone(&ended));
         Self {
             address,

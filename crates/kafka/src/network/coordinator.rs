@@ -95,7 +95,8 @@ impl Coordinator {
         }
         *link = None;
         let address = self.find().await?;
-        let (limits, security) = (&self.cluster.limits, &self.cluster.bootstrap().security);
+        let limits = &self.cluster.limits;
+        let security = &self.cluster.bootstrap().security;
         let opened = Connection::open(&address, limits, security).await;
         let opened = opened.map_err(|error| self.cluster.failure(error))?;
         Ok(Arc::clone(link.insert(Arc::new(opened))))

@@ -94,6 +94,7 @@ async fn say(
 }
 
 fn refused(connection: &Connection, sasl: &Sasl, why: &str) -> CallError {
-    let (user, mechanism) = (&sasl.username, sasl.mechanism.name());
+    let user = &sasl.username;
+    let mechanism = sasl.mechanism.name();
     connection.denied(&format!("user {user} was rejected with mechanism {mechanism}: {why}"))
 }

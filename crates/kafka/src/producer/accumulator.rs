@@ -123,7 +123,8 @@ impl Accumulator {
     }
 
     fn check_size(&self, record: &OutgoingRecord) -> Result<(), KafkaError> {
-        let (size, most) = (record.size(), self.max_request_bytes);
+        let size = record.size();
+        let most = self.max_request_bytes;
         if size <= most {
             return Ok(());
         }
@@ -169,7 +170,8 @@ impl Accumulator {
         {
             return Ok(*count);
         }
-        let (cluster, began) = (&self.cluster, Instant::now());
+        let cluster = &self.cluster;
+        let began = Instant::now();
         let count = cluster.persist(|| async {
             cluster.partition_count(topic).await.map_err(|failure| match failure {
                 Failure::Final(unknown @ KafkaError::UnknownPartition { .. })

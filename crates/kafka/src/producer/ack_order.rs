@@ -189,8 +189,9 @@ mod tests {
 
     #[test]
     fn oldest_unacknowledged_record_determines_the_timeout() {
-        let (mut ack_order, start, patience) =
-            (ack_order(10, 100), Instant::now(), Duration::from_secs(5));
+        let mut ack_order = ack_order(10, 100);
+        let start = Instant::now();
+        let patience = Duration::from_secs(5);
         ack_order.enter(&Arc::from("a"), 1, start);
         ack_order.enter(&Arc::from("b"), 1, start + Duration::from_secs(3));
         assert_eq!(

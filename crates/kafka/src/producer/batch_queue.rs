@@ -448,7 +448,9 @@ impl Sealed {
 
 /// Splits `runs` into the first `count` records and the rest.
 fn split(runs: &[Run], count: u64) -> [Vec<Run>; 2] {
-    let (mut before, mut behind, mut left) = (Vec::new(), Vec::new(), count);
+    let mut before = Vec::new();
+    let mut behind = Vec::new();
+    let mut left = count;
     for Run { book, first, count } in runs.iter().cloned() {
         let here = count.min(left);
         left -= here;

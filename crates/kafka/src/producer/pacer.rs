@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn a_steady_flow_is_sent_once_per_interval() {
-        let (mut pacer, start) = (Pacer::default(), Instant::now());
+        let mut pacer = Pacer::default();
+        let start = Instant::now();
         assert_eq!(admitted(&mut pacer, start, 401, INTERVAL / 4), 8 + 100);
         let now = start + INTERVAL * 100;
         assert_eq!(pacer.admit(now), Err(now + INTERVAL));
@@ -58,7 +59,8 @@ mod tests {
 
     #[test]
     fn a_long_pause_allows_only_one_burst() {
-        let (mut pacer, start) = (Pacer::default(), Instant::now());
+        let mut pacer = Pacer::default();
+        let start = Instant::now();
         admitted(&mut pacer, start, 20, Duration::ZERO);
         assert_eq!(admitted(&mut pacer, start + Duration::from_secs(60), 20, Duration::ZERO), 8);
     }

@@ -176,7 +176,8 @@ impl Sender {
             let producer = state.producer?;
             let its = state.queues.get_mut(queue).filter(|queue| queue.is_busy())?;
             let Some(connection) = connection else {
-                let (topic, partition) = (Arc::clone(&its.topic), its.partition);
+                let topic = Arc::clone(&its.topic);
+                let partition = its.partition;
                 drop(state);
                 self.seek(queue, topic, partition);
                 return Some(now + LOOK_AGAIN);
@@ -186,7 +187,8 @@ impl Sender {
             }
             match its.next(producer, now, self.linger) {
                 Ok(Some((sequence, batch))) => {
-                    let (topic, partition) = (its.topic.to_string(), its.partition);
+                    let topic = its.topic.to_string();
+                    let partition = its.partition;
                     drop(state);
                     let id = self.transactions.as_ref().map(|transactions| transactions.id.clone());
                     let request = request(id, topic, partition, batch);
@@ -291,8 +293,10 @@ impl Sender {
         sequence: i32,
         otherwise: ProduceOutcome,
     ) {
-        let (cluster, known) = (Arc::clone(&self.cluster), producer.zip(its.landmark));
-        let (topic, partition) = (Arc::clone(&its.topic), its.partition);
+        let cluster = Arc::clone(&self.cluster);
+        let known = producer.zip(its.landmark);
+        let topic = Arc::clone(&its.topic);
+        let partition = its.partition;
         let search = async move {
             let (Producer { id, epoch, .. }, from) = known?;
             let is_it = |it: &BatchHeader| {
@@ -322,7 +326,8 @@ impl Sender {
                 if !its.is_behind(sequence) {
                     its.landmark = Some(offset);
                 }
-                let (runs, partition) = (its.stored(sequence, Instant::now()), its.partition);
+                let runs = its.stored(sequence, Instant::now());
+                let partition = its.partition;
                 state.settle(&runs, partition, offset);
                 if let Some((_, backoff)) = self.routes.get_mut(queue) {
                     backoff.reset();
@@ -355,7 +360,8 @@ impl Sender {
 
     /// Requests a producer id after `pause`.
     fn introduce(&mut self, pause: Duration) {
-        let (cluster, transactions) = (Arc::clone(&self.cluster), self.transactions.clone());
+        let cluster = Arc::clone(&self.cluster);
+        let transactions = self.transactions.clone();
         self.events.spawn(async move {
             tokio::time::sleep(pause).await;
             Event::Introduced(match transactions {

@@ -299,10 +299,11 @@ mod tests {
 
     #[test]
     fn a_delayed_record_is_sent_with_the_first_record_after_the_delay() {
-        let (bounds, linger) =
-            (InFlightLimits { records: 99, bytes: 9999 }, Duration::from_millis(5));
+        let bounds = InFlightLimits { records: 99, bytes: 9999 };
+        let linger = Duration::from_millis(5);
         let shared = SharedState::new(bounds, 1000, Compression::None, None);
-        let (mut state, now) = (shared.state(), Instant::now());
+        let mut state = shared.state();
+        let now = Instant::now();
         let producer = Producer { id: 1, epoch: 0, transactional: false };
         let wakes_sender = |state: &mut State, now| {
             state.enter(RecordClass::Records, &record("trail"), 0, now).unwrap().1

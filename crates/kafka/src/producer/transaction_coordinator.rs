@@ -77,7 +77,8 @@ impl TransactionCoordinator {
             Some((at, code)) => {
                 let refused = &partitions[at];
                 if code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-                    let (topic, partition) = (refused.topic.to_string(), refused.partition);
+                    let topic = refused.topic.to_string();
+                    let partition = refused.partition;
                     let unknown = KafkaError::UnknownPartition { topic, partition };
                     return Err((Some(at), Failure::Final(unknown)));
                 }
@@ -184,8 +185,8 @@ mod tests {
     #[test]
     fn refusal_names_the_offending_partition_not_the_skipped_ones() {
         let none = ErrorCode::NONE;
-        let (skipped, denied) =
-            (ErrorCode::OPERATION_NOT_ATTEMPTED, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        let skipped = ErrorCode::OPERATION_NOT_ATTEMPTED;
+        let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         assert_eq!(refusal(&answer([none; 3]), &partitions()), None);
         assert_eq!(
             refusal(&answer([skipped, skipped, denied]), &partitions()),

@@ -88,7 +88,8 @@ impl Transactional {
             return error;
         }
         let TransactionSettings { id, timeout } = &self.transactions;
-        let (transactional_id, detail) = (id.clone(), error.to_string());
+        let transactional_id = id.clone();
+        let detail = error.to_string();
         match self.open_for() {
             Some(open) if open >= *timeout => KafkaError::TransactionTimedOut {
                 transactional_id,

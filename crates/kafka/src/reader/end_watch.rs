@@ -231,7 +231,8 @@ struct Poll {
 
 impl Poll {
     fn new(watches: Arc<Watches>, address: String) -> Self {
-        let (added, backoff) = (Arc::new(Notify::new()), Backoff::default());
+        let added = Arc::new(Notify::new());
+        let backoff = Backoff::default();
         Self {
             watches,
             address,
@@ -292,7 +293,8 @@ impl Poll {
 
     async fn ask(&mut self, partitions: &[(Partition, i64)]) -> Result<FetchResponse, CallError> {
         let cluster = &self.watches.cluster;
-        let (limits, security) = (&cluster.limits, &cluster.bootstrap().security);
+        let limits = &cluster.limits;
+        let security = &cluster.bootstrap().security;
         let connection = match self.connection.take().filter(|open| !open.is_closed()) {
             Some(connection) => connection,
             None => Connection::open(&self.address, limits, security).await?,

@@ -150,7 +150,9 @@ pub(super) fn committed(
     offset: i64,
     max_bytes: i32,
 ) -> Result<Extracted, (i64, BatchError)> {
-    let (mut taken, mut stored, max_bytes) = (0_usize, 0, usize::try_from(max_bytes).unwrap_or(0));
+    let mut taken = 0_usize;
+    let mut stored = 0;
+    let max_bytes = usize::try_from(max_bytes).unwrap_or(0);
     let watermarks = watermarks(&data);
     let mut transactions = Transactions::new(data.aborted_transactions.unwrap_or_default());
     let mut fetched = Fetched { records: Vec::new(), next_offset: offset, watermarks };
@@ -175,7 +177,8 @@ pub(super) fn committed(
     if !any && !found.rest().is_empty() {
         // A broker sends the first batch whole at any size (KIP-74). Fetching again would loop
         // forever.
-        let (needed, left) = (found.rest().len() + 1, found.rest().len());
+        let needed = found.rest().len() + 1;
+        let left = found.rest().len();
         return Err((offset, BatchError::Cut { needed, left }));
     }
     let ratio = taken.checked_div(stored).and_then(|ratio| i32::try_from(ratio).ok());

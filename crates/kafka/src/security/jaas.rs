@@ -37,7 +37,8 @@ pub(crate) fn parse(text: &str) -> Result<Login, String> {
     if !["required", "requisite", "sufficient", "optional"].contains(&flag) {
         return Err("must have the flag required after the login module".to_owned());
     }
-    let (mut username, mut password) = (None, None);
+    let mut username = None;
+    let mut password = None;
     while !rest.trim_start().is_empty() {
         let (name, value, behind) = option(rest.trim_start())?;
         match name {
@@ -58,7 +59,8 @@ pub(crate) fn parse(text: &str) -> Result<Login, String> {
 fn option(text: &str) -> Result<(&str, String, &str), String> {
     let (name, rest) =
         text.split_once('=').ok_or("has an option that is not in the form NAME=\"VALUE\"")?;
-    let (name, rest) = (name.trim_end(), rest.trim_start());
+    let name = name.trim_end();
+    let rest = rest.trim_start();
     let quote = rest.chars().next().filter(|char| matches!(char, '"' | '\''));
     let Some(quote) = quote else {
         let end = rest.find(char::is_whitespace).unwrap_or(rest.len());

@@ -94,7 +94,8 @@ impl Log {
         let made_at_ms = now_ms();
         let producer_ids = self.inner.producer_ids.lock().end;
         let plans = target.plan(self.inner.instant(), progress)?;
-        let (mut topics, mut copied) = (Vec::with_capacity(plans.len()), 0);
+        let mut topics = Vec::with_capacity(plans.len());
+        let mut copied = 0;
         for (instant, plans) in plans {
             let cluster_id = self.cluster_id().to_owned();
             let topic = target.copy(cluster_id, &instant, plans, &mut copied, progress)?;
@@ -163,7 +164,8 @@ impl Target {
             &dir.join(FILE),
         )? {
             Some(backup) if backup.cluster_id != cluster_id => {
-                let (found, ours) = (backup.cluster_id, cluster_id.to_owned());
+                let found = backup.cluster_id;
+                let ours = cluster_id.to_owned();
                 return Err(CopyError::OtherCluster { path: dir.to_owned(), found, ours });
             }
             Some(backup) => {

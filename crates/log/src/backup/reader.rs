@@ -73,7 +73,8 @@ impl BackupReader {
             [topic] => Ok((*topic).clone()),
             several => {
                 let ids: Vec<Uuid> = several.iter().map(|topic| topic.topic_id).collect();
-                let (path, topic) = (self.dir.clone(), asked.to_owned());
+                let path = self.dir.clone();
+                let topic = asked.to_owned();
                 Err(CopyError::TopicAmbiguous { path, topic, ids })
             }
         }

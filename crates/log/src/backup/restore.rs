@@ -205,7 +205,8 @@ impl Partition {
             };
             let aborted = self.append_marker(marker, now_ms()).and_then(|_| self.flush());
             if let Err(error) = aborted {
-                let (partition, producer) = (self.place.name(), state.producer_id);
+                let partition = self.place.name();
+                let producer = state.producer_id;
                 tracing::warn!(partition, producer, %error, "an open transaction of a restored topic could not be aborted");
             }
         }

@@ -187,7 +187,8 @@ impl Partition {
     ) -> Result<Option<Rewritten>, LogError> {
         let Some(first) = group.first() else { return Ok(None) };
         let base = first.base_offset;
-        let (fs, dir) = (self.place.fs.as_ref(), &self.place.dir);
+        let fs = self.place.fs.as_ref();
+        let dir = &self.place.dir;
         let segment = Segment::create_cleaned(fs, dir, base)?;
         let written =
             self.write_kept(group, &segment, filter, means, cleaned).and_then(|changed| {

@@ -37,7 +37,8 @@ impl Partition {
     /// An I/O error. Either the old segments remain, or the partition is poisoned and finds the new
     /// segment when it reopens.
     pub(crate) fn swap(&self, old: &[Arc<Segment>], new: &Segment) -> Result<bool, LogError> {
-        let (base, segment_end) = (new.base_offset, new.segment_end());
+        let base = new.base_offset;
+        let segment_end = new.segment_end();
         // Retention, truncation and deletion also take this lock.
         let _writer = self.writer.lock();
         let Some(at) = self.place_of(old).filter(|_| self.check_usable().is_ok()) else {

@@ -98,7 +98,8 @@ pub enum Occupancy {
 /// [`LogError::OtherVersion`] or an I/O error.
 pub fn look(fs: &dyn FileSystem, dir: &Path) -> Result<Occupancy, LogError> {
     let exists = |path: &Path| fs.exists(path).map_err(LogError::io("open", path));
-    let (meta, lock) = (dir.join(META), dir.join(LOCK));
+    let meta = dir.join(META);
+    let lock = dir.join(LOCK);
     check_restored(fs, dir)?;
     if !exists(&meta)? {
         return Ok(Occupancy::Missing);

@@ -247,8 +247,8 @@ mod tests {
     #[test]
     fn shares_add_up_and_are_released_on_drop() {
         let space = limited(100);
-        let (one, other) =
-            (PartitionUsage::new(Arc::clone(&space)), PartitionUsage::new(Arc::clone(&space)));
+        let one = PartitionUsage::new(Arc::clone(&space));
+        let other = PartitionUsage::new(Arc::clone(&space));
         one.grow(60);
         other.set(40);
         assert!(one.check(0, false).is_ok());

@@ -68,7 +68,8 @@ impl Inner {
     /// highest fraction of uncompacted bytes.
     fn dirtiest(&self, now_ms: i64) -> Option<(Arc<Partition>, Cleanable)> {
         let mut dirtiest: Option<(Arc<Partition>, Cleanable)> = None;
-        let (mut most, mut waiting) = (0.0, 0);
+        let mut most = 0.0;
+        let mut waiting = 0;
         for partition in self.partitions() {
             if !partition.uncleanable.lock().is_due(now_ms) {
                 waiting += 1;

@@ -154,7 +154,8 @@ impl Log {
         let reserve = Reserve::new(Arc::clone(&directory.fs), dir, config.reserve_bytes);
         let space = Arc::new(Space::new(config.total_max_bytes, reserve));
         let archive = config.archive.clone().map(|archive| {
-            let (fs, cluster_id) = (Arc::clone(&directory.fs), directory.cluster_id.clone());
+            let fs = Arc::clone(&directory.fs);
+            let cluster_id = directory.cluster_id.clone();
             Arc::new(Archive::new(fs, archive, cluster_id, dir.to_owned()))
         });
         let inner = Inner {
@@ -508,7 +509,8 @@ impl Inner {
         if self.archive.is_some() || config.archive != Some(true) {
             return Ok(());
         }
-        let (name, value) = ("highwater.archive".to_owned(), "true".to_owned());
+        let name = "highwater.archive".to_owned();
+        let value = "true".to_owned();
         let reason = "the server has no archive; set archive.dir".to_owned();
         Err(LogError::InvalidConfig { name, value, reason })
     }
@@ -567,9 +569,11 @@ impl Inner {
 
     pub(crate) fn partition(&self, info: &TopicInfo, index: i32) -> Arc<Partition> {
         let place = self.place(&info.name, info.id, index);
-        let (queue, space) = (Arc::clone(&self.queue), Arc::clone(&self.space));
+        let queue = Arc::clone(&self.queue);
+        let space = Arc::clone(&self.space);
         let siblings = usize::try_from(info.partitions).unwrap_or(0);
-        let (config, archive) = (Arc::clone(&info.config), self.archive.clone());
+        let config = Arc::clone(&info.config);
+        let archive = self.archive.clone();
         Partition::new(place, config, queue, space, archive, siblings)
     }
 

@@ -17,7 +17,8 @@ const AT_LIMIT: Duration = Duration::from_secs(1);
 
 /// Runs the periodic tasks until the thread is stopped.
 pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, every: Duration) {
-    let (mut flushed, mut retained) = (Instant::now(), Instant::now());
+    let mut flushed = Instant::now();
+    let mut retained = Instant::now();
     while stop.pause(every) {
         let Some(log) = log.upgrade() else { return };
         log.housekeep(now_ms());

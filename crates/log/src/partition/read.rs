@@ -160,7 +160,8 @@ fn aborted(segments: &[Arc<Segment>], from: i64, to: i64) -> Result<Vec<Aborted>
 }
 
 fn check_offset(positions: &Positions, offset: i64) -> Result<(), LogError> {
-    let (log_start, log_end) = (positions.log_start, positions.log_end.offset);
+    let log_start = positions.log_start;
+    let log_end = positions.log_end.offset;
     if (log_start..=log_end).contains(&offset) {
         return Ok(());
     }

@@ -94,7 +94,9 @@ pub(super) fn check_records(
     if terms.keyless && times.iter().all(|time| terms.time_fault(*time).is_none()) {
         return Ok(());
     }
-    let (mut index, mut first, mut named) = (0, None, Vec::new());
+    let mut index = 0;
+    let mut first = None;
+    let mut named = Vec::new();
     let walked = batch.each_record(DECOMPRESSED_MAX, |record| {
         if let Some(fault) = terms.fault(record.key.is_some(), record.timestamp) {
             first.get_or_insert(fault);

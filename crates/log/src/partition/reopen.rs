@@ -32,7 +32,8 @@ impl Partition {
         let mut writer = self.writer.lock();
         self.check_usable()?;
         let positions = self.positions();
-        let (log_start, log_end) = (positions.log_start, positions.log_end.offset);
+        let log_start = positions.log_start;
+        let log_end = positions.log_end.offset;
         let to = self.mark_at(offset)?.unwrap_or(positions.log_end);
         if !(log_start..=log_end).contains(&offset) || to.offset < log_start {
             return Err(LogError::OffsetOutOfRange { offset, log_start, log_end });

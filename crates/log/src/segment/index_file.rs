@@ -85,7 +85,8 @@ impl<const N: usize> IndexFile<N> {
         &self,
         before: impl Fn(&[u8; N]) -> bool,
     ) -> Result<u64, LogError> {
-        let (mut low, mut high) = (0, self.count());
+        let mut low = 0;
+        let mut high = self.count();
         while high - low > NEAR {
             let middle = low + (high - low) / 2;
             if before(&self.get(middle)?) {

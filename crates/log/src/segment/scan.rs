@@ -110,7 +110,8 @@ impl<'a> Scan<'a> {
     }
 
     fn checksum(&mut self, from: u64, to: u64) -> Result<u32, LogError> {
-        let (mut sum, mut position) = (Digest::new(CrcAlgorithm::Crc32Iscsi), from);
+        let mut sum = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        let mut position = from;
         while position < to {
             let piece = self.bytes(position, (to - position).min(WINDOW))?;
             sum.update(piece);

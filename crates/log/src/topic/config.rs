@@ -303,7 +303,8 @@ impl Texts<'_> {
             delete_retention_ms: self.number("delete.retention.ms", 0, i64::MAX)?,
         };
         if compaction.min_lag_ms > compaction.max_lag_ms {
-            let (name, text) = ("min.compaction.lag.ms", self.text("min.compaction.lag.ms"));
+            let name = "min.compaction.lag.ms";
+            let text = self.text("min.compaction.lag.ms");
             return Err(refuse(name, text, "must not exceed max.compaction.lag.ms"));
         }
         Ok(compaction)

@@ -59,7 +59,8 @@ impl Hold {
         let ends = |word: &&str| matches!(*word, "until" | "broken");
         let offsets = words.iter().position(ends).unwrap_or(words.len());
         let (offsets, times) = words.split_at_checked(offsets)?;
-        let (mut until_ms, mut broken_ms) = (None, None);
+        let mut until_ms = None;
+        let mut broken_ms = None;
         for pair in times.chunks(2) {
             let &[word, time] = pair else { return None };
             let time = Some(time.parse::<Timestamp>().ok()?.as_millisecond());

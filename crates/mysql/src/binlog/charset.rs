@@ -38,7 +38,8 @@ impl CodeTable {
 
     fn decode(&self, mut bytes: &[u8], out: &mut String) -> Option<()> {
         while let Some(&first) = bytes.split_off_first() {
-            let (mut code, mut found) = (u32::from(first), self.single[usize::from(first)]);
+            let mut code = u32::from(first);
+            let mut found = self.single[usize::from(first)];
             while found.is_none() && code < 0x1_0000 {
                 code = code << 8 | u32::from(*bytes.split_off_first()?);
                 found = self.longer.get(&code).copied();
@@ -163,7 +164,8 @@ mod tests {
         let decode = |charset: Charset, bytes: &[u8]| {
             charset.decode(bytes, &mut String::new()).map(str::to_owned).ok()
         };
-        let (high, low) = (&b"\xED\xA0\xBD"[..], &b"\xED\xB8\x80"[..]);
+        let high = &b"\xED\xA0\xBD"[..];
+        let low = &b"\xED\xB8\x80"[..];
         let text = [b"a", high, low, "é".as_bytes(), high, low].concat();
         assert_eq!(decode(Charset::Utf8, &text).unwrap(), "a😀é😀");
         for bad in [high.to_vec(), [low, high].concat(), [high, b"abc"].concat(), vec![0xFF]] {

@@ -94,7 +94,8 @@ struct Payload {
 impl Payload {
     fn new(outer: Event, mut body: Bytes) -> Parsed<Self> {
         let mut reader = Reader(&body);
-        let (mut packed, mut expected) = (0, 0);
+        let mut packed = 0;
+        let mut expected = 0;
         loop {
             let field = reader.packed()?;
             if field == 0 {
@@ -111,7 +112,8 @@ impl Payload {
         }
         body.advance(body.len() - reader.0.len());
         let decoder = Decoder::new().map_err(|_| DAMAGED)?;
-        let (input, plain) = (Bytes::new(), BytesMut::new());
+        let input = Bytes::new();
+        let plain = BytesMut::new();
         let mut payload =
             Self { outer, decoder, input, missing: packed, expected, plain, has_output: false };
         payload.feed(body);
@@ -145,7 +147,8 @@ impl Payload {
             if self.input.is_empty() && !self.has_output {
                 return Ok(None);
             }
-            let (start, room) = (self.plain.len(), self.expected.min(64 << 10) as usize);
+            let start = self.plain.len();
+            let room = self.expected.min(64 << 10) as usize;
             self.plain.resize(start + room, 0);
             let step = self
                 .decoder
@@ -240,7 +243,8 @@ impl EventReader {
 
     fn begin(&self, packet: &mut Bytes) -> Parsed<Arriving> {
         let mut header: [u8; HEADER] = Reader(packet).array()?;
-        let (event, mut hasher) = (Event::header(&header)?, crc32fast::Hasher::new());
+        let event = Event::header(&header)?;
+        let mut hasher = crc32fast::Hasher::new();
         packet.advance(HEADER);
         if event.kind == kind::FORMAT {
             // The checksum is computed as if the file were closed.
@@ -301,7 +305,8 @@ pub(crate) mod tests {
     }
 
     fn read(event: &[u8], packet: usize) -> Parsed<Vec<Vec<u8>>> {
-        let (mut reader, mut bodies) = (EventReader::new(1 << 20), Vec::new());
+        let mut reader = EventReader::new(1 << 20);
+        let mut bodies = Vec::new();
         for at in (0..=event.len()).step_by(packet) {
             let piece = &event[at..event.len().min(at + packet)];
             reader.push(Bytes::copy_from_slice(piece), piece.len() < packet)?;

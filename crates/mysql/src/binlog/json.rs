@@ -48,14 +48,17 @@ impl<'a> Node<'a> {
 
 /// Lists the members of an object (type 0 or 1) or an array (2 or 3). The odd types have wide offsets.
 fn members(kind: u8, data: &[u8]) -> Parsed<impl Iterator<Item = Parsed<(&[u8], Node<'_>)>>> {
-    let (width, mut values) = (2 << (kind & 1), Reader(data));
-    let (count, _size) = (values.le(width)? as usize, values.le(width)?);
+    let width = 2 << (kind & 1);
+    let mut values = Reader(data);
+    let count = values.le(width)? as usize;
+    let _size = values.le(width)?;
     let mut keys = Reader(values.take(if kind < 2 { count * (width + 2) } else { 0 })?);
     let from = move |offset: u64| data.get(offset as usize..).ok_or(INVALID);
     Ok((0..count).map(move |_| {
         let key =
             if kind < 2 { Reader(from(keys.le(width)?)?).take(keys.le(2)? as usize)? } else { &[] };
-        let (kind, entry) = (values.byte()?, values.take(width)?);
+        let kind = values.byte()?;
+        let entry = values.take(width)?;
         let is_inline = matches!(kind, 4..=6) || width == 4 && matches!(kind, 7 | 8);
         Ok((
             key,
@@ -192,7 +195,9 @@ pub(crate) fn write(document: &[u8], out: &mut String) -> Parsed<()> {
 /// as text.
 pub(crate) fn edited(document: &[u8], edits: &[u8]) -> Parsed<String> {
     const REMOVE: u8 = 2;
-    let (mut root, mut reader, mut text) = (Node::of(document), Reader(edits), String::new());
+    let mut root = Node::of(document);
+    let mut reader = Reader(edits);
+    let mut text = String::new();
     while !reader.is_empty() {
         let operation = reader.byte()?;
         let path =

@@ -167,7 +167,8 @@ fn image<'r>(
     fields: &mut Vec<Field<'r>>,
 ) -> Parsed<()> {
     let count = (0..storage.len()).filter(|index| bit(present, *index)).count();
-    let (nulls, mut nth) = (reader.take(count.div_ceil(8))?, 0);
+    let nulls = reader.take(count.div_ceil(8))?;
+    let mut nth = 0;
     fields.clear();
     for (index, storage) in storage.iter().enumerate() {
         if !bit(present, index) {

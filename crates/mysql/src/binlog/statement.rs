@@ -45,12 +45,15 @@ impl<'a> Query<'a> {
             return Ok(None);
         }
         let mut reader = Reader(&event.body);
-        let (thread, _seconds, database, _error) =
-            (reader.le(4)?, reader.le(4)?, reader.byte()?, reader.le(2)?);
+        let thread = reader.le(4)?;
+        let _seconds = reader.le(4)?;
+        let database = reader.byte()?;
+        let _error = reader.le(2)?;
         let status = reader.le(2)? as usize;
         reader.take(if event.kind == kind::LOAD_QUERY { 13 } else { 0 })?;
         let mut status = Reader(reader.take(status)?);
-        let (database, _) = (lossy(reader.take(database.into())?), reader.byte()?);
+        let database = lossy(reader.take(database.into())?);
+        let _terminator = reader.byte()?;
         let text = if event.kind == kind::COMPRESSED_QUERY {
             inflate(reader.0)?.into()
         } else {

@@ -176,10 +176,13 @@ pub(crate) struct MapHead<'a> {
 impl<'a> MapHead<'a> {
     pub(crate) fn read(body: &'a [u8]) -> Parsed<Self> {
         let mut rest = Reader(body);
-        let (id, _flags) = (rest.le(6)?, rest.le(2)?);
+        let id = rest.le(6)?;
+        let _flags = rest.le(2)?;
         let mut names = rest;
-        let (database, _, table, _) =
-            (rest.prefixed(1)?, rest.byte()?, rest.prefixed(1)?, rest.byte()?);
+        let database = rest.prefixed(1)?;
+        let _terminator = rest.byte()?;
+        let table = rest.prefixed(1)?;
+        let _terminator = rest.byte()?;
         Ok(Self { id, names: names.take(database.len() + table.len() + 4)?, database, table, rest })
     }
 
@@ -189,11 +192,16 @@ impl<'a> MapHead<'a> {
 
     pub(crate) fn columns(&self, flavor: Flavor) -> Parsed<TableMap> {
         let mut reader = self.rest;
-        let (codes, mut meta) = (reader.packed_bytes()?, Reader(reader.packed_bytes()?));
+        let codes = reader.packed_bytes()?;
+        let mut meta = Reader(reader.packed_bytes()?);
         let nullable = reader.take(codes.len().div_ceil(8))?;
         let column = |(index, code): (usize, &u8)| {
-            let (storage, is_nullable) = (Storage::read(*code, &mut meta)?, bit(nullable, index));
-            let (name, is_unsigned, collation, labels) = (None, None, None, None);
+            let storage = Storage::read(*code, &mut meta)?;
+            let is_nullable = bit(nullable, index);
+            let name = None;
+            let is_unsigned = None;
+            let collation = None;
+            let labels = None;
             Ok(MappedColumn {
                 storage,
                 is_nullable,

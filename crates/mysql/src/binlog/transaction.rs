@@ -274,10 +274,12 @@ impl Assembler {
 }
 
 fn read_gtid(event: &Event, open: &mut Open) -> Parsed<()> {
-    let (mut reader, transaction) = (Reader(&event.body), &mut open.transaction);
+    let mut reader = Reader(&event.body);
+    let transaction = &mut open.transaction;
     match event.kind {
         kind::MARIADB_GTID => {
-            let (sequence, domain) = (reader.le(8)?, reader.le(4)? as u32);
+            let sequence = reader.le(8)?;
+            let domain = reader.le(4)? as u32;
             transaction.gtid = Some(Gtid::MariaDb { domain, server: event.server_id, sequence });
             let flags = reader.byte()?;
             open.is_explicit = flags & STANDALONE == 0;
@@ -287,8 +289,9 @@ fn read_gtid(event: &Event, open: &mut Open) -> Parsed<()> {
         }
         kind::TAGGED_GTID => read_tagged(reader, transaction)?,
         _ => {
-            let (_flags, uuid, number) =
-                (reader.byte()?, Uuid::from_bytes(reader.array()?), reader.le(8)?);
+            let _flags = reader.byte()?;
+            let uuid = Uuid::from_bytes(reader.array()?);
+            let number = reader.le(8)?;
             transaction.gtid =
                 (event.kind == kind::GTID).then(|| Gtid::MySql(uuid, String::new(), number));
             // The highest bit says that the time on the original server follows.
@@ -310,7 +313,9 @@ fn read_tagged(mut reader: Reader<'_>, transaction: &mut Transaction) -> Parsed<
         }
     }
     (0..3).try_for_each(|_| number(&mut reader).map(drop))?;
-    let (mut uuid, mut tag, mut sequence) = ([0; 16], String::new(), 0);
+    let mut uuid = [0; 16];
+    let mut tag = String::new();
+    let mut sequence = 0;
     while !reader.is_empty() {
         match number(&mut reader)? {
             1 => uuid
@@ -334,7 +339,8 @@ fn read_tagged(mut reader: Reader<'_>, transaction: &mut Transaction) -> Parsed<
 fn gtid_list(mut reader: Reader<'_>) -> Parsed<Gtids> {
     let mut gtids = Gtids::default();
     for _ in 0..reader.le(4)? & 0xFFF_FFFF {
-        let (domain, server) = (reader.le(4)? as u32, reader.le(4)? as u32);
+        let domain = reader.le(4)? as u32;
+        let server = reader.le(4)? as u32;
         gtids.add(&Gtid::MariaDb { domain, server, sequence: reader.le(8)? });
     }
     Ok(gtids)
@@ -343,7 +349,8 @@ fn gtid_list(mut reader: Reader<'_>) -> Parsed<Gtids> {
 /// Parses an XA prepare event. The XID is formatted as it appears in `XA COMMIT`, so that the two
 /// can be matched. Returns [`Ending::Commit`] for a one-phase commit.
 fn prepared(mut reader: Reader<'_>) -> Parsed<Ending> {
-    let (is_one_phase, format) = (reader.byte()? != 0, reader.le(4)?);
+    let is_one_phase = reader.byte()? != 0;
+    let format = reader.le(4)?;
     let sizes = [reader.le(4)?, reader.le(4)?];
     let [global, branch] =
         sizes.map(|size| reader.take(size as usize).map(base16ct::lower::encode_string));

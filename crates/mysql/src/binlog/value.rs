@@ -23,7 +23,8 @@ fn digits(out: &mut String, number: u64, width: usize) {
 
 #[inline]
 pub(crate) fn integer(bytes: &[u8], is_unsigned: bool, out: &mut String) {
-    let (number, unused) = (little_endian(bytes), (64 - 8 * bytes.len() as u32) % 64);
+    let number = little_endian(bytes);
+    let unused = (64 - 8 * bytes.len() as u32) % 64;
     match is_unsigned {
         true => digits(out, number, 0),
         false => {
@@ -47,14 +48,16 @@ pub(crate) fn decimal(bytes: &[u8], precision: u8, scale: u8, out: &mut String) 
     let whole = precision.checked_sub(scale).ok_or(INVALID)?;
     let is_negative = bytes.first().is_some_and(|first| first & 0x80 == 0);
     // The first bit is inverted, and so is every bit of a negative number.
-    let (mut reader, mut sign_bit) = (Reader(bytes), 0x80);
+    let mut reader = Reader(bytes);
+    let mut sign_bit = 0x80;
     let mut group = |count: u8| {
         let size = u32::from(decimal_size(count));
         let flip = if is_negative { (1 << (8 * size)) - 1 } else { 0 };
         Ok(reader.be(size as usize)? ^ flip ^ std::mem::take(&mut sign_bit) << (8 * (size - 1)))
     };
     out.extend(is_negative.then_some('-'));
-    let (start, nines) = (out.len(), |count: u8| std::iter::repeat_n(9, usize::from(count / 9)));
+    let start = out.len();
+    let nines = |count: u8| std::iter::repeat_n(9, usize::from(count / 9));
     for count in [whole % 9].into_iter().chain(nines(whole)).filter(|count| *count > 0) {
         match (group(count)?, out.len() == start) {
             (0, true) => {}
@@ -93,7 +96,8 @@ fn clock(out: &mut String, [hour, minute, second]: [u64; 3], micros: u64, precis
 /// by 24 bits of microseconds.
 pub(super) fn packed_time(packed: i64, precision: u8, out: &mut String) {
     out.extend((packed < 0).then_some('-'));
-    let (whole, micros) = (packed.unsigned_abs() >> 24, packed.unsigned_abs() & 0xFF_FFFF);
+    let whole = packed.unsigned_abs() >> 24;
+    let micros = packed.unsigned_abs() & 0xFF_FFFF;
     clock(out, [whole >> 12 & 0x3FF, whole >> 6 & 63, whole & 63], micros, precision);
 }
 
@@ -126,7 +130,8 @@ fn timestamp(seconds: u64, micros: u64, precision: u8, out: &mut String) -> Pars
 /// Appends a stored date or time value as text. A `TIMESTAMP` is written in UTC with a zone suffix,
 /// except that the zero timestamp has no suffix.
 pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Parsed<()> {
-    let (mut reader, low_first) = (Reader(bytes), || little_endian(bytes));
+    let mut reader = Reader(bytes);
+    let low_first = || little_endian(bytes);
     let micros = |fraction: u64, size: usize| fraction * 100_u64.pow(3 - size.min(3) as u32);
     let decimal_parts = |number: u64| [number / 10_000, number / 100 % 100, number % 100];
     match storage {
@@ -134,10 +139,11 @@ pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Pars
         Storage::Date => date(out, [low_first() >> 9, low_first() >> 5 & 15, low_first() & 31]),
         Storage::Time { digits } => {
             // The whole value is offset, so a negative time borrows across the fraction.
-            let (size, fraction) = (bytes.len(), 8 * (bytes.len().saturating_sub(3)));
+            let size = bytes.len();
+            let fraction = 8 * (bytes.len().saturating_sub(3));
             let signed = reader.be(size)?.cast_signed() - (0x80_0000 << fraction);
-            let (whole, part) =
-                (signed.unsigned_abs() >> fraction, signed.unsigned_abs() & ((1 << fraction) - 1));
+            let whole = signed.unsigned_abs() >> fraction;
+            let part = signed.unsigned_abs() & ((1 << fraction) - 1);
             packed_time(
                 signed.signum() * (whole << 24 | micros(part, fraction / 8)).cast_signed(),
                 digits,
@@ -145,11 +151,13 @@ pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Pars
             );
         }
         Storage::DateTime { digits } => {
-            let (whole, size) = (reader.be(5)? & 0x7F_FFFF_FFFF, reader.0.len());
+            let whole = reader.be(5)? & 0x7F_FFFF_FFFF;
+            let size = reader.0.len();
             packed_date_time(whole << 24 | micros(reader.be(size)?, size), digits, out);
         }
         Storage::Timestamp { digits } => {
-            let (seconds, size) = (reader.be(4)?, reader.0.len());
+            let seconds = reader.be(4)?;
+            let size = reader.0.len();
             timestamp(seconds, micros(reader.be(size)?, size), digits, out)?;
         }
         Storage::OldTimestamp { digits: 0 } => timestamp(low_first(), 0, 0, out)?,
@@ -179,11 +187,13 @@ fn old_fractional(storage: Storage, mut reader: Reader<'_>, out: &mut String) ->
     let time = |seconds: u64| [seconds / 3_600, seconds / 60 % 60, seconds % 60];
     match storage {
         Storage::OldTimestamp { digits } => {
-            let (seconds, size) = (reader.be(4)?, reader.0.len());
+            let seconds = reader.be(4)?;
+            let size = reader.0.len();
             timestamp(seconds, micros(reader.be(size)?, digits), digits, out)?;
         }
         Storage::OldTime { digits } => {
-            let (stored, zero) = (reader.be(reader.0.len())?, TIME_OFFSET * per_second(digits));
+            let stored = reader.be(reader.0.len())?;
+            let zero = TIME_OFFSET * per_second(digits);
             out.extend((stored < zero).then_some('-'));
             let units = stored.abs_diff(zero);
             clock(out, time(units / per_second(digits)), micros(units, digits), digits);

@@ -85,8 +85,8 @@ pub(crate) async fn listed_definition(
 ) -> Result<DictionaryLookup> {
     show_generated_keys(session).await?;
     let of = |view: &str| {
-        let (database, table) =
-            (Engine::MySql.literal(&name.database), Engine::MySql.literal(&name.table));
+        let database = Engine::MySql.literal(&name.database);
+        let table = Engine::MySql.literal(&name.table);
         format!(
             "information_schema.{view} WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {table}"
         )
@@ -326,7 +326,8 @@ async fn code_table(session: &mut Connection, name: &str) -> Result<CodeTable> {
             Engine::MySql.quoted(name)
         );
         for row in session.query(&sql).await? {
-            let (code, mut letters) = (row.number::<u32>(0), row.text(1).chars());
+            let code = row.number::<u32>(0);
+            let mut letters = row.text(1).chars();
             // A question mark may stand for the first byte of a longer character.
             let is_lead = |letter| {
                 letter == '?'

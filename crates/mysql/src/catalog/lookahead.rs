@@ -143,7 +143,8 @@ impl Lookahead {
         names: &[&TableName],
         start: &Start,
     ) -> Result<HashMap<TableName, Outlook>> {
-        let (found, mut outlooks) = (definitions(session, names, true).await?, HashMap::new());
+        let found = definitions(session, names, true).await?;
+        let mut outlooks = HashMap::new();
         if found.is_empty() {
             return Ok(outlooks);
         }
@@ -259,7 +260,8 @@ impl Lookahead {
                     };
                     for (name, effect) in taken.into_iter().chain([(name, effect)]) {
                         self.count += 1;
-                        let (end, number) = (transaction.end.clone(), self.count);
+                        let end = transaction.end.clone();
+                        let number = self.count;
                         self.effects.entry(name).or_default().push(Pending { end, number, effect });
                     }
                 }
@@ -272,7 +274,8 @@ impl Lookahead {
     }
 
     fn successor(&self, name: &TableName, from: &Location) -> Option<Successor> {
-        let (mut table, mut last) = (Successor { name: name.clone(), alterations: Vec::new() }, 0);
+        let mut table = Successor { name: name.clone(), alterations: Vec::new() };
+        let mut last = 0;
         loop {
             let is_past = |pending: &Pending| pending.end <= *from || pending.number <= last;
             let next = [&table.name, &TableName::new(&table.name.database, "")]

@@ -90,7 +90,8 @@ impl Delivery<'_> {
         let direct = cascades.iter().filter(is_own).filter(|key| acts(key, layout, change));
         // Each key comes with whether consumers have all parent rows that the change reached.
         let mut pending: Vec<_> = direct.map(|key| (key, is_delivered)).collect();
-        let (mut followed, is_update) = (Vec::new(), change[1].is_some());
+        let mut followed = Vec::new();
+        let is_update = change[1].is_some();
         while let Some((key, has_parents)) = pending.pop() {
             let Some(child) = TableName::parse(&key.table) else { continue };
             if let Some(window) = self.window.as_mut().filter(|window| window.table == child) {

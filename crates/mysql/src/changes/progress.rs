@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn the_offset_enters_a_file_only_with_its_time_of_creation() {
-        let (old, new) = (Location::new("log.000001", 900), Location::new("log.000002", 4));
+        let old = Location::new("log.000001", 900);
+        let new = Location::new("log.000002", 4);
         let mut offset =
             Offset { location: Some(old.clone()), file_created: Some(1), ..Offset::default() };
         let start = Start::File(old.clone(), Some(1));

@@ -47,8 +47,8 @@ impl Delivery<'_> {
         }
         // The transaction was too large to keep, so it is read again.
         let start = Start::File(body.start.clone(), None);
-        let (mut again, mut number) =
-            (Box::pin(self.tracker.catalog.endpoint.scan(&start)).await?, 0);
+        let mut again = Box::pin(self.tracker.catalog.endpoint.scan(&start)).await?;
+        let mut number = 0;
         while number < body.count {
             let event = again.next_event().await?;
             let event =
@@ -113,7 +113,9 @@ impl Delivery<'_> {
         let is_signal =
             action == Action::Insert && self.cx.settings.filter.is_signal_table(&mapped.name);
         let rows = Rows::read(event, action).map_err(malformed)?;
-        let (mut reader, mut images, mut row) = (rows.images(), [Vec::new(), Vec::new()], 0);
+        let mut reader = rows.images();
+        let mut images = [Vec::new(), Vec::new()];
+        let mut row = 0;
         while !reader.is_empty() {
             rows.next(&layout.storage, &mut reader, &mut images).map_err(malformed)?;
             let is_row = |image: &&[Field<'_>]| !image.is_empty() && !layout.is_history(image);

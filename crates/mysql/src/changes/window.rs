@@ -113,7 +113,8 @@ impl Window {
         for [before, after] in self.changes {
             let old = before.as_ref().and_then(|row| rows[*places.get(&key(row))?].take());
             let Some(mut new) = after else { continue };
-            let (new_key, mut seen) = (key(&new), None);
+            let new_key = key(&new);
+            let mut seen = None;
             if let Some(place) = places.get(&new_key) {
                 seen = rows[*place].take();
             } else if in_range.is_some_and(|test| test(&new_key)) {

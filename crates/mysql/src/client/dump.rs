@@ -52,7 +52,8 @@ impl Dump {
         let has_annotations = endpoint.settings.has_queries && endpoint.flavor == Flavor::MariaDb;
         let flags = if server_id == 0 { NON_BLOCKING } else { 0 }
             | if has_annotations { WITH_ANNOTATIONS } else { 0 };
-        let (id, mut skip_to) = (server_id.to_le_bytes(), None);
+        let id = server_id.to_le_bytes();
+        let mut skip_to = None;
         let by_file = |file: &str, offset: u32| {
             [&offset.to_le_bytes()[..], &flags.to_le_bytes(), &id, file.as_bytes()].concat()
         };
@@ -72,15 +73,17 @@ impl Dump {
                 (COM_BINLOG_DUMP, by_file("", 4))
             }
             (Start::After(gtids), Flavor::MySql) => {
-                let (set, flags) = (gtids.encode(), (flags | THROUGH_GTID).to_le_bytes());
-                let (first, size) =
-                    (Location::FIRST.to_le_bytes(), (set.len() as u32).to_le_bytes());
+                let set = gtids.encode();
+                let flags = (flags | THROUGH_GTID).to_le_bytes();
+                let first = Location::FIRST.to_le_bytes();
+                let size = (set.len() as u32).to_le_bytes();
                 (COM_BINLOG_DUMP_GTID, [&flags[..], &id, &[0; 4], &first, &size, &set].concat())
             }
         };
         connection.command(command, &request).await?;
-        let (events, assembler, last_heard) =
-            (EventReader::new(MAX_EVENT), Assembler::new(wanted), Instant::now());
+        let events = EventReader::new(MAX_EVENT);
+        let assembler = Assembler::new(wanted);
+        let last_heard = Instant::now();
         let mut dump =
             Self { connection, events, assembler, server_id, last_heard, is_ended: false };
         // A request cannot name an offset above 4 GiB, so the file is then read from its start.

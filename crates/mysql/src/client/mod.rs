@@ -24,7 +24,8 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     /// Returns the server that `session` is connected to.
     pub(crate) fn new(settings: &Arc<Settings>, session: &Connection, folds_case: bool) -> Self {
-        let (server, flavor) = (session.server.clone(), session.flavor);
+        let server = session.server.clone();
+        let flavor = session.flavor;
         Self { settings: Arc::clone(settings), server, flavor, folds_case }
     }
 
@@ -47,7 +48,8 @@ impl Endpoint {
 
     /// Returns the filter for the rows of captured tables.
     fn captured(&self) -> Wanted {
-        let (settings, folds_case) = (Arc::clone(&self.settings), self.folds_case);
+        let settings = Arc::clone(&self.settings);
+        let folds_case = self.folds_case;
         Arc::new(move |name| settings.filter.matches(&name.clone().folded(folds_case)))
     }
 

@@ -21,7 +21,8 @@ pub(super) struct Logins {
 
 impl Logins {
     pub(super) fn new(cx: &Context, server: &str) -> Self {
-        let (login, store) = (cx.settings.login.clone(), Arc::clone(&cx.store));
+        let login = cx.settings.login.clone();
+        let store = Arc::clone(&cx.store);
         Self { login, server: server.to_owned(), store, rejected: Mutex::default() }
     }
 

@@ -58,8 +58,10 @@ impl Monitor {
         measured: Measurement,
         findings: Report,
     ) -> Self {
-        let (settings, logins) = (&cx.settings, Arc::new(Logins::new(cx, server)));
-        let ((report, findings), ddl) = (watch::channel(findings), Arc::new(Notify::new()));
+        let settings = &cx.settings;
+        let logins = Arc::new(Logins::new(cx, server));
+        let (report, findings) = watch::channel(findings);
+        let ddl = Arc::new(Notify::new());
         let checks =
             repeat_checks(Arc::clone(settings), Arc::clone(&logins), Arc::clone(&ddl), report);
         let (report, heartbeat_failure) = watch::channel(None);

@@ -15,7 +15,8 @@ pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
     tables.retain(|(name, is_table)| *is_table && settings.filter.matches(name));
     let names: Vec<_> = tables.iter().map(|(name, _)| name).collect();
     let mut definitions = catalog::definitions(&mut session, &names, false).await?;
-    let (mut found, rules) = (SourceCatalog::default(), &settings.shared.options.columns);
+    let mut found = SourceCatalog::default();
+    let rules = &settings.shared.options.columns;
     let row_image = variables.get("binlog_row_image");
     for name in names {
         let lookup = match definitions.remove(name) {

@@ -190,8 +190,8 @@ impl Gtids {
     /// Encodes a MySQL GTID set in binary form. The tagged format is used only if the set has tags,
     /// because MySQL 8.0 does not support that format.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let (count, has_tags) =
-            (self.series.len() as u64, self.series.iter().any(|series| !series.tag.is_empty()));
+        let count = self.series.len() as u64;
+        let has_tags = self.series.iter().any(|series| !series.tag.is_empty());
         let head = if has_tags { 1 << 56 | count << 8 | 1 } else { count };
         let mut bytes = head.to_le_bytes().to_vec();
         for Series { uuid, tag, intervals } in self.series.iter().map(Arc::as_ref) {
@@ -208,7 +208,8 @@ impl Gtids {
 
     /// Decodes the set in a previous-GTIDs event.
     pub(crate) fn decode(bytes: &[u8]) -> Parsed<Self> {
-        let (mut reader, mut set) = (Reader(bytes), Self::default());
+        let mut reader = Reader(bytes);
+        let mut set = Self::default();
         let head = reader.le(8)?;
         let has_tags = head >> 56 == 1;
         for _ in 0..if has_tags { head << 8 >> 16 } else { head } {
@@ -216,7 +217,8 @@ impl Gtids {
             let length = if has_tags { reader.byte()? / 2 } else { 0 };
             let tag = lossy(reader.take(length.into())?);
             for _ in 0..reader.le(8)? {
-                let (first, end) = (reader.le(8)?, reader.le(8)?);
+                let first = reader.le(8)?;
+                let end = reader.le(8)?;
                 if first < end {
                     set.add_interval(uuid, &tag, Interval { first, last: end - 1 });
                 }
@@ -228,15 +230,18 @@ impl Gtids {
     fn read_item(&mut self, item: &str) -> Option<()> {
         let Some((uuid, rest)) = item.split_once(':') else {
             let mut parts = item.splitn(3, '-');
-            let (domain, server) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+            let domain = parts.next()?.parse().ok()?;
+            let server = parts.next()?.parse().ok()?;
             self.domains.push(Reached { domain, server, sequence: parts.next()?.parse().ok()? });
             return Some(());
         };
-        let (uuid, mut tag) = (Uuid::try_parse(uuid.trim()).ok()?, String::new());
+        let uuid = Uuid::try_parse(uuid.trim()).ok()?;
+        let mut tag = String::new();
         for part in rest.split(':').map(str::trim) {
             if part.starts_with(|letter: char| letter.is_ascii_digit()) {
                 let (first, last) = part.split_once('-').unwrap_or((part, part));
-                let (first, last) = (first.parse().ok()?, last.parse().ok()?);
+                let first = first.parse().ok()?;
+                let last = last.parse().ok()?;
                 (1..=last)
                     .contains(&first)
                     .then(|| self.add_interval(uuid, &tag, Interval { first, last }))?;
@@ -266,7 +271,8 @@ impl FromStr for Gtids {
 
 impl fmt::Display for Gtids {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut comma, mut previous) = ("", None);
+        let mut comma = "";
+        let mut previous = None;
         for Series { uuid, tag, intervals } in self.series.iter().map(Arc::as_ref) {
             if previous.replace(uuid) != Some(uuid) {
                 write!(f, "{}{uuid}", std::mem::replace(&mut comma, ","))?;

@@ -120,7 +120,8 @@ impl ServerLog {
     /// On the server that the offset came from, this is a file position. Starting by GTID would
     /// skip transactions that have no GTID.
     pub(crate) fn start(&self, offset: &Offset) -> Result<Start> {
-        let (gtids, is_same) = (self.usable_gtids(offset), self.is_origin(offset));
+        let gtids = self.usable_gtids(offset);
+        let is_same = self.is_origin(offset);
         let location = offset.location.as_ref().filter(|_| is_same);
         if let Some(location) = location {
             match self.files.iter().find(|end| end.file == location.file) {
@@ -143,7 +144,8 @@ impl ServerLog {
                 }
             }
         }
-        let (place, history) = (offset.position_text(), &self.history);
+        let place = offset.position_text();
+        let history = &self.history;
         let Some(gtids) = gtids else {
             return Err(
                 self.other_server(offset, "either the offset has no GTIDs or gtid_mode is not ON")
@@ -394,7 +396,8 @@ mod tests {
         };
         let location = Some(Location::new(&format!("b.{file:06}"), pos));
         let server = Some(server.into()).filter(|server: &std::sync::Arc<str>| !server.is_empty());
-        let (gtids, has_all_gtids) = (set(own), own.contains(':'));
+        let gtids = set(own);
+        let has_all_gtids = own.contains(':');
         match log.start(&Offset { server, location, gtids, has_all_gtids, ..Offset::default() }) {
             Ok(Start::File(..)) => "file",
             Ok(Start::After(_)) => "gtids",

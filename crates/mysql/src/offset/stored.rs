@@ -217,7 +217,8 @@ impl StoredOffset for Offset {
 
 impl Position for Offset {
     fn offset(&self) -> SourceOffset {
-        let (location, partial) = (self.location.as_ref(), self.partial.as_ref());
+        let location = self.location.as_ref();
+        let partial = self.partial.as_ref();
         let values: [Option<serde_json::Value>; FIELDS.len()] = [
             Some(VERSION.into()),
             self.server.as_deref().map(Into::into),

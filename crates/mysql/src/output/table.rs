@@ -35,7 +35,8 @@ impl Table {
     /// Its schema version is 0 if no schema was published under `name`, or if the newest one
     /// belongs to a table that has since been renamed.
     pub(crate) fn without_columns(cx: &mut Context, name: &TableName) -> Result<Self> {
-        let (output, current) = (&mut cx.output, cx.state.tables().get(name));
+        let output = &mut cx.output;
+        let current = cx.state.tables().get(name);
         let id = current.and_then(|known| known.definition()).map(|table| &table.id);
         let newest = output.history.newest(&name.to_string());
         let version = newest.filter(|newest| match id {
@@ -97,7 +98,8 @@ impl<'a> Shape<'a> {
         definition: &'a Definition,
         at: At<'_>,
     ) -> Self {
-        let (rules, plain) = (&settings.shared.options.columns, name.plain());
+        let rules = &settings.shared.options.columns;
+        let plain = name.plain();
         let named = definition.visible().map(|column| ColumnName {
             id: column.id.clone(),
             name: column.name.clone(),
@@ -174,7 +176,8 @@ impl<'a> Shape<'a> {
     pub(crate) fn check(&self) -> Result<()> {
         let mut keys = self.definition.key_indexes().into_iter().chain(self.key.iter().copied());
         let Some(index) = keys.find(|index| self.hides(*index)) else { return Ok(()) };
-        let (column, name) = (&self.columns[index].name, self.name);
+        let column = &self.columns[index].name;
+        let name = self.name;
         Err(DIALECT.wrong_config(format!(
             "column {column} of {name} is part of a key, so it cannot be masked or excluded"
         )))
@@ -247,6 +250,7 @@ fn related_tables(name: &TableName, definition: &Definition) -> Vec<String> {
 }
 
 fn identity(definition: &Definition) -> TableIdentity {
-    let (id, dropped_columns) = (definition.id.clone(), definition.dropped_columns.clone());
+    let id = definition.id.clone();
+    let dropped_columns = definition.dropped_columns.clone();
     TableIdentity { id, dropped_columns, ..TableIdentity::default() }
 }

@@ -185,7 +185,8 @@ impl Open {
         if cx.shared().is_per_table {
             return Ok(());
         }
-        let (statement, is_inferred) = (&ddl.statement(&table.name), ddl.logged.is_none());
+        let statement = &ddl.statement(&table.name);
+        let is_inferred = ddl.logged.is_none();
         let op: Op<'_, NoRow> = Op::Ddl { statement, is_inferred, change: ddl.change };
         self.emit(cx, table, op, event, 0)
     }

@@ -192,10 +192,8 @@ pub(crate) async fn examine(
     let mut report = inspect(settings, &mut session, occasion).await?;
     let follows_log = settings.shared.snapshot.streams();
     if let Some(stored) = stored.filter(|_| follows_log && report.errors.is_empty()) {
-        let (log, endpoint) = (
-            server_log(&mut session).await?,
-            Endpoint::new(settings, &session, report.variables.folds_case()),
-        );
+        let log = server_log(&mut session).await?;
+        let endpoint = Endpoint::new(settings, &session, report.variables.folds_case());
         let opened = async { endpoint.scan(&log.start(&stored)?).await };
         report.errors.extend(opened.await.err().map(|error| settings.shared.advised(error)));
     }

@@ -80,7 +80,8 @@ fn position(text: &str) -> Result<(Option<Location>, Option<Gtids>)> {
 /// Returns the start of the first transaction that committed at or after a time.
 async fn location_at(settings: &Arc<Settings>, time_us: i64) -> Result<Location> {
     let mut session = settings.login.connect().await?;
-    let (variables, log) = (Variables::read(&mut session).await?, server_log(&mut session).await?);
+    let variables = Variables::read(&mut session).await?;
+    let log = server_log(&mut session).await?;
     let endpoint = Endpoint::new(settings, &session, variables.folds_case());
     for file in log.files.iter().rev() {
         let mut dump = endpoint.scan(&Start::File(file.at(Location::FIRST), None)).await?;

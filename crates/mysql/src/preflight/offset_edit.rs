@@ -58,7 +58,8 @@ async fn checked(
     // An offset that cannot be read is no reason against a better one.
     let current = change.current.as_ref().and_then(|offset| Offset::read(offset).ok());
     let mut session = settings.login.connect().await?;
-    let (variables, log) = (Variables::read(&mut session).await?, server_log(&mut session).await?);
+    let variables = Variables::read(&mut session).await?;
+    let log = server_log(&mut session).await?;
     let mut offset = settled(wanted, current.as_ref(), &log.server)?;
     let start = log.start(&offset)?;
     // This fails inside an event or a transaction.

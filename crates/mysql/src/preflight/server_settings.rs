@@ -184,7 +184,8 @@ pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) 
 
 fn advise(facts: &Facts, Report { variables, findings, log_retention_seconds, .. }: &mut Report) {
     let mut advice = |severity, name: &str, wanted: &str, reason: &str| {
-        let (found, (remedy, sql)) = (variables.get(name), facts.fix(name, wanted, true));
+        let found = variables.get(name);
+        let (remedy, sql) = facts.fix(name, wanted, true);
         if !found.is_empty() && found != wanted {
             let finding = Finding::new(
                 severity,
@@ -196,7 +197,8 @@ fn advise(facts: &Facts, Report { variables, findings, log_retention_seconds, ..
             findings.push(Finding { sql: sql.map(|sql| (sql + ";").into()), ..finding });
         }
     };
-    let (warn, note) = (Severity::Warning, Severity::Note);
+    let warn = Severity::Warning;
+    let note = Severity::Note;
     advice(
         warn,
         "binlog_row_metadata",
@@ -249,10 +251,8 @@ fn advise(facts: &Facts, Report { variables, findings, log_retention_seconds, ..
         findings.push(Finding { sql: Some(format!("{statement};").into()), ..finding });
     }
     if !matches!(variables.get("gtid_mode"), "" | "ON") {
-        let (what, reason) = (
-            format!("gtid_mode is {}, not ON", variables.get("gtid_mode")),
-            "the connector cannot continue on a replica after a failover",
-        );
+        let what = format!("gtid_mode is {}, not ON", variables.get("gtid_mode"));
+        let reason = "the connector cannot continue on a replica after a failover";
         let remedy =
             facts.fix("gtid_mode", "ON", false).0 + "; it needs enforce_gtid_consistency=ON";
         findings.push(Finding::new(note, code::SETTING, what, reason, remedy));

@@ -159,7 +159,9 @@ async fn columns(
     is_first: bool,
     report: &mut Report,
 ) -> Result<()> {
-    let (mut unreadable, mut columns, mut inexact) = (Vec::new(), Vec::new(), Vec::new());
+    let mut unreadable = Vec::new();
+    let mut columns = Vec::new();
+    let mut inexact = Vec::new();
     let mut definitions = catalog::definitions(session, captured, is_first).await?;
     for name in captured {
         let found = match definitions.remove(*name) {

@@ -109,7 +109,8 @@ async fn merge_tables(
     session: &mut Connection,
     report: &mut Report,
 ) -> Result<()> {
-    let (filter, mut captured) = (&endpoint.settings.filter, Vec::new());
+    let filter = &endpoint.settings.filter;
+    let mut captured = Vec::new();
     for (name, mut members) in catalog::merge_tables(session, endpoint.folds_case).await? {
         members.retain(|member| filter.matches(member));
         report.findings.extend((!members.is_empty()).then(|| {

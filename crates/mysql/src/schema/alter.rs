@@ -208,7 +208,8 @@ impl Definition {
     /// `later` lists the alterations logged between the two. Returns `None` if applying them does
     /// not give the column names of `current`.
     pub(crate) fn refined(&self, later: &[Alteration], current: &Self) -> Option<Self> {
-        let (mut last, mut retyped) = (self.clone(), HashSet::new());
+        let mut last = self.clone();
+        let mut retyped = HashSet::new();
         for (number, alteration) in later.iter().enumerate() {
             let is_retyped = |column: &&Column| {
                 let respecifies = |edit: &ColumnEdit| {
@@ -257,7 +258,8 @@ impl Definition {
     pub(crate) fn before(&self, later: &[Alteration]) -> Option<Self> {
         let mut definition = self.clone();
         for alteration in later.iter().rev() {
-            let (after, mut added) = (definition.clone(), HashSet::new());
+            let after = definition.clone();
+            let mut added = HashSet::new();
             for edit in &alteration.edits {
                 match edit {
                     ColumnEdit::Add { name, is_conditional: false, .. } => {

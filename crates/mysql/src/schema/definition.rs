@@ -141,7 +141,8 @@ impl Kind {
 /// Extracts and unescapes the single-quoted strings in `text`, such as the labels in
 /// `enum('a','b')`.
 pub(crate) fn literals(text: &str) -> Vec<String> {
-    let (mut letters, mut found) = (text.chars().peekable(), Vec::new());
+    let mut letters = text.chars().peekable();
+    let mut found = Vec::new();
     while letters.any(|letter| letter == '\'') {
         let letter = || match letters.next()? {
             '\'' => letters.next_if_eq(&'\''),
@@ -198,7 +199,9 @@ pub(crate) struct Column {
 
 impl Column {
     pub(crate) fn new(name: &str, kind: Kind) -> Self {
-        let (name, sql_type, charset) = (name.to_owned(), kind.sql(), String::new());
+        let name = name.to_owned();
+        let sql_type = kind.sql();
+        let charset = String::new();
         Self {
             id: None,
             name,
@@ -261,7 +264,8 @@ impl Column {
             && self.kind == K::Json
             && matches!(mapped.storage, Storage::Varying { .. })
         {
-            let (sql_type, charset) = ("longtext".to_owned(), "utf8mb4".to_owned());
+            let sql_type = "longtext".to_owned();
+            let charset = "utf8mb4".to_owned();
             return Self { kind: K::Text(None), sql_type, charset, ..self.clone() }
                 .confirmed(seen, mapped);
         }
@@ -295,7 +299,8 @@ impl Column {
         let kind = if has_labels { &seen.kind } else { &self.kind };
         let is_logged = mapped.collation.is_some();
         let charset = if self.is_uncertain && is_logged { &seen.charset } else { &self.charset };
-        let (kind, charset) = (kind.clone(), charset.clone());
+        let kind = kind.clone();
+        let charset = charset.clone();
         fits.then(|| Self { kind, charset, is_nullable: seen.is_nullable, ..self.clone() })
     }
 }

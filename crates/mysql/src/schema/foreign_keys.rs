@@ -91,7 +91,8 @@ mod tests {
             table.altered(&alteration(&format!("ALTER TABLE t {clauses}")), "").unwrap()
         };
         let mut renamed = altered(&child, "RENAME COLUMN a TO b, RENAME COLUMN b TO a");
-        let (parent, moved) = (TableName::new("e", "p"), TableName::new("e", "q"));
+        let parent = TableName::new("e", "p");
+        let moved = TableName::new("e", "q");
         renamed.follow_parent(&parent, &Effect::Alter(alteration("ALTER TABLE p CHANGE X z INT")));
         renamed.follow_parent(&parent, &Effect::RenameTo(moved.clone()));
         let expected = ForeignKey {

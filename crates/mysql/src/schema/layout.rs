@@ -50,7 +50,8 @@ impl Layout {
         bytes: &'s [u8],
         scratch: &'s mut Scratch,
     ) -> Parsed<&'s str> {
-        let (storage, out) = (self.storage[index], &mut scratch.text);
+        let storage = self.storage[index];
+        let out = &mut scratch.text;
         let bytes = match storage {
             Storage::Varying { is_compressed: true, .. } => {
                 scratch.bytes = value::uncompressed(bytes)?.into_owned();
@@ -93,7 +94,8 @@ impl Layout {
     /// Converts the value of column `index` in a query result to text. The query must select
     /// floating-point columns as doubles.
     pub(crate) fn selected(&self, index: usize, bytes: &[u8]) -> Parsed<String> {
-        let (mut out, invalid) = (String::new(), Malformed("it is not a valid value of its type"));
+        let mut out = String::new();
+        let invalid = Malformed("it is not a valid value of its type");
         let text = || str::from_utf8(bytes).map_err(|_| invalid);
         match &self.definition.columns[index].kind {
             Kind::Text(_) | Kind::Enum(_) | Kind::Set(_) => {

@@ -85,7 +85,8 @@ impl Definition {
     ) -> Self {
         let is_restricted =
             |column: &&Column| column.id.as_ref().is_some_and(|id| prior.restricted.contains(id));
-        let (mut suspects, mut namesakes) = (Vec::new(), Vec::new());
+        let mut suspects = Vec::new();
+        let mut namesakes = Vec::new();
         for hidden in prior.visible().filter(is_restricted) {
             for column in self.visible() {
                 // Keys are written to the log, so withholding one would stop the task.

@@ -108,7 +108,8 @@ fn lists(database: &str, tables: &[String]) -> [String; 2] {
             |at| (part(&table[..at]), part(&table[at + 1..])),
         )
     };
-    let (mut databases, mut names) = (vec![name_pattern(database)], Vec::new());
+    let mut databases = vec![name_pattern(database)];
+    let mut names = Vec::new();
     for (database, table) in tables.iter().map(split) {
         names.push(format!(r"{database}\.{table}"));
         databases.extend((!databases.contains(&database)).then_some(database));

@@ -51,7 +51,8 @@ impl Batch {
         reach: Reach,
     ) -> Result<Self> {
         report_gap(cx, location, &table)?;
-        let (point, generation) = (next_point(cx, location), cx.output.generation());
+        let point = next_point(cx, location);
+        let generation = cx.output.generation();
         cx.jobs.change_job(&table.name, |job| {
             let reach = std::mem::replace(&mut job.cursor.reach, reach);
             job.cursor.intent = Some(Intent { point: point.clone(), generation, reach });
@@ -64,8 +65,9 @@ impl Batch {
             forget_cascades(cx, &table.name);
         }
         cx.checkpoint().await?;
-        let (location, stamp, position) =
-            (location.clone(), Stamp::new(point.clone()), cx.position());
+        let location = location.clone();
+        let stamp = Stamp::new(point.clone());
+        let position = cx.position();
         let repair = Repair::of_job(&job);
         let mut batch =
             Self { table, location, stamp, position, read, repair, job, may_split: false };
@@ -149,8 +151,8 @@ impl Batch {
         let Some(repair) = &self.repair else { return Ok(()) };
         let from = cx.output.records.len();
         for key in &repair.removals {
-            let (origin, source) =
-                (self.stamp.origin(self.job.mark()), SourceBlock::at(&self.location));
+            let origin = self.stamp.origin(self.job.mark());
+            let source = SourceBlock::at(&self.location);
             cx.output.removal(&self.table.schema, (repair, key), origin, source, &self.position)?;
         }
         self.complete(&mut cx.output.records[from..], false);
@@ -173,7 +175,8 @@ impl Batch {
         mark: SnapshotMark,
         is_boundary: bool,
     ) -> Result<()> {
-        let (origin, source) = (self.stamp.origin(mark), SourceBlock::at(&self.location));
+        let origin = self.stamp.origin(mark);
+        let source = SourceBlock::at(&self.location);
         let from = cx.output.records.len();
         // Without an end mark, the rows carry the header.
         let is_marked = self.job.cursor.has_merged
@@ -199,7 +202,9 @@ fn report_gap(cx: &mut Context, location: &Location, table: &Table) -> Result<()
     }
     let what = format!("a snapshot replaces the changes of {} that were not read", table.name);
     let op: Op<'_, NoRow> = Op::Gap { code: CHANGES_REPLACED, what: &what };
-    let (mut stamp, position) = (Stamp::new(next_point(cx, location)), cx.position());
-    let (origin, source) = (stamp.origin(SnapshotMark::True), SourceBlock::at(location));
+    let mut stamp = Stamp::new(next_point(cx, location));
+    let position = cx.position();
+    let origin = stamp.origin(SnapshotMark::True);
+    let source = SourceBlock::at(location);
     cx.output.change(&table.schema, op, origin, source, |_| Arc::clone(&position))
 }

@@ -69,7 +69,8 @@ impl Fetched {
     /// if this is the table's first chunk and all its rows were deleted. It must then be read
     /// again.
     pub(super) fn merge(self, window: Window, layout: &Layout, job: &Job) -> Option<Chunk> {
-        let (definition, is_last) = (&layout.definition, self.is_last);
+        let definition = &layout.definition;
+        let is_last = self.is_last;
         let frontier = last_key(layout, &self.rows);
         // A key with text is never compared here, so such a frontier stays the last fetched key.
         let frontier_bytes = self.last.map(|last| last.bytes).unwrap_or_default();

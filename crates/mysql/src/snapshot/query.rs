@@ -138,21 +138,21 @@ pub(super) fn select_chunk(
     // The server uses no index for a comparison of rows.
     let texts = after.map(|after| &after.key[..]).unwrap_or_default();
     let parts = key.iter().map(|index| &definition.columns[*index]).zip(texts).enumerate().rev();
-    let later = parts.fold(None, |rest: Option<String>, (nth, (column, text))| {
-        let hex = after.and_then(|after| after.bytes.get(nth)).map_or("", String::as_str);
-        let (name, value) = (Engine::MySql.quoted(&column.name), key_literal(column, text, hex));
-        let greater = match (&column.kind, value.parse::<usize>()) {
-            // The index of an ENUM serves only equality.
-            (Kind::Enum(labels), Ok(index)) => (index + 1..=labels.len())
-                .fold("FALSE".to_owned(), |sql, later| sql + &format!(" OR {name} = {later}")),
-            _ => format!("{name} > {value}"),
-        };
-        Some(
-            rest.map_or(greater.clone(), |rest| {
+    let later =
+        parts.fold(None, |rest: Option<String>, (nth, (column, text))| {
+            let hex = after.and_then(|after| after.bytes.get(nth)).map_or("", String::as_str);
+            let name = Engine::MySql.quoted(&column.name);
+            let value = key_literal(column, text, hex);
+            let greater = match (&column.kind, value.parse::<usize>()) {
+                // The index of an ENUM serves only equality.
+                (Kind::Enum(labels), Ok(index)) => (index + 1..=labels.len())
+                    .fold("FALSE".to_owned(), |sql, later| sql + &format!(" OR {name} = {later}")),
+                _ => format!("{name} > {value}"),
+            };
+            Some(rest.map_or(greater.clone(), |rest| {
                 format!("{greater} OR {name} = {value} AND ({rest})")
-            }),
-        )
-    });
+            }))
+        });
     sql.extend(later.map(|later| format!(" AND ({later})")));
     let order: Vec<String> =
         definition.key.iter().map(|column| Engine::MySql.quoted(column)).collect();

@@ -39,7 +39,8 @@ impl Step<'_> {
         layout: &Arc<Layout>,
         mut job: Job,
     ) -> Result<bool, ClientError> {
-        let (name, definition) = (self.name, &layout.definition);
+        let name = self.name;
+        let definition = &layout.definition;
         if !is_exact(&job, definition) && job.cursor.began.is_none() {
             // Inserts will be left to the stream, so the mark that voids earlier rows must precede them.
             self.begin_batch(layout, Reach::All).await?.end(&mut self.source.cx, false)?;
@@ -94,8 +95,10 @@ impl Step<'_> {
         layout: &Layout,
         job: &Job,
     ) -> Result<bool, ClientError> {
-        let (name, definition) = (self.name, &layout.definition);
-        let (mut reader, mut lock) = (self.source.tracker.catalog.endpoint.reader().await?, None);
+        let name = self.name;
+        let definition = &layout.definition;
+        let mut reader = self.source.tracker.catalog.endpoint.reader().await?;
+        let mut lock = None;
         self.open_window(layout).await?;
         if reader.flavor == Flavor::MySql && self.source.schedule.select(name).needs_lock() {
             lock = self.lock().await?;
@@ -146,7 +149,8 @@ impl Step<'_> {
     async fn open_window(&mut self, layout: &Layout) -> Result<()> {
         const WARNING: &str = "invisible commit";
         let source = &mut *self.source;
-        let (location, seen) = (source.log.progress.at.clone(), source.log.progress.seen.clone());
+        let location = source.log.progress.at.clone();
+        let seen = source.log.progress.seen.clone();
         source.log.window = Some(Window::new(self.name, &layout.definition));
         source.tracker.undisturbed = Some(self.name.clone());
         let mut pause = Duration::from_millis(1);
@@ -213,7 +217,8 @@ impl Step<'_> {
     /// behind this request. Returns the connection that holds the lock, or `None` if the lock was
     /// not granted.
     async fn lock(&mut self) -> Result<Option<Connection>> {
-        let (mut lock, name) = (self.source.tracker.catalog.endpoint.connect().await?, self.name);
+        let mut lock = self.source.tracker.catalog.endpoint.connect().await?;
+        let name = self.name;
         lock.query("SET lock_wait_timeout = 1").await?;
         match lock.query(&format!("LOCK TABLES {} READ", name.sql())).await {
             Ok(_) => return Ok(Some(lock)),

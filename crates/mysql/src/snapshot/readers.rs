@@ -69,12 +69,14 @@ impl Readers {
         mut after: Option<Boundary>,
     ) -> Result<Fetched, ClientError> {
         self.close_if_idle();
-        let (query, mut running) = (Arc::new(query), Vec::new());
+        let query = Arc::new(query);
+        let mut running = Vec::new();
         while running.len() + 1 < self.threads
             && let Some(end) = query.end_of_chunk(catalog.session().await?, after.as_ref()).await?
             && let Some(mut reader) = self.take(&catalog.endpoint).await
         {
-            let (query, start) = (Arc::clone(&query), after.replace(end.clone()));
+            let query = Arc::clone(&query);
+            let start = after.replace(end.clone());
             running.push(Background::spawn(async move {
                 let part = query.read(&mut reader, start.as_ref(), Some(&end)).await?;
                 Ok::<_, ClientError>((part, reader))
@@ -146,8 +148,10 @@ impl ChunkQuery {
     ) -> Result<Part, ClientError> {
         let layout = &*self.layout;
         let sql = select_chunk(self.rows.clone(), &layout.definition, after, self.limit);
-        let (mut fetched, mut count, mut last, mut is_joined) =
-            (Fetched::default(), 0, None, false);
+        let mut fetched = Fetched::default();
+        let mut count = 0;
+        let mut last = None;
+        let mut is_joined = false;
         session.start(&with_brief_wait(session.flavor, &sql)).await?;
         while let Some(encoded) = session.next_row().await? {
             count += 1;

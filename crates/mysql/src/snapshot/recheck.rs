@@ -26,8 +26,9 @@ impl Step<'_> {
         rows: &[OwnedRow],
     ) -> Result<bool, ClientError> {
         let MySqlSource { cx, tracker, log, schedule, readers, .. } = &mut *self.source;
-        let (name, definition, condition) =
-            (self.name, &layout.definition, job.condition.as_deref());
+        let name = self.name;
+        let definition = &layout.definition;
+        let condition = job.condition.as_deref();
         let session = tracker.catalog.session().await?;
         if !is_visible(session, &log.progress.at, &log.progress.seen, 0).await? {
             return Ok(false);
@@ -44,7 +45,8 @@ impl Step<'_> {
         let all = select(name, definition, &shape, condition);
         let mut unseen: HashMap<_, _> = rows.iter().map(|row| (key_of(layout, row), row)).collect();
         // Rows may have been inserted among those of the chunk.
-        let (mut after, mut room) = (Boundary::stored(&job.cursor), 2 * rows.len());
+        let mut after = Boundary::stored(&job.cursor);
+        let mut room = 2 * rows.len();
         while !unseen.is_empty() && room > 0 {
             let query = ChunkQuery {
                 layout: Arc::clone(layout),

@@ -115,7 +115,8 @@ impl Step<'_> {
     /// not read yet or that was not logged.
     async fn failed(&mut self, error: ClientError) -> Result<()> {
         let ClientError::Server(number, _) = error else { return Err(error.into()) };
-        let (name, error) = (self.name, ConnectorError::from(error));
+        let name = self.name;
+        let error = ConnectorError::from(error);
         let is_changed = self.check_definition().await?;
         let MySqlSource { cx, schedule, .. } = &mut *self.source;
         let Some(job) = cx.jobs.job(name) else { return Ok(()) };
@@ -136,7 +137,8 @@ impl Step<'_> {
 
     /// Writes a tombstone for each key in the table's topic that the snapshot did not deliver (rule R7).
     async fn sweep(&mut self, job: &Job) -> Result<()> {
-        let (MySqlSource { cx, log, .. }, name) = (&mut *self.source, self.name);
+        let MySqlSource { cx, log, .. } = &mut *self.source;
+        let name = self.name;
         // The settings may have changed after the rows were read.
         if after_last_row(cx.shared(), table_read(job, cx.shared(), true)) == Cleanup::Tombstones {
             // Delivered keys are recognized by their generation and position.
@@ -146,7 +148,8 @@ impl Step<'_> {
                 cx.jobs.change_job(name, restart);
                 return Ok(());
             };
-            let (location, table) = (&log.progress.at, Table::without_columns(cx, name)?);
+            let location = &log.progress.at;
+            let table = Table::without_columns(cx, name)?;
             let mut stamp = Stamp::new(next_point(cx, location));
             cx.write_tombstones(&table.schema, began.point, &mut stamp, SourceBlock::at(location))
                 .await?;

@@ -46,7 +46,8 @@ pub(super) async fn recover(cx: &mut Context, schedule: &mut Schedule) -> Result
         ControlFlow::Break(())
     };
     cx.store.read_newest_first(&topic, &mut take).await?;
-    let (settings, mut is_complete) = (&cx.settings.shared, false);
+    let settings = &cx.settings.shared;
+    let mut is_complete = false;
     cx.jobs.change_job(&name, |job| {
         let has_marks =
             before_first_row(settings, table_read(job, settings, true)) == Cleanup::BeginMark;
@@ -74,7 +75,8 @@ fn continue_after(
         job.cursor.reach = intent.reach;
         return false;
     };
-    let (op, key) = (json(last.value.as_deref())["op"].take(), json(last.key.as_deref()));
+    let op = json(last.value.as_deref())["op"].take();
+    let key = json(last.key.as_deref());
     let marks =
         u64::from(job.cursor.began.is_none() && has_marks) + u64::from(op == "snapshot_end");
     let rows = last.hw.as_ref().map_or(0, |hw| (hw.index + 1).saturating_sub(marks));

@@ -75,7 +75,9 @@ impl Tracker {
     /// Returns the cascading foreign keys that a change to the table `name` can trigger in captured
     /// tables, including chains of cascades.
     pub(super) fn cascades(&self, cx: &Context, name: &TableName) -> Vec<Cascade> {
-        let (mut cascades, mut parents, mut next) = (Vec::new(), vec![name], 0);
+        let mut cascades = Vec::new();
+        let mut parents = vec![name];
+        let mut next = 0;
         while let Some(parent_name) = parents.get(next).copied() {
             next += 1;
             let Some(parent) = stored(cx, parent_name) else { continue };

@@ -149,7 +149,8 @@ impl Tracker {
         name: &TableName,
         definition: &Definition,
     ) -> Result<Described> {
-        let (point, position) = (peek_point(cx, location), cx.position());
+        let point = peek_point(cx, location);
+        let position = cx.position();
         let at = (&*self.era.position(&point), 0);
         let shape = Shape::new(&cx.settings, &cx.output.history, name, definition, at);
         show_warnings(cx, name, &shape);
@@ -302,7 +303,8 @@ mod tests {
 
     #[test]
     fn descriptions_of_a_new_log_sort_after_all_earlier_ones() {
-        let (early, late) = (Location::new("b.1", 900), Location::new("b.7", 4));
+        let early = Location::new("b.1", 900);
+        let late = Location::new("b.7", 4);
         let next = |stored: &str, end: &Location, is_other_server| {
             let table = TableDescription {
                 from_position: stored.to_owned(),

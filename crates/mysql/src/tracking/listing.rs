@@ -89,7 +89,8 @@ impl Tracker {
         }
         let stored = cx.state.tables().keys().chain(cx.jobs.tables().keys());
         for name in stored.cloned().collect::<BTreeSet<_>>() {
-            let (prior, origin) = (described_table(cx, &name), vantage.id_origin(cx, &name));
+            let prior = described_table(cx, &name);
+            let origin = vantage.id_origin(cx, &name);
             let known = cx.state.tables().get(&name);
             if cx.settings.filter.finished.contains(&name) {
                 cx.state.set_table(&name, None);
@@ -208,8 +209,8 @@ impl Tracker {
         stored: &Known,
     ) -> Result<()> {
         let Some(prior) = stored.definition() else { return Ok(()) };
-        let (outlook, origin) =
-            (self.catalog.outlook(name, &vantage.start).await?, vantage.id_origin(cx, name));
+        let outlook = self.catalog.outlook(name, &vantage.start).await?;
+        let origin = vantage.id_origin(cx, name);
         let mut earlier = None;
         if let Some(Outlook { current: DictionaryLookup::Table(current), later, .. }) = &outlook {
             // After a move backwards, the stored ids are those of the present columns.

@@ -158,7 +158,8 @@ impl Tracker {
         name: &TableName,
         map: &TableMap,
     ) -> Result<MappedRows> {
-        let (stored, origin) = (cx.state.tables().get(name).cloned(), open.id_origin(name));
+        let stored = cx.state.tables().get(name).cloned();
+        let origin = open.id_origin(name);
         let is_listed = match &stored {
             Some(Known::Sequence) => return Ok(MappedRows::Ignored),
             Some(stored) => stored.is_listed_as(&self.catalog.listed(name).await?),

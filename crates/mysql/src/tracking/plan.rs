@@ -88,7 +88,8 @@ impl Plan {
 
     fn reset(&mut self, name: TableName, outcome: DdlOutcome) -> &mut TableChange {
         self.0.retain(|change| change.name != name);
-        let (alteration, index) = (Alteration::default(), self.0.len());
+        let alteration = Alteration::default();
+        let index = self.0.len();
         self.0.push(TableChange {
             name,
             outcome,

@@ -39,7 +39,8 @@ impl Tracker {
 
 /// Returns true if a described table is missing, has returned, or has other columns.
 fn is_contradicted(cx: &Context) -> bool {
-    let (history, tables) = (&cx.output.history, cx.state.tables());
+    let history = &cx.output.history;
+    let tables = cx.state.tables();
     let is_missing = |description: &TableDescription| {
         TableName::parse(&description.table)
             .is_some_and(|name| cx.settings.filter.matches(&name) && !tables.contains_key(&name))

@@ -129,7 +129,8 @@ pub(super) fn queue_first(cx: &mut Context, name: &TableName, is_repeat: bool) {
 /// Queues another snapshot of a table, unless a queued snapshot that has not started will read the
 /// same rows.
 pub(crate) fn queue_again(cx: &mut Context, name: &TableName, reason: &str) {
-    let (reason, condition) = (Some(reason.to_owned()), cx.settings.snapshot_condition(name));
+    let reason = Some(reason.to_owned());
+    let condition = cx.settings.snapshot_condition(name);
     cx.jobs.queue(name, Job { reason, condition, ..Job::default() });
 }
 
@@ -223,7 +224,8 @@ impl Tracker {
             return Ok(());
         }
         open.gaps.push(name.clone());
-        let (mut code, mut what) = (stale.code, stale.what.clone());
+        let mut code = stale.code;
+        let mut what = stale.what.clone();
         if stale.handling == ChangeHandling::Snapshot && !is_withheld(cx, name) {
             let text = format!(
                 "{code}: a snapshot replaces some changes of {name}, because {}",

@@ -153,7 +153,8 @@ mod tests {
         let fixture: Value =
             serde_json::from_str(include_str!("../../tests/fixtures/stored-form-1.json")).unwrap();
         let offset: SourceOffset = serde_json::from_value(fixture["offset"].clone()).unwrap();
-        let (mark, mut records) = (Offset::read(&offset).unwrap().state, StoredRecords::default());
+        let mark = Offset::read(&offset).unwrap().state;
+        let mut records = StoredRecords::default();
         for record in fixture["state"].as_array().unwrap() {
             let [key, value] =
                 [0, 1].map(|at| (!record[at].is_null()).then(|| record[at].to_string().into()));

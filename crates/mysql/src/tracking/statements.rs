@@ -59,7 +59,9 @@ impl Tracker {
         if cx.settings.stops_at_restore {
             check_restore(cx, event, &effects, &open.start).await?;
         }
-        let (mut plan, mut writes, mut has_values) = (Plan::default(), Vec::new(), false);
+        let mut plan = Plan::default();
+        let mut writes = Vec::new();
+        let mut has_values = false;
         for (name, effect) in effects {
             if matches!(effect, Effect::Write | Effect::WriteColumn(_) | Effect::Call) {
                 writes.push((name, effect));
@@ -128,8 +130,8 @@ impl Tracker {
             && let Some(change) =
                 self.describe_drop(cx, statement.open, name, old, change.is_renamed())
         {
-            let (table, ddl) =
-                (Table::without_columns(cx, name)?, Ddl { logged: None, change: Some(&change) });
+            let table = Table::without_columns(cx, name)?;
+            let ddl = Ddl { logged: None, change: Some(&change) };
             statement.open.emit_ddl(cx, &table, &ddl, statement.event)?;
         }
         if settled.known == Known::Sequence {
@@ -194,7 +196,8 @@ impl Tracker {
         if change.outcome == DdlOutcome::Sequence || source == Some(&Known::Sequence) {
             return Ok(Settled { known: Known::Sequence, is_unproven: false });
         }
-        let (name, origin) = (&change.name, open.id_origin(&change.name));
+        let name = &change.name;
+        let origin = open.id_origin(&change.name);
         let outlook = self.catalog.outlook(name, &Start::File(open.end.clone(), None)).await?;
         // A new table that the user may not read is reported at its first row.
         let is_denied =
@@ -260,7 +263,8 @@ impl Tracker {
         change: &TableChange,
         known: &Known,
     ) -> Result<Option<Described>> {
-        let (name, history) = (&change.name, &cx.output.history);
+        let name = &change.name;
+        let history = &cx.output.history;
         let id = known.definition().and_then(|definition| definition.id.as_deref());
         let earlier =
             id.and_then(|id| history.by_id(id)).or_else(|| history.newest(&name.to_string()));
@@ -333,8 +337,8 @@ impl Tracker {
             // The text may quote a value of a column that is hidden under the table's new name.
             let logged =
                 Some(*text).filter(|_| !*has_values || cx.shared().options.columns.is_empty());
-            let (table, ddl) =
-                (Table::without_columns(cx, name)?, Ddl { logged, change: change.as_ref() });
+            let table = Table::without_columns(cx, name)?;
+            let ddl = Ddl { logged, change: change.as_ref() };
             open.emit_schema_change(cx, &table, &ddl.statement(name), event);
             open.emit_ddl(cx, &table, &ddl, event)?;
         }
@@ -355,7 +359,9 @@ impl Tracker {
         is_rebuilt: bool,
     ) -> Option<SchemaChange> {
         let at = (&*self.era.position(open.position()), open.index);
-        let (history, name, id) = (&mut cx.output.history, name.to_string(), table.id.as_deref());
+        let history = &mut cx.output.history;
+        let name = name.to_string();
+        let id = table.id.as_deref();
         let resolved = if is_rebuilt {
             history.drop_rebuilt(&name, id, at)
         } else {
@@ -447,7 +453,8 @@ const fn has_hidden_columns(description: &TableDescription) -> bool {
 /// If the table was renamed and consumers identify tables by id, its snapshot jobs are moved into
 /// the result.
 fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecessor {
-    let (follows_ids, filter) = (cx.shared().follows_ids, &cx.settings.filter);
+    let follows_ids = cx.shared().follows_ids;
+    let filter = &cx.settings.filter;
     let Some(source) = change.source() else {
         // CREATE OR REPLACE drops the earlier table.
         return Predecessor { ends_occupant: !cx.shared().is_per_table, ..Predecessor::default() };

@@ -43,7 +43,8 @@ impl Tracker {
         event: &Event,
         writes: &[(TableName, Effect)],
     ) -> Result<()> {
-        let (code, names) = (code::STATEMENT_LOGGED, self.written_tables(cx, writes));
+        let code = code::STATEMENT_LOGGED;
+        let names = self.written_tables(cx, writes);
         if names.is_empty()
             && writes.iter().any(|(name, _)| cx.settings.filter.has_database(&name.database))
         {

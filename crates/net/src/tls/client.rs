@@ -102,7 +102,8 @@ impl ServerCertVerifier for AnyHost {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(roots) = &self.roots {
-            let (leaf, all) = (ParsedCertificate::try_from(end_entity)?, self.algorithms.all);
+            let leaf = ParsedCertificate::try_from(end_entity)?;
+            let all = self.algorithms.all;
             verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, all)?;
         }
         Ok(ServerCertVerified::assertion())

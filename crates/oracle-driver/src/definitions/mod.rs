@@ -74,7 +74,8 @@ fn missing_tables(settings: &Settings, tables: &[Table]) -> Option<Finding> {
 /// Returns the doctor's findings about columns that the redo lacks, and about patterns that match
 /// nothing. `tables` is `None` if they could not be read.
 pub(crate) fn findings(settings: &Settings, tables: Option<&[Table]>) -> Vec<Finding> {
-    let (filter, reason) = (&settings.tables.columns, "the rule has no effect");
+    let filter = &settings.tables.columns;
+    let reason = "the rule has no effect";
     let Some(tables) = tables else {
         let what = "the column patterns could not be compared with the tables";
         let reason = "a mistyped pattern hides nothing";

@@ -57,7 +57,8 @@ pub(super) struct Source<'a> {
 impl Source<'_> {
     /// Returns the end of a sentence about a missing privilege.
     fn remedy(&self, grant: Grant) -> String {
-        let (user, is_common) = (&self.settings.database.user, self.is_common);
+        let user = &self.settings.database.user;
+        let is_common = self.is_common;
         let sql = Grantee { user, platform: Platform::OnPremises, is_common }.sql(grant);
         format!("; run this as a database administrator: {sql}")
     }
@@ -175,18 +176,18 @@ impl Reader<'_> {
             ["INCREMENT_BY", "LAST_NUMBER", "MIN_VALUE", "MAX_VALUE", "CYCLE_FLAG"],
             "ORDER BY SEQUENCE_OWNER, SEQUENCE_NAME",
         )?;
-        let sequence = |Row { name, cells: [increment, last, minimum, maximum, cycles] }: Row<
-            5,
-        >| {
-            let (mut sequence, number) = (Sequence::default(), |text: String| text.parse().ok());
-            sequence.name = name;
-            // LAST_NUMBER is the value with which the sequence continues after its cache is lost.
-            sequence.counter = Counter::new(number(increment).unwrap_or(1), number(last));
-            sequence.minimum = number(minimum).unwrap_or(i128::MIN);
-            sequence.maximum = number(maximum).unwrap_or(i128::MAX);
-            sequence.cycles = cycles == "Y";
-            sequence
-        };
+        let sequence =
+            |Row { name, cells: [increment, last, minimum, maximum, cycles] }: Row<5>| {
+                let mut sequence = Sequence::default();
+                let number = |text: String| text.parse().ok();
+                sequence.name = name;
+                // LAST_NUMBER is the value with which the sequence continues after its cache is lost.
+                sequence.counter = Counter::new(number(increment).unwrap_or(1), number(last));
+                sequence.minimum = number(minimum).unwrap_or(i128::MIN);
+                sequence.maximum = number(maximum).unwrap_or(i128::MAX);
+                sequence.cycles = cycles == "Y";
+                sequence
+            };
         Ok(rows.into_iter().map(sequence).collect())
     }
 
@@ -265,7 +266,8 @@ impl Reader<'_> {
             return Ok(());
         }
         for Row { name: table, cells: [name, kind, uniqueness] } in rows {
-            let (mut index, mut parts) = (Index::default(), Vec::new());
+            let mut index = Index::default();
+            let mut parts = Vec::new();
             let mut has_descending = false;
             let own = columns.remove(&(table.clone(), name.clone())).unwrap_or_default();
             for (position, column) in (1..).zip(own) {
@@ -329,7 +331,8 @@ impl Reader<'_> {
             let [name, kind, status, deferrable, deferred, owner, referenced, rule, condition] =
                 cells;
             let own = columns.get(&(table.clone(), name.clone())).cloned().unwrap_or_default();
-            let (is_enabled, is_deferrable) = (status == "ENABLED", deferrable == "DEFERRABLE");
+            let is_enabled = status == "ENABLED";
+            let is_deferrable = deferrable == "DEFERRABLE";
             let state = format!("{deferrable} {status}");
             match (kind.as_str(), by_name.get(&(&owner, &referenced))) {
                 ("C", _) if self.is_not_null(&table, &condition) => {}

@@ -64,11 +64,15 @@ struct Listed {
 }
 
 fn listed(row: &mut Cells) -> Result<Listed, SessionError> {
-    let (name, type_name) = (row.text()?, row.text()?);
-    let (characters, bytes) = (row.number_or_zero()?, row.number_or_zero()?);
+    let name = row.text()?;
+    let type_name = row.text()?;
+    let characters = row.number_or_zero()?;
+    let bytes = row.number_or_zero()?;
     let length = Some(if type_name == "RAW" { bytes } else { characters }).filter(|it| *it > 0);
-    let (precision, scale) = (row.optional_number()?, row.optional_number()?);
-    let (is_nullable, position) = (row.is("Y")?, row.optional_number()?);
+    let precision = row.optional_number()?;
+    let scale = row.optional_number()?;
+    let is_nullable = row.is("Y")?;
+    let position = row.optional_number()?;
     let is_hidden = row.is("YES")?;
     // Oracle lists an XMLTYPE column as virtual, although its values are stored.
     let is_virtual = row.is("YES")? && type_name != "XMLTYPE";
@@ -131,13 +135,14 @@ pub(super) fn add_keys(
     let is_key = "AND CONSTRAINT_TYPE = 'P' AND STATUS = 'ENABLED'";
     let keys =
         views.by_table(["CDB_CONSTRAINTS", "OWNER", "CONSTRAINT_NAME", is_key], Cells::text)?;
-    let (columns, order) =
-        ("CONSTRAINT_NAME, COLUMN_NAME", "AND POSITION IS NOT NULL ORDER BY POSITION");
+    let columns = "CONSTRAINT_NAME, COLUMN_NAME";
+    let order = "AND POSITION IS NOT NULL ORDER BY POSITION";
     let key_columns = views.by_table(["CDB_CONS_COLUMNS", "OWNER", columns, order], pair)?;
     let is_unique = "AND UNIQUENESS = 'UNIQUE' AND STATUS IN ('VALID', 'N/A')";
     let indexes =
         views.by_table(["CDB_INDEXES", "TABLE_OWNER", "INDEX_NAME", is_unique], Cells::text)?;
-    let (columns, order) = ("INDEX_NAME, COLUMN_NAME", "ORDER BY COLUMN_POSITION");
+    let columns = "INDEX_NAME, COLUMN_NAME";
+    let order = "ORDER BY COLUMN_POSITION";
     let index_columns = views.by_table(["CDB_IND_COLUMNS", "TABLE_OWNER", columns, order], pair)?;
     for table in tables {
         let columns_of = |all: &BTreeMap<Name, Vec<(String, String)>>, object: &String| {

@@ -21,7 +21,8 @@ pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
 
 /// Returns the errors that would prevent a start, using the task's own checks.
 fn refusals(case: &RuleInput<'_>) -> Vec<OracleError> {
-    let (facts, mining) = (&case.facts, &case.settings.mining);
+    let facts = &case.facts;
+    let mining = &case.settings.mining;
     let database = facts.database.as_ref();
     let refusals = [
         database.and_then(|it| {
@@ -69,8 +70,8 @@ fn undo(case: &RuleInput<'_>) -> Option<Finding> {
 }
 
 fn statistics(case: &RuleInput<'_>) -> Option<Finding> {
-    let (what, reason) =
-        ("fixed objects have no statistics", "queries on the redo log views may be slow");
+    let what = "fixed objects have no statistics";
+    let reason = "queries on the redo log views may be slow";
     let remedy = "EXEC DBMS_STATS.GATHER_FIXED_OBJECTS_STATS;";
     (!case.facts.has_fixed_statistics?)
         .then(|| Finding::new(Severity::Note, ADVICE, what, reason, remedy))

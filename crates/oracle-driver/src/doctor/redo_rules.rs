@@ -24,7 +24,8 @@ pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
 }
 
 fn gone(case: &RuleInput<'_>) -> Option<Finding> {
-    let (facts, identity) = (&case.facts, case.facts.database.as_ref()?.identity);
+    let facts = &case.facts;
+    let identity = case.facts.database.as_ref()?.identity;
     let lanes = &case.stored.filter(|stored| stored.base.identity == identity)?.lanes;
     let oldest = inventory::oldest(
         facts.logs.as_ref()?,
@@ -112,7 +113,8 @@ fn dictionary(case: &RuleInput<'_>) -> Option<Finding> {
 
 /// Returns the cause and remedy if no redo dictionary is usable.
 fn without_dictionary(case: &RuleInput<'_>) -> Option<(&'static str, String)> {
-    let (database, settings) = (case.facts.database.as_ref()?, case.settings);
+    let database = case.facts.database.as_ref()?;
+    let settings = case.settings;
     let patch = |key| format!("highwater connector patch {CONNECTOR_NAME} {key}");
     let kept = || {
         case.facts

@@ -146,8 +146,8 @@ fn unsupported(case: &RuleInput<'_>, table: &Table) -> Violation {
 }
 
 fn long_names(_: &RuleInput<'_>, table: &Table) -> Violation {
-    let (name, remedy) =
-        (&table.layout.name, "shorten the names, or list the tables in cdc.tables.exclude");
+    let name = &table.layout.name;
+    let remedy = "shorten the names, or list the tables in cdc.tables.exclude";
     let is_long = highwater_oracle::engine::is_too_long_for_logminer;
     let own = is_long(&name.table).then(|| (name.to_string(), remedy.to_owned()));
     columns(table, remedy, |column| is_long(&column.name)).or(own)

@@ -108,7 +108,9 @@ fn captured(
 
 impl Table {
     fn new(name: TableName) -> Self {
-        let (columns, primary_key, unique_indexes) = (Vec::new(), Vec::new(), Vec::new());
+        let columns = Vec::new();
+        let primary_key = Vec::new();
+        let unique_indexes = Vec::new();
         let logging = SupplementalLogging::None;
         let layout =
             TableLayout { name, columns, primary_key, unique_indexes, logging, last_ddl_us: 0 };
@@ -116,8 +118,12 @@ impl Table {
     }
 
     fn column(&mut self, row: &mut Cells) -> Read {
-        let (name, type_name, length) = (row.text()?, row.text()?, row.optional_number()?);
-        let (is_nullable, precision, scale) = (row.is("Y")?, None, None);
+        let name = row.text()?;
+        let type_name = row.text()?;
+        let length = row.optional_number()?;
+        let is_nullable = row.is("Y")?;
+        let precision = None;
+        let scale = None;
         if row.is("YES")? && highwater_oracle::schema::is_system_column(&name) {
             return Ok(());
         }

@@ -47,7 +47,8 @@ impl Block {
 
     /// Returns the highest possible ROWID in the block.
     pub(crate) fn last_row_id(self) -> String {
-        let (file, block) = (self.address >> BLOCK_BITS, self.address % (1 << BLOCK_BITS));
+        let file = self.address >> BLOCK_BITS;
+        let block = self.address % (1 << BLOCK_BITS);
         let digits = |(number, width): (u64, u64)| {
             (0..width).rev().map(move |place| {
                 char::from(DIGITS[(number >> (6 * place)) as usize % DIGITS.len()])
@@ -78,8 +79,10 @@ pub(crate) fn cuts(
         "DBA_EXTENTS WHERE OWNER = :1 AND SEGMENT_NAME = :2 AND SEGMENT_TYPE LIKE 'TABLE%'";
     let extents =
         link.list(of_table("PARTITION_NAME, RELATIVE_FNO, BLOCK_ID, BLOCKS", extents), |row| {
-            let (partition, file, block, blocks): (_, u64, u64, u64) =
-                (row.text()?, row.number()?, row.number()?, row.number()?);
+            let partition = row.text()?;
+            let file: u64 = row.number()?;
+            let block: u64 = row.number()?;
+            let blocks: u64 = row.number()?;
             let address = ((file % BIGFILE) << BLOCK_BITS) + block;
             Ok(segments
                 .get(&partition)

@@ -44,7 +44,8 @@ pub(crate) struct TableReader {
 
 impl TableReader {
     pub(crate) fn open(login: &Login, is_common: bool) -> Result<Self, SessionError> {
-        let (link, most_rows) = (Link::open(login)?, login.queries.table_fetch_size);
+        let link = Link::open(login)?;
+        let most_rows = login.queries.table_fetch_size;
         let fetch = FetchSize::default();
         Ok(Self {
             link,
@@ -70,7 +71,8 @@ impl TableReader {
         let TableRows::Behind { order: [], frontier, condition, limit } = read.rows else {
             return self.select(read, None, take).map(drop);
         };
-        let (mut frontier, blocks) = (frontier.to_vec(), self.most_rows.div_ceil(ROWS_FOR_A_BLOCK));
+        let mut frontier = frontier.to_vec();
+        let blocks = self.most_rows.div_ceil(ROWS_FOR_A_BLOCK);
         loop {
             let cut = self.cuts_after(read.table, &frontier, blocks)?.next();
             let rows = TableRows::Behind { order: &[], frontier: &frontier, condition, limit };
@@ -132,7 +134,8 @@ impl TableReader {
             .checked_div(large)
             .map_or(self.most_rows, |rows| self.most_rows.min(rows as usize));
         let fetch = if forms.is_empty() { &mut self.key_fetch } else { &mut self.fetch };
-        let (rows, mut flow) = (fetch.rows(self.link.release, most), ControlFlow::Continue(()));
+        let rows = fetch.rows(self.link.release, most);
+        let mut flow = ControlFlow::Continue(());
         self.link.stream(query, rows, &mut |cells| {
             let row = select::row(cells, read, &forms)?;
             fetch.saw(cells.bytes);

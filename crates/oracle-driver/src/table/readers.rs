@@ -77,7 +77,8 @@ impl Range {
         after: &[String],
         end: Option<&[String]>,
     ) -> Result<Self, SessionError> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         let flow = reader.select(&scan.after(after), end, &mut |row| {
             bytes += row.bytes();
             rows.push(row);
@@ -177,7 +178,8 @@ impl TableReaders {
         scan: Scan<'_>,
         frontier: &[String],
     ) -> Result<Vec<RangeEnd>, SessionError> {
-        let (wanted, mut keys) = (self.round_rows.min(scan.limit), Vec::new());
+        let wanted = self.round_rows.min(scan.limit);
+        let mut keys = Vec::new();
         let read = TableRead { columns: &[], ..scan.after(frontier) };
         let flow = self.readers[0].select(&read, None, &mut |row| {
             keys.push(row.frontier);

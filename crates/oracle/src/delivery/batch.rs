@@ -20,7 +20,8 @@ impl BatchLimits {
     /// boundary flags between them. The last boundary is kept, so that no record waits for a later
     /// poll.
     pub fn join(self, items: &mut [SourceItem]) {
-        let (mut records, mut bytes) = (0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
         let mut spare: Option<&mut bool> = None;
         for item in items {
             let SourceItem::Record(record) = item else { continue };

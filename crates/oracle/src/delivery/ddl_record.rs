@@ -93,7 +93,8 @@ impl Delivery {
             index: 0,
         });
         let is_debezium = self.output.debezium.options.has_defaults;
-        let (RedoPoint { scn, address, .. }, pdb) = (ddl.at, ddl.table.pdb.as_deref());
+        let RedoPoint { scn, address, .. } = ddl.at;
+        let pdb = ddl.table.pdb.as_deref();
         let source = Source { scn, address, transaction, row_id: None, pdb, is_debezium };
         let now_us = now_ms.saturating_mul(1_000);
         let change = Change { op, table: &shape.schema, row_id: None, origin, source, now_us };

@@ -22,7 +22,8 @@ impl Delivery {
         let nowhere = || Arc::new(SourceOffset::default()) as _;
         let shape = self.shape(version, layouts, ("", 0), nowhere, &mut Vec::new())?;
         let read = event::read(&shape, change, self.output.quoting)?;
-        let (before, after) = (&read.before, &read.after);
+        let before = &read.before;
+        let after = &read.after;
         let statement = Statement { verb: change.verb, before, after, lobs: &change.lobs };
         let encoder = &mut self.records.encoder;
         let op = event::operation((&shape, &statement), &mut self.images, &self.output, encoder)?;

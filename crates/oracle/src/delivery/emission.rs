@@ -228,7 +228,8 @@ impl Delivery {
         out: &mut Vec<SourceRecord>,
     ) -> Result<Delivered, OracleError> {
         emission.upcoming = None;
-        let (index, Committed { count, time_us, .. }) = (emission.index, &emission.committed);
+        let index = emission.index;
+        let Committed { count, time_us, .. } = &emission.committed;
         if change.is_reported || (index > 0 && index + 1 == *count) {
             let origin = Origin {
                 lane: emission.lane.as_deref(),
@@ -284,7 +285,9 @@ impl Delivery {
         let version = (&change.table, change.table_version);
         let shape = self.shape(version, layouts, at, || emission.position(index), out)?;
         let read = event::read(&shape, change, self.output.quoting)?;
-        let (before, after, row_id) = (&read.before, &read.after, read.row_id.as_deref());
+        let before = &read.before;
+        let after = &read.after;
+        let row_id = read.row_id.as_deref();
         let statement = Statement { verb: change.verb, before, after, lobs: &change.lobs };
         let encoder = &mut self.records.encoder;
         let op = event::operation((&shape, &statement), &mut self.images, &self.output, encoder)?;
@@ -315,9 +318,12 @@ impl Delivery {
             time_us: *time_us,
             index,
         });
-        let (scn, address, pdb) = (change.at.scn, change.at.address, shape.table.pdb.as_deref());
+        let scn = change.at.scn;
+        let address = change.at.address;
+        let pdb = shape.table.pdb.as_deref();
         let source = Source { scn, address, transaction, row_id, pdb, is_debezium };
-        let (table, now_us) = (&shape.schema, now_ms.saturating_mul(1_000));
+        let table = &shape.schema;
+        let now_us = now_ms.saturating_mul(1_000);
         let change = highwater_cdc::Change { op, table, row_id, origin, source, now_us };
         let position = |is_last| emission.position(index + u64::from(is_last));
         let from = out.len();
@@ -326,7 +332,8 @@ impl Delivery {
             |it| position(rule!("key_change.parts", it => it || true)),
             out,
         )?;
-        let (is_split, added) = (emission.split.is_split(), &mut out[from..]);
+        let is_split = emission.split.is_split();
+        let added = &mut out[from..];
         for record in &mut *added {
             let own = emission.headers.change(&mut self.headers, &shape, scn, index, is_split);
             let context = std::mem::replace(&mut record.headers, own);

@@ -50,7 +50,8 @@ pub(crate) fn no_row(shape: &Shape) -> OracleError {
 /// Returns the error for a column that is not in the layout, such as `COL 2` when the dictionary
 /// does not match the redo.
 pub(crate) fn unknown_column(shape: &Shape, column: &str) -> OracleError {
-    let (table, version) = (&shape.table, shape.schema.version());
+    let table = &shape.table;
+    let version = shape.schema.version();
     let column: String = column.chars().take(128).collect();
     if shape.is_exact {
         return of_row(format!(

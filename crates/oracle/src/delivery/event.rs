@@ -76,7 +76,8 @@ pub(super) fn operation<'a>(
     }
     // Consumers would read a missing key as NULL, and apply the change to no row or to a new one.
     let image = |slots| RowImage { shape, statement, slots, output, needs_key: true };
-    let (before, after) = (image(&images.before), image(&images.after));
+    let before = image(&images.before);
+    let after = image(&images.after);
     Ok(match statement.verb {
         Verb::Insert => Op::Create(after),
         Verb::Delete => Op::Delete(before),

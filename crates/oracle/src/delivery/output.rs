@@ -170,7 +170,8 @@ impl Delivery {
         let source_fields = if options.has_defaults { DEBEZIUM_FIELDS } else { own.source_fields };
         let format = Format { modes: *modes, source_fields, ..own };
         let records = RecordFactory::new(format, route, output.generation, options);
-        let (shapes, headers) = (Shapes::new(stored), Json::default());
+        let shapes = Shapes::new(stored);
+        let headers = Json::default();
         Self { output, records, headers, shapes, images: Images::default(), last_heartbeat: None }
     }
 

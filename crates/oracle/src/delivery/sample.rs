@@ -30,7 +30,8 @@ const COLUMNS: [(&str, &str, Option<u32>, Option<i32>); 16] = [
 
 /// Returns the table name `HR.EMP`.
 pub(crate) fn table() -> Arc<TableName> {
-    let (owner, table) = ("HR".to_owned(), "EMP".to_owned());
+    let owner = "HR".to_owned();
+    let table = "EMP".to_owned();
     Arc::new(TableName { pdb: None, owner, table })
 }
 

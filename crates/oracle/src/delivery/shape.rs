@@ -38,7 +38,8 @@ pub(crate) struct Shape {
 
 /// Returns a column's type as Oracle's JDBC driver reports it.
 fn declared(column: &ColumnLayout) -> DeclaredType {
-    let (name, scale) = (column.type_name.as_str(), column.scale.map(i64::from));
+    let name = column.type_name.as_str();
+    let scale = column.scale.map(i64::from);
     let precision = column.precision.map(i64::from);
     match name {
         "NUMBER" => DeclaredType::new(name, precision.or(Some(scale.map_or(0, |_| 38))), scale),
@@ -136,7 +137,8 @@ impl Shape {
     /// Returns the index of a column. `expected` is tried first, because statements name columns in
     /// the table's order.
     pub(crate) fn place(&self, name: &str, expected: usize) -> Option<usize> {
-        let (columns, is_it) = (self.schema.columns(), |it: &ColumnSchema| it.name == name);
+        let columns = self.schema.columns();
+        let is_it = |it: &ColumnSchema| it.name == name;
         let is_expected = columns.get(expected).is_some_and(is_it);
         if is_expected { Some(expected) } else { columns.iter().position(is_it) }
     }

@@ -100,7 +100,8 @@ impl Delivery {
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), OracleError> {
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
-        let (place, mark) = (place(table.point), (SnapshotMark::Incremental, None));
+        let place = place(table.point);
+        let mark = (SnapshotMark::Incremental, None);
         let change = table.change((&shape, Op::Truncate), (&place, index), mark, &self.output);
         self.records.records(&change, |_| Arc::clone(position), out)
     }
@@ -116,7 +117,8 @@ impl Delivery {
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), OracleError> {
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
-        let (place, mark) = (place(table.point), (SnapshotMark::Incremental, None));
+        let place = place(table.point);
+        let mark = (SnapshotMark::Incremental, None);
         let change = table.change((&shape, Op::Truncate), (&place, index), mark, &self.output);
         self.records.tombstone(&change, (partition, key), position, out)
     }
@@ -172,7 +174,8 @@ impl Delivery {
         let before = &Columns::new();
         let statement = &Statement { verb: Verb::Insert, before, after: &after, lobs: &lobs };
         self.images.read(&shape, statement)?;
-        let (slots, output) = (&self.images.after[..], &self.output);
+        let slots = &self.images.after[..];
+        let output = &self.output;
         let op = Op::Read(RowImage { shape: &shape, statement, slots, output, needs_key: false });
         let place = place(table.point);
         let change = table.change((&shape, op), (&place, index), (row.mark, row.row_id), output);
@@ -202,7 +205,8 @@ impl Delivery {
             return Ok(());
         }
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
-        let (point, place) = (table.point.to_string(), place(table.point));
+        let point = table.point.to_string();
+        let place = place(table.point);
         let op = match edge {
             SnapshotEdge::Begin => Op::SnapshotBegin(&point),
             SnapshotEdge::End => Op::SnapshotEnd(&point),
@@ -228,7 +232,8 @@ impl Delivery {
             return Ok(());
         }
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
-        let (op, place) = (Op::Gap { code, what }, format!("gap.{:016x}", table.point.0));
+        let op = Op::Gap { code, what };
+        let place = format!("gap.{:016x}", table.point.0);
         let mut change =
             table.change((&shape, op), (&place, index), (SnapshotMark::True, None), &self.output);
         change.origin.snapshot = None;
@@ -278,9 +283,12 @@ impl<'a> SnapshotTable<'a> {
         (mark, row_id): (SnapshotMark, Option<&'a str>),
         output: &Output,
     ) -> Change<'a, RowImage<'a>, Source<'a>> {
-        let (time_us, snapshot, pdb) = (self.time_us, Some(mark), self.table.pdb.as_deref());
+        let time_us = self.time_us;
+        let snapshot = Some(mark);
+        let pdb = self.table.pdb.as_deref();
         let origin = Origin { position, index, time_us, snapshot, ..Origin::default() };
-        let (scn, is_debezium) = (self.point, output.debezium.options.has_defaults);
+        let scn = self.point;
+        let is_debezium = output.debezium.options.has_defaults;
         let source = Source { scn, address: None, transaction: None, row_id, pdb, is_debezium };
         Change { op, table: &shape.schema, row_id, origin, source, now_us: time_us }
     }
@@ -294,7 +302,8 @@ fn as_in_redo<'a>(
     values: Vec<ColumnValue>,
     scn: Scn,
 ) -> (Columns<'a>, Vec<LobColumn>) {
-    let (mut after, mut lobs) = (Columns::new(), Vec::new());
+    let mut after = Columns::new();
+    let mut lobs = Vec::new();
     let last = RedoPoint { thread: RedoThread(0), scn, address: None };
     for (nth, (column, value)) in columns.iter().zip(values).enumerate() {
         let shaped = shape.place(&column.name, nth).and_then(|place| shape.forms.get(place));

@@ -69,7 +69,8 @@ pub(super) struct Source<'a> {
 
 impl SourceFields for Source<'_> {
     fn write(&self, out: &mut impl FieldWriter) {
-        let (transaction, mut digits) = (self.transaction, itoa::Buffer::new());
+        let transaction = self.transaction;
+        let mut digits = itoa::Buffer::new();
         out.text("txId", transaction.map(|it| it.xid));
         out.text("scn", Some(digits.format(self.scn.0)));
         out.text("commit_scn", transaction.map(|it| digits.format(it.commit.scn.0)));

@@ -136,7 +136,8 @@ mod tests {
     use super::*;
 
     fn table(owner: &str, table: &str) -> Arc<TableName> {
-        let (owner, table) = (owner.to_owned(), table.to_owned());
+        let owner = owner.to_owned();
+        let table = table.to_owned();
         Arc::new(TableName { pdb: None, owner, table })
     }
 

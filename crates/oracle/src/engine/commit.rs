@@ -34,7 +34,8 @@ impl<O: RecordOutput> Engine<O> {
     /// the first start. The database did not list it as open, so its earlier changes were not mined.
     fn warn_if_partial(&mut self, commit: &RedoRow) {
         let Some(backlog) = &self.first_backlog else { return };
-        let (key, start) = (commit.transaction, *backlog.start());
+        let key = commit.transaction;
+        let start = *backlog.start();
         if backlog.contains(&commit.at.scn) && !key.xid.is_zero() && !self.buffer.has_start(key) {
             self.first_backlog = None;
             self.warn_until_restart(format!(
@@ -57,7 +58,8 @@ impl<O: RecordOutput> Engine<O> {
         let is_numbered = move |change: &Result<Change, OracleError>| {
             !omits_deletes || !change.as_ref().is_ok_and(|change| change.verb == Verb::Delete)
         };
-        let (mut plan, mut omitted) = (KeyPlan::default(), 0);
+        let mut plan = KeyPlan::default();
+        let mut omitted = 0;
         if let Some(entry) = self.buffer.settled(key)? {
             if entry.changes() > 1 {
                 let changes = || Ok(entry.surviving()?.filter(is_numbered));
@@ -137,7 +139,8 @@ impl<O: RecordOutput> Engine<O> {
         let at = |positions: TransactionPositions| -> PositionAt {
             Box::new(move |changes| positions.at(changes))
         };
-        let (commit, has_lobs) = (committed.commit.scn, self.settings.lobs.mode != LobMode::Skip);
+        let commit = committed.commit.scn;
+        let has_lobs = self.settings.lobs.mode != LobMode::Skip;
         let has_signals = self.settings.output.debezium.options.signal_table.is_some();
         let mut emission = self.delivery.begin(committed, skip, at(positions.clone()));
         emission.set_halves(halves);

@@ -167,7 +167,8 @@ impl<O: RecordOutput> Engine<O> {
         if groups.is_empty() {
             return Err(format!("no captured table matches {}", names.join(", ")));
         }
-        let (mut queued, mut added) = (self.snapshots.progress.queued.clone(), Vec::new());
+        let mut queued = self.snapshots.progress.queued.clone();
+        let mut added = Vec::new();
         for (condition, tables) in groups {
             let new = QueuedSnapshot { id: format!("{id:.200}"), tables, condition };
             if !queued.contains(&new) {

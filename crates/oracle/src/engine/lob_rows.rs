@@ -53,7 +53,8 @@ impl<O: RecordOutput> Engine<O> {
             let value = assigned(version.column(&name)?, literal);
             Some(LobAssignment { target: self.target(version, &name)?, value })
         });
-        let (before, after) = (image(version, read.before), image(version, after));
+        let before = image(version, read.before);
+        let after = image(version, after);
         let piece = RowPiece { before, after, lobs: lobs.collect(), change };
         let whole = self.lobs.row(key, piece);
         self.add_all(key, whole)
@@ -62,7 +63,9 @@ impl<O: RecordOutput> Engine<O> {
     /// Processes a piece of a large object, an XML document or an extended string.
     pub(super) fn large_object(&mut self, row: RedoRow) -> Result<(), Stopped> {
         let Some(table) = self.miner.objects().table_of(&row) else { return Ok(()) };
-        let (key, operation, is_undo) = (row.transaction, row.operation, row.is_undo);
+        let key = row.transaction;
+        let operation = row.operation;
+        let is_undo = row.is_undo;
         let mut change = self.changed(row, Verb::Update, table, Image::Locator)?;
         let version = self.layouts.numbered(&change.table, change.table_version)?;
         let sql = change.sql.clone();

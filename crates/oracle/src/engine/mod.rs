@@ -342,7 +342,8 @@ impl<O: RecordOutput> Engine<O> {
         }
         self.miner.applied(step);
         self.adopt_overdue_layouts()?;
-        let (mined_to, open_transactions) = (self.miner.cursor().scn.0, self.buffer.len());
+        let mined_to = self.miner.cursor().scn.0;
+        let open_transactions = self.buffer.len();
         tracing::debug!(mined_to, open_transactions, "applied a mining step");
         Ok(())
     }

@@ -49,9 +49,10 @@ impl<O: RecordOutput> Engine<O> {
         if !self.has_notifications() {
             return;
         }
-        let ([name, _], progress) =
-            (self.settings.output.debezium_names(table), &self.snapshots.progress);
-        let (named, is_scoped) = (progress.named_tables(), progress.is_scoped());
+        let [name, _] = self.settings.output.debezium_names(table);
+        let progress = &self.snapshots.progress;
+        let named = progress.named_tables();
+        let is_scoped = progress.is_scoped();
         let all = ("data_collections", self.collections(|it| !is_scoped || named.contains_key(it)));
         let before = self.scanned.remove(&name);
         if rows > 0 && (is_scoped || before.is_none()) {

@@ -34,7 +34,8 @@ impl<O: RecordOutput> Engine<O> {
     /// Reports that an operator skipped changes by moving the offset forward (rule P8).
     pub(crate) fn report_gap(&mut self) -> Result<(), Stopped> {
         let Some(from) = self.progress.position().base.skipped_from else { return Ok(()) };
-        let (to, position) = (self.progress.resume_scn(), self.safe());
+        let to = self.progress.resume_scn();
+        let position = self.safe();
         let what = format!("an operator skipped the changes from SCN {from} to SCN {to}");
         tracing::warn!("{what}; reload the captured tables in their consumers");
         let tables: Vec<_> =

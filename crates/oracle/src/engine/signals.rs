@@ -195,7 +195,8 @@ impl<O: RecordOutput> Engine<O> {
         if self.settings.output.topics.are_per_table() {
             return Err(Refusal::Invalid("only a trail has repairs".to_owned()));
         }
-        let (new, queued) = (repair::queued(repair)?, &self.snapshots.progress.queued);
+        let new = repair::queued(repair)?;
+        let queued = &self.snapshots.progress.queued;
         if !queued.contains(&new) {
             if queued.len() >= MAX_QUEUED {
                 return Err(Refusal::Rejected(format!("at most {MAX_QUEUED} snapshots can wait")));
@@ -264,7 +265,8 @@ pub(crate) fn predicate_fault(
     predicate: &str,
 ) -> Result<Option<String>, SessionError> {
     let never = format!("1 = 0 AND ({predicate})");
-    let (as_of, rows) = (session.current_scn()?.previous(), TableRows::Meeting(&never));
+    let as_of = session.current_scn()?.previous();
+    let rows = TableRows::Meeting(&never);
     let read = TableRead { table, as_of, columns: &[], large_max_bytes: 0, rows };
     match session.table_rows(&read, &mut |_| ControlFlow::Break(())) {
         Err(error) if error.class == ErrorClass::Transient => Err(error),

@@ -35,7 +35,8 @@ pub(crate) trait TopicSearch: Send {
 impl<O: RecordOutput> Engine<O> {
     /// Decides what to write at one end of the running snapshot of a whole table.
     pub(super) fn cleanup(&mut self, table: &SnapshotTable<'_>, edge: SnapshotEdge) -> Cleanup {
-        let (output, progress) = (&self.settings.output, &self.snapshots.progress);
+        let output = &self.settings.output;
+        let progress = &self.snapshots.progress;
         let rules = CleanupRules {
             is_per_table: output.topics.are_per_table(),
             skips_deletes: output.debezium.skips_deletes(),
@@ -90,12 +91,14 @@ impl<O: RecordOutput> Engine<O> {
         let search = search.in_pdb(table.table.pdb.clone());
         self.flush()?;
         let Some(topics) = &self.topic_search else { return Ok(()) };
-        let (mut found, mut indexes) = (topics.start(position.offset(), search, start), 0..);
+        let mut found = topics.start(position.offset(), search, start);
+        let mut indexes = 0..;
         loop {
             match found.try_recv() {
                 Ok(Ok(Some(keys))) => {
                     for (key, index) in keys.into_iter().zip(&mut indexes) {
-                        let (layouts, out) = (&self.layouts, &mut self.records);
+                        let layouts = &self.layouts;
+                        let out = &mut self.records;
                         self.delivery.snapshot_tombstone(
                             (table, index),
                             key,

@@ -78,10 +78,12 @@ impl<O: RecordOutput> Engine<O> {
         let mut after = self.snapshots.progress.clone();
         chunk.advance(&mut after);
         let steps = chunk.steps(self.snapshots.progress.clone(), self.next_table(&after).is_none());
-        let (point, time_us) = (chunk.until.previous(), now_ms().saturating_mul(1_000));
+        let point = chunk.until.previous();
+        let time_us = now_ms().saturating_mul(1_000);
         let layout = &chunk.context;
         let table = SnapshotTable { table: &layout.table, version: layout.version, point, time_us };
-        let (mut before_rows, mut last_row) = (None, None);
+        let mut before_rows = None;
+        let mut last_row = None;
         for step in steps {
             match step {
                 Step::Advance(progress, Some(edge)) if has_marks => {
@@ -92,7 +94,8 @@ impl<O: RecordOutput> Engine<O> {
                     let base = before_rows
                         .get_or_insert_with(|| Arc::new(self.progress.position().clone()));
                     let position: RecordPosition = Arc::new(AfterRow(Arc::clone(base), progress));
-                    let (columns, row_id) = (&layout.columns[..], Some(&*row.row_id));
+                    let columns = &layout.columns[..];
+                    let row_id = Some(&*row.row_id);
                     let row = SnapshotRow { columns, values: row.values, row_id, mark };
                     let out = &mut self.records;
                     self.delivery.snapshot_row(
@@ -161,7 +164,9 @@ impl<O: RecordOutput> Engine<O> {
             self.write_tombstones(table, &position)?;
         }
         self.change_snapshot(|snapshots| snapshots.progress = progress);
-        let (position, layouts, out) = (self.safe(), &self.layouts, &mut self.records);
+        let position = self.safe();
+        let layouts = &self.layouts;
+        let out = &mut self.records;
         match cleanup {
             Cleanup::Nothing | Cleanup::Tombstones => {}
             Cleanup::Truncate => {
@@ -187,7 +192,8 @@ impl<O: RecordOutput> Engine<O> {
     /// Marks the tables as stale that the running snapshot gives up after its begin mark or its
     /// TRUNCATE, which has voided their rows at consumers.
     pub(super) fn give_up_tables(&mut self, is_given_up: impl Fn(&str) -> bool) {
-        let (output, is_repeat) = (&self.settings.output, self.snapshots.progress.is_scoped());
+        let output = &self.settings.output;
+        let is_repeat = self.snapshots.progress.is_scoped();
         let was_voided = |version: &&Arc<LayoutVersion>| {
             let has_key = output.debezium.has_key(&version.table, &version.key, &version.columns);
             !output.topics.are_per_table()

@@ -142,16 +142,18 @@ impl<O: RecordOutput> Engine<O> {
             order.clear();
         }
         let names = (table.to_string(), order.iter().map(|column| column.name.clone()).collect());
-        let (version, shared) = (version.number, Arc::new(table.clone()));
+        let version = version.number;
+        let shared = Arc::new(table.clone());
         let context = ChunkLayout { table: shared, version, columns: columns.clone() };
         let mut chunk = self.snapshots.plan(ahead, names, until, context);
         if !ahead.is_scoped() {
             chunk.condition = self.with_override(table, chunk.condition.take());
         }
-        let (frontier, condition) =
-            (&chunk.after.clone().unwrap_or_default(), chunk.condition.clone());
+        let frontier = &chunk.after.clone().unwrap_or_default();
+        let condition = chunk.condition.clone();
         // One more row shows that the chunk is not the table's last.
-        let (condition, limit) = (condition.as_deref(), chunk.max_rows().saturating_add(1));
+        let condition = condition.as_deref();
+        let limit = chunk.max_rows().saturating_add(1);
         let read = TableRead {
             table,
             as_of: until.previous(),
@@ -160,7 +162,8 @@ impl<O: RecordOutput> Engine<O> {
             rows: TableRows::Behind { order: &order, frontier, condition, limit },
         };
         self.session.table_rows(&read, &mut |mut row| {
-            let (bytes, frontier) = (row.bytes(), std::mem::take(&mut row.frontier));
+            let bytes = row.bytes();
+            let frontier = std::mem::take(&mut row.frontier);
             chunk.push(row, frontier, bytes)
         })?;
         Ok(chunk)
@@ -254,7 +257,8 @@ impl<O: RecordOutput> Engine<O> {
         if !self.settings.tables.captures(to) {
             return;
         }
-        let (from, to) = (from.to_string(), to.to_string());
+        let from = from.to_string();
+        let to = to.to_string();
         if self.snapshots.progress.is_running() {
             self.change_snapshot(|snapshots| snapshots.rename(&from, &to));
         }
@@ -309,7 +313,8 @@ impl<O: RecordOutput> Engine<O> {
         if has_repair && !progress.is_running() {
             self.change_snapshot(|it| repair::begin_queued(&mut it.progress));
         }
-        let (progress, base) = (&self.snapshots.progress, &self.progress.position().base);
+        let progress = &self.snapshots.progress;
+        let base = &self.progress.position().base;
         if !progress.is_running() && !progress.queued.is_empty() && base.snapshots_held_by.is_none()
         {
             self.change_snapshot(|it| it.progress.begin_queued());

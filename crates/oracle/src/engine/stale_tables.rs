@@ -138,7 +138,8 @@ impl<O: RecordOutput> Engine<O> {
     /// Changes the stale tables' baselines, and forgets those of tables that are not stale.
     fn change_baselines(&mut self, change: impl FnOnce(&mut BTreeMap<String, bool>)) {
         let before = table_flags(self.progress.position().base.stale_baselines.as_deref());
-        let (mut baselines, marks) = (before.clone(), self.marks());
+        let mut baselines = before.clone();
+        let marks = self.marks();
         change(&mut baselines);
         baselines.retain(|table, _| marks.contains_key(table));
         if baselines != before {
@@ -166,7 +167,8 @@ impl<O: RecordOutput> Engine<O> {
         if marks.is_empty() {
             return Vec::new();
         }
-        let (waiting, snapshot) = (self.pending().0, &self.snapshots.progress);
+        let waiting = self.pending().0;
+        let snapshot = &self.snapshots.progress;
         let stale = self.captured().filter_map(|version| {
             let table = version.table.to_string();
             let is_due =

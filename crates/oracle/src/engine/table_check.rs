@@ -108,7 +108,9 @@ impl<O: RecordOutput> Engine<O> {
     /// Returns a warning for each Debezium setting that names no captured table or column (rule
     /// U5).
     fn unmatched_settings(&self) -> Vec<String> {
-        let (output, mut tables, mut columns) = (&self.settings.output, Vec::new(), Vec::new());
+        let output = &self.settings.output;
+        let mut tables = Vec::new();
+        let mut columns = Vec::new();
         let options = &output.debezium.options;
         for version in self.captured() {
             let names = output.debezium_names(&version.table);
@@ -199,10 +201,8 @@ impl<O: RecordOutput> Engine<O> {
     /// here, because the real read retries them.
     fn check_national_text(&mut self, version: &LayoutVersion) -> Result<(), Stopped> {
         let table = &version.table;
-        let (in_snapshot, reselects) = (
-            self.snapshots.progress.wants(&table.to_string()),
-            self.settings.lobs.mode == LobMode::Reselect,
-        );
+        let in_snapshot = self.snapshots.progress.wants(&table.to_string());
+        let reselects = self.settings.lobs.mode == LobMode::Reselect;
         let mut columns = self.read_columns(version);
         columns.retain(|column| {
             let kind = column.column_type();
@@ -211,8 +211,8 @@ impl<O: RecordOutput> Engine<O> {
         if columns.is_empty() {
             return Ok(());
         }
-        let (as_of, rows) =
-            (self.ask(|session| session.current_scn())?, TableRows::Meeting("1 = 0"));
+        let as_of = self.ask(|session| session.current_scn())?;
+        let rows = TableRows::Meeting("1 = 0");
         let read = TableRead { table, as_of, columns: &columns, large_max_bytes: 0, rows };
         match self.session.table_rows(&read, &mut |_| ControlFlow::Break(())) {
             Err(error) if error.class == ErrorClass::Unfit => Err(ora::stop(&error).into()),

@@ -60,7 +60,8 @@ impl DroppedObjects {
     /// belongs.
     pub(super) fn add(&mut self, ddl: &RedoRow, holder: Option<&TableName>, filter: &TableFilter) {
         let sql = ddl.sql_redo.as_deref().unwrap_or_default();
-        let (class, table) = (classify(sql), named_table(ddl));
+        let class = classify(sql);
+        let table = named_table(ddl);
         let is_captured = |table| filter.captures(table);
         if let Some(table) = &table {
             if self.unexplained.get(table).is_some_and(|range| *range.start() <= ddl.at.scn) {

@@ -219,9 +219,11 @@ impl Miner {
 
     /// Scans the next few logs ahead of the cursor for DDL statements.
     fn scan_ahead(&mut self, session: &mut dyn Session, from: Scn) -> Result<Step, MiningError> {
-        let (began, cursor) = (Instant::now(), Cursor { scn: from, marks: Marks::None });
+        let began = Instant::now();
+        let cursor = Cursor { scn: from, marks: Marks::None };
         let survey = survey(session, &self.settings, &self.topology, &cursor)?;
-        let (inventory, is_standby) = (&survey.inventory, self.topology.is_standby());
+        let inventory = &survey.inventory;
+        let is_standby = self.topology.is_standby();
         let safe = safe_end(inventory, self.settings.capture, is_standby, survey.current);
         if safe <= from {
             return Ok(Step::Idle);
@@ -236,7 +238,8 @@ impl Miner {
         };
         let start = plan.mining_start(self.topology.is_range_mode);
         session.start_mining(&start).map_err(|error| unreadable(error, &start.logs))?;
-        let (mut join, mut gap) = (StatementJoin::default(), Ok(()));
+        let mut join = StatementJoin::default();
+        let mut gap = Ok(());
         let rows = session.rows(&query, &mut |row| {
             // Missing redo may hold the DDL of a captured table.
             if row.operation == Operation::MissingScn {

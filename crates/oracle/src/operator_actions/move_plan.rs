@@ -24,7 +24,8 @@ use crate::{Scn, Session};
 /// `left` counts as greater if, in any redo thread, its read position or its last commit is later
 /// than that of `right`. Moving from `right` to such an offset may skip changes.
 pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
-    let (left, right) = (Position::read(left).ok()?, Position::read(right).ok()?);
+    let left = Position::read(left).ok()?;
+    let right = Position::read(right).ok()?;
     let orders = left.lanes.iter().flat_map(|lane| {
         let other = lane_of(&right, lane.thread.0);
         let (resume, mark) = other.map_or((right.lanes.lowest(), None), |it| (it.resume, it.mark));

@@ -63,7 +63,8 @@ impl OffsetMove {
         let mut wanted = current.clone();
         let resume = ResumePoint { scn: Scn(self.scn), address: None };
         wanted.lanes.iter_mut().for_each(|lane| lane.resume = resume);
-        let (current, mut wanted) = (current.write(), wanted.write());
+        let current = current.write();
+        let mut wanted = wanted.write();
         if self.deliver_again {
             wanted.0.retain(|field, _| !field.starts_with("last_commit_"));
             wanted.set("event_index", 0);
@@ -106,7 +107,8 @@ impl OffsetMove {
             }
         };
         let moved = Position::read(&offset)?;
-        let (from, to) = (stored.lanes.lowest().scn, moved.lanes.lowest().scn);
+        let from = stored.lanes.lowest().scn;
+        let to = moved.lanes.lowest().scn;
         let forgotten =
             stored.base.released.iter().filter(|key| !moved.base.released.contains(*key));
         let forgotten: Vec<_> = forgotten.map(|key| key.to_string()).collect();

@@ -77,7 +77,8 @@ pub(super) fn captured(
 
 /// Returns a captured table's name as the dictionary writes it.
 pub(super) fn resolve(captured: &BTreeSet<String>, name: &str) -> Result<String, ConnectorError> {
-    let (upper, suffix) = (name.to_uppercase(), format!(".{}", name.to_uppercase()));
+    let upper = name.to_uppercase();
+    let suffix = format!(".{}", name.to_uppercase());
     let ending: Vec<_> = captured.iter().filter(|it| it.ends_with(&suffix)).collect();
     let only = ending.first().copied().filter(|_| ending.len() == 1);
     let found = captured.get(name).or_else(|| captured.get(&upper)).or(only);
@@ -103,7 +104,8 @@ fn has_gap(
     available: &mut Available,
 ) -> Result<bool, MiningError> {
     let topology = Topology::probe(session, settings, Some(stored.base.identity))?;
-    let (cursor, listed) = (stored.cursor(), available.oldest.clone());
+    let cursor = stored.cursor();
+    let listed = available.oldest.clone();
     available.open_logs(session, settings, cursor.scn)?;
     match survey(session, settings, &topology, &cursor) {
         Err(MiningError::Stop(error)) if matches!(error.code, Code::LogGap | Code::LogPurged) => {
@@ -174,7 +176,8 @@ impl Resnapshot {
     }
 
     fn signal(&self, tables: &BTreeSet<String>) -> Signal {
-        let (tables, reason) = (tables.iter().cloned().collect(), Some(self.reason.clone()));
+        let tables = tables.iter().cloned().collect();
+        let reason = Some(self.reason.clone());
         Signal { kind: SNAPSHOT.to_owned(), tables, predicate: None, reason }
     }
 

@@ -35,7 +35,8 @@ fn entry(text: &str) -> Option<(TransactionKey, RedoPoint)> {
     let [key, thread, scn, rs_id, ssn] = text.splitn(5, '/').collect::<Vec<_>>()[..] else {
         return None;
     };
-    let (thread, scn) = (RedoThread(thread.parse().ok()?), Scn(scn.parse().ok()?));
+    let thread = RedoThread(thread.parse().ok()?);
+    let scn = Scn(scn.parse().ok()?);
     let address = RedoAddress::parse(rs_id, ssn.parse().ok()?).ok()?;
     Some((key.parse().ok()?, RedoPoint { thread, scn, address }))
 }

@@ -80,7 +80,9 @@ fn history(threads: u32, steps: &[Step]) -> History {
     let mut rows: BTreeMap<RedoThread, Vec<Row>> =
         (1..=threads).map(|thread| (RedoThread(thread), Vec::new())).collect();
     let mut open: BTreeMap<(u32, u32), (TransactionKey, u64, Scn)> = BTreeMap::new();
-    let (mut clock, mut greatest, mut bare) = (Scn(100), Scn(100), Scn(0));
+    let mut clock = Scn(100);
+    let mut greatest = Scn(100);
+    let mut bare = Scn(0);
     for (number, &(thread, slot, action, tick, late)) in (1..).zip(steps) {
         clock.0 += tick;
         let new = Xid { usn: thread, slot, sequence: number };
@@ -235,7 +237,8 @@ pub(super) fn run(
     draws: &mut Draws,
 ) -> Result<Vec<Emission>, OracleError> {
     let position = Position::read(offset)?;
-    let (cursor, loaded) = (position.cursor(), Arc::new(position.clone()));
+    let cursor = position.cursor();
+    let loaded = Arc::new(position.clone());
     let progress = Progress::start(position, &history.threads())?;
     let mut life =
         Life { history, draws, progress, cursor, open: BTreeMap::new(), emissions: Vec::new() };
@@ -357,7 +360,8 @@ impl Life<'_> {
             }
             let open = &self.open[&key];
             let frames = open.rows[open.journaled..].to_vec();
-            let (generation, first) = (self.progress.generation(), open.first);
+            let generation = self.progress.generation();
+            let first = open.first;
             let id = self.draws.below(usize::MAX) as u64;
             self.safe(What::Chunk(Chunk { id, key, generation, first, frames }));
             let open = self.open.get_mut(&key).unwrap();

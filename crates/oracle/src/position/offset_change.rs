@@ -106,7 +106,8 @@ fn known_fields(
 /// If the gap of an earlier move is still unreported, the earlier SCN is kept. It is cleared if the
 /// offset moves back to or before that SCN.
 fn note_gap(wanted: &mut Position, current: &Position, is_forward: bool) {
-    let (from, to) = (current.lanes.lowest().scn, wanted.lanes.lowest().scn);
+    let from = current.lanes.lowest().scn;
+    let to = wanted.lanes.lowest().scn;
     let unreported = current.base.skipped_from.filter(|start| *start < to);
     Arc::make_mut(&mut wanted.base).skipped_from = unreported.or(is_forward.then_some(from));
 }
@@ -151,7 +152,8 @@ fn same_database(
     if let Some(stored) = current.map(|current| current.base.identity)
         && stored != given
     {
-        let (dbid, resetlogs) = (given.dbid, given.resetlogs);
+        let dbid = given.dbid;
+        let resetlogs = given.resetlogs;
         return refuse(
             format!(
                 "dbid {dbid} and resetlogs_scn {resetlogs} differ from the stored values, {} and {}, which \
@@ -191,7 +193,8 @@ fn kept(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), R
 /// Rejects a changed SCN with an unchanged address. The address determines where reading resumes,
 /// so the edit would have no effect.
 fn address_moves_too(wanted: &Position, current: &Position) -> Result<(), Refusal> {
-    let (wanted, current) = (wanted.lanes.lowest(), current.lanes.lowest());
+    let wanted = wanted.lanes.lowest();
+    let current = current.lanes.lowest();
     let is_left = wanted.address.is_some() && wanted.address == current.address;
     if wanted.scn == current.scn || !is_left {
         return Ok(());
@@ -245,7 +248,8 @@ fn marks(
 fn counted(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), Refusal> {
     let changes =
         |position: &Position| position.lanes.last().map_or(0, |mark| mark.acknowledged.changes());
-    let (wanted, current) = (changes(wanted), changes(current));
+    let wanted = changes(wanted);
+    let current = changes(current);
     if wanted <= current || allow_skip {
         return Ok(());
     }

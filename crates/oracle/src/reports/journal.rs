@@ -59,8 +59,8 @@ impl Inspection {
         stored: &Position,
         topics: &dyn SideTopics,
     ) -> Result<(), Fault> {
-        let (topic, mut index) =
-            (&settings.topics.journal, JournalIndex::new(&settings.journal.server));
+        let topic = &settings.topics.journal;
+        let mut index = JournalIndex::new(&settings.journal.server);
         each(topics, topic, |place, record| {
             self.records += 1;
             self.bytes += record.value.as_ref().map_or(0, Vec::len) as u64;
@@ -118,7 +118,8 @@ async fn each(
     let mut taken = Ok(());
     let mut each = |OwnRecord { offset, key, value }| {
         if taken.is_ok() {
-            let (key, value) = (key.unwrap_or_default().into(), value.map(Into::into));
+            let key = key.unwrap_or_default().into();
+            let value = value.map(Into::into);
             taken = take(offset.unsigned_abs(), &JournalRecord { key, value });
         }
     };

@@ -24,7 +24,8 @@ pub(super) async fn report(
     let Some(stored) = offset.map(Position::read).transpose()? else {
         return Ok(json!({ "pending_requests": [], "tables": [] }));
     };
-    let (mut history, mut pending_requests) = (History::default(), Vec::new());
+    let mut history = History::default();
+    let mut pending_requests = Vec::new();
     let mut take_signal = |record: OwnRecord| {
         let value = record.value.filter(|_| settings.takes_signal(record.key.as_deref()));
         let Some(Signal { id, request, .. }) = value.as_deref().map(Signal::read) else { return };

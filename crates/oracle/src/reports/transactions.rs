@@ -69,7 +69,9 @@ fn joined(
         );
     }
     for it in &journal.returning {
-        let (first, changes, user) = (Some(it.first), Some(it.changes), it.user.clone());
+        let first = Some(it.first);
+        let changes = Some(it.changes);
+        let user = it.user.clone();
         known.insert(
             it.key,
             Known { kept: Some("journaled"), first, changes, user, is_open: false },

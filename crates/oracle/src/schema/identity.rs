@@ -171,8 +171,9 @@ impl LayoutVersion {
 
     fn continue_from(&mut self, before: &Self, edit: &ColumnEdit, hides: &IsExcluded) {
         let kept = kept_columns(before, self, edit);
-        let (mut dropped, mut lost, mut has_vanished) =
-            (before.identity.dropped.clone(), Vec::new(), false);
+        let mut dropped = before.identity.dropped.clone();
+        let mut lost = Vec::new();
+        let mut has_vanished = false;
         let mut dropped_now = 0;
         for (index, old) in before.columns.iter().enumerate() {
             let hidden = before.hidden_names(&old.name, hides);

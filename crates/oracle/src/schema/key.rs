@@ -122,7 +122,8 @@ impl KeyRules {
     }
 
     fn override_of(&self, table: &TableName) -> Option<&Override> {
-        let (whole, short) = (table.to_string(), table.without_pdb());
+        let whole = table.to_string();
+        let short = table.without_pdb();
         self.overrides.iter().find(|item| same(&item.table, &whole) || same(&item.table, &short))
     }
 

@@ -98,7 +98,8 @@ mod tests {
 
     fn changes(clause: &str, old: ColumnLayout, new: ColumnLayout) -> bool {
         let version = |column| LayoutVersion { columns: vec![column], ..sample::version(1, 1) };
-        let (sql, table) = (&format!("alter table hr.t {clause}"), &sample::table());
+        let sql = &format!("alter table hr.t {clause}");
+        let table = &sample::table();
         let ddl = Ddl { at: sample::point(1, 1, 1), time_us: 0, table, class: &classify(sql), sql };
         silent_change(&ddl, &version(old), &version(new), |name| name != "HIDDEN").is_some()
     }

@@ -147,7 +147,8 @@ impl Layouts {
     /// Hides the columns of a new version that may be hidden columns of a sighting.
     pub(super) fn use_sightings(&mut self, version: &mut LayoutVersion) {
         let hides = &self.is_excluded;
-        let (table, object) = (version.table.clone(), version.identity.object);
+        let table = version.table.clone();
+        let object = version.identity.object;
         let is_first = self.current(&table).is_none();
         for seen in &self.sightings {
             let is_own = seen.is_of(&table, object);

@@ -305,7 +305,8 @@ impl Layouts {
     /// matches one of its former names.
     pub(crate) fn hiding_warnings(&self, version: &LayoutVersion) -> Vec<String> {
         let warning = |column: &ColumnLayout| {
-            let (table, column) = (&version.table, &column.name);
+            let table = &version.table;
+            let column = &column.name;
             let name = version
                 .rule_names(column)
                 .find(|name| self.is_excluded(&name.table, name.column))?;

@@ -50,7 +50,8 @@ pub(super) fn keys() -> Vec<ConfigKey> {
 /// Returns the properties in `all` that the connector itself reads, plus the defaults that the
 /// worker would add. Commands that run without a server use this function.
 pub fn own_properties(all: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let (keys, mut own) = (keys(), all.clone());
+    let keys = keys();
+    let mut own = all.clone();
     // A converter's keys match those of transforms, such as `transforms.unwrap.type`.
     let is_part = |name: &str| {
         ["transforms.", "predicates.", "key.converter.", "value.converter.", "header.converter."]
@@ -149,7 +150,8 @@ fn signal_table_problem(config: &Config, name: &str) -> Option<Problem> {
 
 /// Returns a problem for each Debezium topic setting that names one of the connector's own topics.
 fn topic_problems(config: &Config, options: &Options) -> Vec<Problem> {
-    let (own, prefix) = (own_topics(config), config.text("cdc.topic.prefix"));
+    let own = own_topics(config);
+    let prefix = config.text("cdc.topic.prefix");
     let is_own = |topic: &str| {
         topic == prefix || *topic == *own.schema || own.side().iter().any(|it| it.name == topic)
     };

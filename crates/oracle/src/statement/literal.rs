@@ -118,7 +118,8 @@ pub(super) fn read<'a>(
 /// Reads a number without quotes, such as `-1.5E+003`.
 #[inline(never)]
 fn number<'a>(scanner: &mut Scanner<'a>) -> Result<Literal<'a>, StatementError> {
-    let (at, rest) = (scanner.at(), scanner.rest());
+    let at = scanner.at();
+    let rest = scanner.rest();
     let is_part = |letter: char| letter.is_ascii_digit() || "+-.eE".contains(letter);
     let text = &rest[..rest.find(|letter| !is_part(letter)).unwrap_or(rest.len())];
     // Only the syntax is checked; the digits stay as they are.

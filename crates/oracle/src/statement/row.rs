@@ -196,7 +196,8 @@ pub(super) fn condition<'a>(
         return Ok((Vec::new(), None));
     }
     read_as(scanner, List::Terms);
-    let (mut columns, mut row_id) = (Vec::with_capacity(COLUMNS), None);
+    let mut columns = Vec::with_capacity(COLUMNS);
+    let mut row_id = None;
     loop {
         unalias(scanner, alias)?;
         let at = scanner.at();

@@ -258,7 +258,8 @@ impl<'a> Scanner<'a> {
         if self.peek() != Some(b'\'') || self.closing.is_some() {
             return None;
         }
-        let (from, bytes) = (self.at + 1, self.text.as_bytes());
+        let from = self.at + 1;
+        let bytes = self.text.as_bytes();
         let end = find(b'\'', bytes, from)?;
         if matches!(bytes.get(end + 1), Some(b'\'' | b'|' | b' ' | b'\n' | b'\r' | b'\t'))
             && self.goes_on(end + 1)
@@ -281,7 +282,8 @@ impl<'a> Scanner<'a> {
     /// Consumes text up to and including the next undoubled quote. Returns `None` if there is none.
     #[inline(always)]
     fn until(&mut self, quote: u8) -> Option<Quoted<'a>> {
-        let (from, bytes) = (self.at, self.text.as_bytes());
+        let from = self.at;
+        let bytes = self.text.as_bytes();
         let end = find(quote, bytes, from)?;
         if bytes.get(end + 1) == Some(&quote) {
             return self.until_single(quote, from, end);

@@ -26,7 +26,9 @@ impl WrittenColumn<'_> {
     /// Returns a PL/SQL block that only selects this column's locator.
     pub fn to_sql(&self) -> String {
         let Self { column, row } = self;
-        let (column, owner, table) = (name(column), name(&row.owner), name(&row.table));
+        let column = name(column);
+        let owner = name(&row.owner);
+        let table = name(&row.table);
         let condition = condition(&row.before, row.row_id.as_deref());
         format!(
             "declare begin select {column} into loc from {owner}.{table}{condition} for update;"

@@ -31,11 +31,14 @@ impl ActionQuery {
         else {
             return Ok(None);
         };
-        let ((report, failure), (running, dropped)) = (watch::channel(None), mpsc::channel());
-        let (settings, sessions, span) =
-            (Arc::clone(settings), Arc::clone(sessions), tracing::Span::current());
+        let (report, failure) = watch::channel(None);
+        let (running, dropped) = mpsc::channel();
+        let settings = Arc::clone(settings);
+        let sessions = Arc::clone(sessions);
+        let span = tracing::Span::current();
         let run = move || {
-            let (mut pause, mut session) = (Duration::ZERO, None::<Box<dyn Session>>);
+            let mut pause = Duration::ZERO;
+            let mut session = None::<Box<dyn Session>>;
             while dropped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
                 let opened = session
                     .take()

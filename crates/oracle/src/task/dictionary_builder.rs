@@ -27,9 +27,11 @@ impl DictionaryBuilder {
         settings: &Settings,
         sessions: &Arc<dyn Sessions>,
     ) -> Result<Self, OracleError> {
-        let ((told, outcomes), (lives, ended)) = (mpsc::sync_channel(1), mpsc::channel());
+        let (told, outcomes) = mpsc::sync_channel(1);
+        let (lives, ended) = mpsc::channel();
         if let Some(builds) = settings.builds.clone() {
-            let (queries, sessions) = (settings.queries.clone(), Arc::clone(sessions));
+            let queries = settings.queries.clone();
+            let sessions = Arc::clone(sessions);
             let building = BuildLoop { builds, queries, sessions, told };
             let thread = std::thread::Builder::new().name("oracle-build".to_owned());
             thread.spawn(move || building.run(&ended)).map_err(|error| {
@@ -49,7 +51,8 @@ struct BuildLoop {
 
 impl BuildLoop {
     fn run(&self, ended: &Receiver<()>) {
-        let (mut pause, mut is_first) = (Duration::ZERO, true);
+        let mut pause = Duration::ZERO;
+        let mut is_first = true;
         while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
             match self.build(is_first) {
                 Ok(next) => (pause, is_first) = (next, false),

@@ -103,7 +103,8 @@ impl OracleTask {
     /// the source has a recovery policy. CDC-5001 also stands for causes that leave the position usable.
     async fn code_of_new_identity(&self) -> Option<&'static str> {
         let stored = self.identity.filter(|_| self.settings.has_recovery_policy)?;
-        let (settings, sessions) = (Arc::clone(&self.settings), Arc::clone(&self.sessions));
+        let settings = Arc::clone(&self.settings);
+        let sessions = Arc::clone(&self.sessions);
         let identify = move || {
             let asked = session_factory::ask(&*sessions, &settings, |session| session.database());
             asked.map(|(_, database)| database.identity)
@@ -136,7 +137,8 @@ impl OracleTask {
         if !is_takeover || !self.settings.checks_takeover {
             return Ok(unmoved);
         }
-        let (settings, sessions) = (Arc::clone(&self.settings), Arc::clone(&self.sessions));
+        let settings = Arc::clone(&self.settings);
+        let sessions = Arc::clone(&self.sessions);
         let rewind = move || {
             let rewind = |session: &mut dyn Session| {
                 takeover::rewind(session, &settings.mining, &settings.tables.tables, &position)
@@ -182,7 +184,8 @@ impl SourceTask for OracleTask {
         let is_first = start.offset.is_none();
         let joined = |offset: &SourceOffset| offset.text("joined_tables").map(str::to_owned);
         let joined_before = start.offset.as_ref().and_then(joined);
-        let (settings, sessions) = (Arc::clone(&self.settings), Arc::clone(&self.sessions));
+        let settings = Arc::clone(&self.settings);
+        let sessions = Arc::clone(&self.sessions);
         let spawned = EngineThread::spawn(settings, sessions, start, Arc::clone(&store)).map_err(
             |error| OracleError::again(format!("cannot start the engine thread: {error}")),
         )?;

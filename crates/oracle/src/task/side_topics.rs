@@ -64,7 +64,8 @@ impl SideTopics {
         if self.settings.snapshot.mode == SnapshotMode::Only || Instant::now() < self.next_look {
             return Ok(false);
         }
-        let (settings, [mut own, mut debezium]) = (&self.settings, engine.signal_topics());
+        let settings = &self.settings;
+        let [mut own, mut debezium] = engine.signal_topics();
         // An unavailable broker also fails the task's records. Otherwise the next poll finds the signals.
         let signals = self.unread(&settings.topics.signals, &mut own).ok();
         let others = settings.debezium.options.signal_topic.as_ref().and_then(|topic| {
@@ -93,7 +94,8 @@ impl SideTopics {
     /// Skips the signals that a topic held before the connector first read it.
     fn skip_old_signals(&self, topic: &str, state: &mut SignalTopic) -> Result<(), OracleError> {
         if state.id.is_none() {
-            let (id, mut handled) = (self.topic_id(topic)?, None);
+            let id = self.topic_id(topic)?;
+            let mut handled = None;
             if id.is_some() {
                 self.read_back(topic, 0, &mut |at, _| handled = Some(at))?;
             }
@@ -143,8 +145,8 @@ impl SideTopics {
 impl JournalTopic for SideTopics {
     fn read(&self, take: &mut (dyn FnMut(u64, JournalRecord) + Send)) -> Result<(), OracleError> {
         self.read_back(&self.settings.topics.journal, 0, &mut |at, record| {
-            let (key, value) =
-                (record.key.unwrap_or_default().into(), record.value.map(Into::into));
+            let key = record.key.unwrap_or_default().into();
+            let value = record.value.map(Into::into);
             take(at, JournalRecord { key, value });
         })
     }

@@ -32,7 +32,8 @@ impl TopicSearch for Searches {
         search: Search,
         start: SnapshotStart,
     ) -> mpsc::Receiver<Vanished> {
-        let ((sender, found), (done, stored)) = (mpsc::channel(4), oneshot::channel());
+        let (sender, found) = mpsc::channel(4);
+        let (done, stored) = oneshot::channel();
         // If the task has ended, so does the search, and the engine notices that.
         let _ = self.checkpoints.send(Checkpoint { offset, done });
         let log = Arc::new(InterleavedLog { store: Arc::clone(&self.store), start });

@@ -46,7 +46,8 @@ impl AgeLimit {
 }
 
 fn over(oldest: &Entry, count: usize, max: Duration, now: Instant) -> OracleError {
-    let (age, max) = (oldest.age(now).as_millis(), max.as_millis());
+    let age = oldest.age(now).as_millis();
+    let max = max.as_millis();
     OracleError::new(
         Code::TransactionTooOld,
         format!(

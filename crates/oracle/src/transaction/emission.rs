@@ -32,7 +32,8 @@ impl SurvivingChanges {
     }
 
     fn read(&mut self) -> Result<Option<Change>, OracleError> {
-        let (fates, next) = (&self.fates, &mut self.next);
+        let fates = &self.fates;
+        let next = &mut self.next;
         let change = self.log.next_wanted(|| {
             *next += 1;
             fates.get(*next - 1) != UndoState::Removed

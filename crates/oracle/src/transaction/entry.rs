@@ -315,12 +315,15 @@ impl Entry {
         commit: RedoPoint,
         time_us: i64,
     ) -> Result<Committed, OracleError> {
-        let (logged, user) = (self.changes(), self.user());
+        let logged = self.changes();
+        let user = self.user();
         let fates = self.survivors.into_fates();
         let count = logged - fates.removed();
         let log = self.log.into_changes()?;
         let changes = SurvivingChanges::new(log, fates, logged, self.memory);
-        let (key, first, changes) = (self.key, self.first, Box::new(changes));
+        let key = self.key;
+        let first = self.first;
+        let changes = Box::new(changes);
         Ok(Committed { key, commit, first, time_us, user, count, changes })
     }
 

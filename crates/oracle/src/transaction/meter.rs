@@ -56,7 +56,8 @@ mod tests {
     #[test]
     fn dropping_a_holder_releases_its_bytes() {
         let meter = Meter::default();
-        let (mut one, mut other) = (meter.holder(), meter.holder());
+        let mut one = meter.holder();
+        let mut other = meter.holder();
         one.set(10);
         other.set(5);
         one.set(7);

@@ -129,7 +129,8 @@ impl OrphanWatch {
         let absent = old.filter(
             |entry| rule!("orphans.absent", !database.transactions.contains(&entry.key()) => true),
         );
-        let (mut suspects, mut absences) = (Vec::new(), HashMap::new());
+        let mut suspects = Vec::new();
+        let mut absences = HashMap::new();
         for entry in absent {
             let first = entry.first();
             let before = self
@@ -213,7 +214,8 @@ mod tests {
         fn check(&mut self, minute: u32, open: &[u8], scn: u64, mined: u64) -> Vec<String> {
             let transactions = open.iter().map(|&number| key(number)).collect();
             let database = OpenInDatabase { transactions: &transactions, scn: Scn(scn) };
-            let (entries, now) = (self.held.buffer.entries(), self.begun + minute * MINUTE);
+            let entries = self.held.buffer.entries();
+            let now = self.begun + minute * MINUTE;
             let suspects = self.watch.check(database, Scn(mined), entries, now);
             let mut names: Vec<String> = suspects
                 .iter()

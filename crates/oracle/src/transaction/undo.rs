@@ -133,13 +133,16 @@ mod tests {
             Arc::new(TableName { pdb: None, owner: "SHOP".into(), table: table.into() })
         };
         let at = RedoPoint { thread: RedoThread(1), scn: Scn(9), address: None };
-        let (orders, row_id) = (table("ORDERS"), "AAAR3qAAEAAAACXAAA".into());
+        let orders = table("ORDERS");
+        let row_id = "AAAR3qAAEAAAACXAAA".into();
         let undo = Undo { at, verb: Verb::Delete, table: Arc::clone(&orders), row_id };
         let newest = |table, verb, row_id: &str| {
-            let (image, row_id) = (Image::Statement, row_id.into());
+            let image = Image::Statement;
+            let row_id = row_id.into();
             ChangeKey { number: 0, verb, image, table, row_id }
         };
-        let (insert, made) = (Verb::Insert, "AAAAAAAAAAAAAAAAAA#9");
+        let insert = Verb::Insert;
+        let made = "AAAAAAAAAAAAAAAAAA#9";
         assert!(undo.takes_placeholder(&newest(Arc::clone(&orders), insert, made)));
         assert!(undo.takes_placeholder(&newest(Arc::clone(&orders), insert, PLACEHOLDER)));
         assert!(!undo.takes_placeholder(&newest(Arc::clone(&orders), insert, &undo.row_id)));

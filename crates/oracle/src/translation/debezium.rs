@@ -238,7 +238,8 @@ fn qualified(
 /// Removes the anchors from a pattern. The whole name is matched anyway, and an anchor would never
 /// match in the middle of the translated pattern.
 fn unanchored(pattern: &str) -> String {
-    let (mut plain, mut before) = (String::new(), ' ');
+    let mut plain = String::new();
+    let mut before = ' ';
     let mut letters = pattern.chars().peekable();
     while let Some(letter) = letters.next() {
         let is_anchor = match letter {

@@ -44,7 +44,8 @@ fn captured<const N: usize>(new: &Translation, names: [&str; N]) -> [bool; N] {
     let filter = settings(new).tables.tables;
     names.map(|name| {
         let mut parts = name.rsplit('.').map(str::to_owned);
-        let (table, owner) = (parts.next().unwrap(), parts.next().unwrap());
+        let table = parts.next().unwrap();
+        let owner = parts.next().unwrap();
         filter.captures(&TableName { pdb: parts.next(), owner, table })
     })
 }

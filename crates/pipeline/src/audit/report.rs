@@ -25,7 +25,9 @@ const KINDS: [(RowKind, &str); 3] =
 impl Ledger {
     /// Returns the audit's entry of the overview, without the sentence, which depends on the time.
     pub fn overview(&self) -> AuditOverview {
-        let (mut different, mut explained, mut matched) = (Vec::new(), Vec::new(), Vec::new());
+        let mut different = Vec::new();
+        let mut explained = Vec::new();
+        let mut matched = Vec::new();
         for (name, table) in &self.tables {
             match (&table.difference, &table.outcome) {
                 (Some(difference), _) => different.push((name, difference)),

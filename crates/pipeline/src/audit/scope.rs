@@ -116,7 +116,8 @@ pub(super) fn captured_tables(
     };
     let leaves = selected.iter().filter(|table| !table.is_partitioned).filter(is_captured);
     let leaves: BTreeSet<_> = leaves.map(|table| table.name.clone()).collect();
-    let (mut with_rows, mut incomplete) = (BTreeSet::new(), BTreeSet::new());
+    let mut with_rows = BTreeSet::new();
+    let mut incomplete = BTreeSet::new();
     for leaf in all.iter().filter(|table| !table.is_partitioned) {
         let parents = if leaves.contains(&leaf.name) { &mut with_rows } else { &mut incomplete };
         parents.extend(&leaf.ancestors);

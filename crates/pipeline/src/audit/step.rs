@@ -156,7 +156,8 @@ async fn run(
         }
     };
     let pipeline = seen.connectors();
-    let (doubted, rereads_until) = (ledger.doubts.keys().cloned().collect(), Duration::ZERO);
+    let doubted = ledger.doubts.keys().cloned().collect();
+    let rereads_until = Duration::ZERO;
     let mut step =
         Step { server, meter, verifier, pipeline, seen, sessions, doubted, rereads_until };
     step.work(ledger, pace).await
@@ -306,7 +307,8 @@ impl<S: AuditServer> Step<'_, S> {
             }
             _ => Vec::new(),
         };
-        let (stored, api) = (&self.seen.pipeline, self.server.api());
+        let stored = &self.seen.pipeline;
+        let api = self.server.api();
         let selected =
             stored.select(api, &*self.verifier, &self.pipeline, &all, &mut options).await?;
         let mut captured = self.seen.captured.tables.clone().unwrap_or_default();
@@ -381,7 +383,8 @@ impl<S: AuditServer> Step<'_, S> {
         ledger: &mut Ledger,
         until: Duration,
     ) -> Result<(), Interruption> {
-        let (definition, allows_extra) = (pair.definition(), scope::keeps_rows(&self.pipeline));
+        let definition = pair.definition();
+        let allows_extra = scope::keeps_rows(&self.pipeline);
         loop {
             let mut cursor = ledger.table(name).cursor(&definition, now());
             let is_large = cursor.rows() > SMALL_RANGE;
@@ -458,7 +461,8 @@ impl<S: AuditServer> Step<'_, S> {
         &mut self,
         mut watched: Option<(&TablePair, &mut Suspects)>,
     ) -> Result<(), Interruption> {
-        let (server, source) = (self.server, &self.pipeline.source.name);
+        let server = self.server;
+        let source = &self.pipeline.source.name;
         server.check_running()?;
         let mut passing = Box::pin(in_time(async {
             let offset = catch_up::barrier(server.api(), source).await?.offset;

@@ -50,7 +50,8 @@ fn only_a_new_doubt_makes_a_pass_due_at_once() {
         let stale = json!({ "stale_tables": [{ "table": "a", "reason": reason }] });
         json!({ "tasks": [{ "state": "RUNNING", "highwater": stale }] })
     };
-    let (mut ledger, doubt) = (ledger(&["a"]), status("MYSQL_HISTORY_DOUBTFUL: a gap"));
+    let mut ledger = ledger(&["a"]);
+    let doubt = status("MYSQL_HISTORY_DOUBTFUL: a gap");
     scan(&mut ledger, "a", range(0..0, true), 0);
     assert!(!ledger.note_doubts(&status("a cascade")) && ledger.next(PACE, MINUTE).is_none());
     assert!(ledger.note_doubts(&doubt));
@@ -123,7 +124,8 @@ fn a_range_with_too_many_differences_is_held_until_it_matches() {
 
 #[test]
 fn other_settings_void_matches_but_not_differences() {
-    let (mut ledger, none) = (ledger(&["a", "b"]), Settings::new());
+    let mut ledger = ledger(&["a", "b"]);
+    let none = Settings::new();
     ledger.adopt([&none, &none]);
     scan(&mut ledger, "a", range(0..0, true), 1);
     scan(&mut ledger, "b", range(0..1, true), 1);
@@ -136,7 +138,8 @@ fn other_settings_void_matches_but_not_differences() {
 
 #[test]
 fn the_rest_after_a_step_keeps_the_budget() {
-    let (mut schedule, now) = (Schedule::default(), Instant::now());
+    let mut schedule = Schedule::default();
+    let now = Instant::now();
     let failed = Some(Hindrance::Failed(String::new()));
     for (percent, hindrance, seconds) in [
         (1, None, 99),

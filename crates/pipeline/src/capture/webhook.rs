@@ -184,7 +184,8 @@ impl Webhook {
         trail: &Value,
     ) -> Result<Self, CommandError> {
         let url = &request.url;
-        let (name, Address { origin, .. }) = (request.sink_name(source)?, Address::parse(url)?);
+        let name = request.sink_name(source)?;
+        let Address { origin, .. } = Address::parse(url)?;
         let stored = existing(api.get(&format!("/connectors/{}/config", segment(&name))).await)?;
         if stored.as_ref().is_some_and(|stored| !is_webhook_of(stored, trail)) {
             let what =

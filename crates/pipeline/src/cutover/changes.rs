@@ -43,7 +43,8 @@ async fn first_change(
     if reached.offset == offset {
         return Ok(None);
     }
-    let (trail, mut from) = (segment(&pipeline.trail()), offset);
+    let trail = segment(&pipeline.trail());
+    let mut from = offset;
     let unknown = || "a captured table".to_owned();
     let record = loop {
         // The route truncates the records of a longer page sooner.
@@ -190,7 +191,8 @@ impl Run<'_> {
 
     /// Returns the command line that prints the source's changes since the cut-over.
     pub(super) fn listing(&self, marker: &Marker) -> String {
-        let (trail, at) = (shell_word(&marker.trail), url_flag(self.api));
+        let trail = shell_word(&marker.trail);
+        let at = url_flag(self.api);
         format!("highwater topic read {trail} --offset {}{at}  # lists the changes", marker.offset)
     }
 

@@ -34,7 +34,8 @@ async fn has_record(
     op: &str,
     sink: &str,
 ) -> Result<bool, CommandError> {
-    let (trail, text) = (segment(trail), segment(&format!(r#""op":"{op}""#)));
+    let trail = segment(trail);
+    let text = segment(&format!(r#""op":"{op}""#));
     loop {
         let path = format!("/highwater/v1/topics/{trail}/records?from={from}&limit=1&q={text}");
         let page: RecordPage = through_outage(async || fetch(api, &path).await).await?;
@@ -99,7 +100,8 @@ impl Run<'_> {
         let stopped = self.stop_sink(pipeline).await;
         let stored = self.databases.store(marker).await;
         stopped.map_err(|error| {
-            let (sink, at) = (shell_word(&marker.sink), url_flag(self.api));
+            let sink = shell_word(&marker.sink);
+            let at = url_flag(self.api);
             error
                 .kept("the sink, which may still write to the live target")
                 .remedy(format!("highwater connector stop {sink}{at}"))
@@ -114,7 +116,8 @@ impl Run<'_> {
         pipeline: &Pipeline,
         marker: &mut Marker,
     ) -> Result<(), CommandError> {
-        let (api, Pipeline { source, sink, .. }) = (self.api, pipeline);
+        let api = self.api;
+        let Pipeline { source, sink, .. } = pipeline;
         self.databases.reach_source().await?;
         let end = catch_up::barrier(api, &source.name).await?.offset;
         self.refuse_sweeping_changes(marker, &sink.name).await?;

@@ -233,7 +233,8 @@ impl Run<'_> {
         if let Some(pipeline) = decision::wanted(pipelines, self.options.name.as_deref()) {
             return Ok(pipeline);
         }
-        let (source, target) = (self.source.part("dbname"), self.databases.database());
+        let source = self.source.part("dbname");
+        let target = self.databases.database();
         if pipelines.is_empty() {
             let what =
                 format!("no pipeline of {} replicates {source} into {target}", self.api.url());
@@ -288,7 +289,8 @@ impl Run<'_> {
 
     /// Waits until the target has everything that is committed. Returns the trail's offset.
     async fn catch_up(&mut self, pipeline: &Pipeline) -> Result<u64, CommandError> {
-        let (api, Pipeline { source, sink, .. }) = (self.api, pipeline);
+        let api = self.api;
+        let Pipeline { source, sink, .. } = pipeline;
         let login = self.databases.reach_source().await?;
         let mut goal = Goal::new(login, self.databases.copies(pipeline));
         let mut progress = api.operator().progress();

@@ -185,7 +185,8 @@ pub(super) fn pipeline(root: Node) -> Result<PipelineSpec> {
 }
 
 fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {
-    let (line, subject) = (node.line, format!("destination {}", shown(&key)));
+    let line = node.line;
+    let subject = format!("destination {}", shown(&key));
     if key.is_empty() || shown(&key) != key {
         let cause = format!(
             "the name of {subject} has other characters than letters, digits, - and _, or more than {MAX_SHOWN_KEY}"
@@ -248,7 +249,8 @@ fn part(line: usize, subject: &str, members: &mut Members) -> Result<PartSpec> {
     if let Some(node) = members.0.remove("settings") {
         flatten("", mapping(node, "settings")?, &mut settings)?;
     }
-    let (url, password) = (members.word("url")?, members.text("password")?);
+    let url = members.word("url")?;
+    let password = members.text("password")?;
     if let (Some(url), Some(password)) = (&url, &password)
         && !url_passwords(&url.value).is_empty()
     {

@@ -187,7 +187,9 @@ impl Reader {
     }
 
     fn mapping(&mut self, depth: usize) -> Result<Content, Mistake> {
-        let (mut members, mut merged, mut keys) = (Vec::new(), Vec::new(), HashSet::new());
+        let mut members = Vec::new();
+        let mut merged = Vec::new();
+        let mut keys = HashSet::new();
         while let Some(Node { line, content }) = self.node(depth + 1)? {
             let Content::Text { text: key, .. } = content else {
                 return Err(Mistake::new(line, "a key must be a word", "write KEY: VALUE"));

@@ -104,7 +104,8 @@ impl Catalog {
             let columns = captured.map(column).collect();
             build!(OfferedTable { name: name.dotted(), argument, columns })
         };
-        let (tables, origin) = (all.iter().map(table).collect(), Origin::Connector(form));
+        let tables = all.iter().map(table).collect();
+        let origin = Origin::Connector(form);
         Ok((all.len() <= MAX_TABLES && columns <= MAX_COLUMNS).then_some(Self { tables, origin }))
     }
 
@@ -136,7 +137,8 @@ impl Catalog {
         columns: &[String],
     ) -> Result<(), CommandError> {
         let excluded = name_filter(config, "column")?.exclude;
-        let (mut matched_tables, mut matched_columns) = (Vec::new(), Vec::new());
+        let mut matched_tables = Vec::new();
+        let mut matched_columns = Vec::new();
         for table in self.captured(config)? {
             matched_tables.push(Match { name: table.name.clone(), argument: &table.argument });
             for OfferedColumn { name, argument, .. } in &table.columns {

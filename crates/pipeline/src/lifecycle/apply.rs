@@ -76,7 +76,8 @@ pub(super) async fn run(
     spec: &PipelineSpec,
     applies: bool,
 ) -> Result<PipelinePlan> {
-    let (name, observed) = (spec.name(), Observed::read(context).await?);
+    let name = spec.name();
+    let observed = Observed::read(context).await?;
     let absent = Pipeline { name: name.to_owned(), ..Pipeline::default() };
     let pipeline = observed.pipelines.get(name).unwrap_or(&absent);
     let mut record = pipeline.record.clone();
@@ -158,9 +159,11 @@ pub(super) async fn run(
 fn additions_to_copies(changes: &Changes<'_>, checked: &Checked) -> Vec<PlanStep> {
     let mut steps = Vec::new();
     for (index, copy) in &checked.copies {
-        let (wanted, names) = (&changes.destinations[*index].wanted, copy.missing_from_copy());
+        let wanted = &changes.destinations[*index].wanted;
+        let names = copy.missing_from_copy();
         if !names.is_empty() {
-            let (key, list) = (&wanted.spec.key, listed(names));
+            let key = &wanted.spec.key;
+            let list = listed(names);
             let sentence = format!("Send {list} to {key}, whose existing copy lacks that.");
             steps.push(step(Effect::Reveal, &wanted.part.name, names.to_vec(), sentence));
         }
@@ -195,7 +198,8 @@ fn require_running(context: Context<'_>, pipeline: &Pipeline, changes: &Changes<
     if !is_at_rest || changes.destinations.iter().all(|it| it.change.before.is_some()) {
         return Ok(());
     }
-    let (name, at) = (shell_word(&pipeline.name), url_flag(context.api));
+    let name = shell_word(&pipeline.name);
+    let at = url_flag(context.api);
     let is_paused = pipeline.source.as_ref().is_some_and(|source| source.state == "PAUSED");
     let noun = if is_paused { "pipeline" } else { "connector" };
     Err(refused(
@@ -325,7 +329,8 @@ impl Run<'_> {
 
     async fn change(&mut self, checked: &mut Checked, hidden: &[String]) -> Result<()> {
         let Self { context, pipeline, changes, .. } = *self;
-        let (api, name) = (context.api, pipeline.name.as_str());
+        let api = context.api;
+        let name = pipeline.name.as_str();
         // Afterwards, the source no longer describes these columns.
         self.offer_clearing(hidden).await;
         for member in &changes.removed {
@@ -376,7 +381,8 @@ impl Run<'_> {
             let [before, after] = [before, &change.after].map(|it| Lists::of(it, None).columns);
             let hidden = [hidden_by_source, &missing_from(&before, &after)].concat();
             if !hidden.is_empty() {
-                let (api, sink) = (self.context.api, wanted.part.name.as_str());
+                let api = self.context.api;
+                let sink = wanted.part.name.as_str();
                 offer_clearing(api, &self.pipeline.name, &[sink], &hidden).await;
             }
         }
@@ -422,7 +428,8 @@ impl Run<'_> {
 
     async fn create(&self, destination: &DestinationChange<'_>) -> Result<()> {
         let DestinationChange { wanted, change, .. } = destination;
-        let (api, name) = (self.context.api, &wanted.part.name);
+        let api = self.context.api;
+        let name = &wanted.part.name;
         match (&change.before, wanted.kind) {
             (None, Kind::Stream) => {
                 self.send_stream(Method::POST, name, &definition(&change.after)).await
@@ -455,7 +462,8 @@ impl Run<'_> {
         if self.record.reads.is_empty() {
             return Ok(());
         }
-        let (api, name) = (self.context.api, &self.pipeline.name);
+        let api = self.context.api;
+        let name = &self.pipeline.name;
         let patterns = Vec::from_iter(self.record.reads.iter().cloned());
         let filter = NameFilter::new(&patterns, &[], false).unwrap_or_default();
         let mut tables = described_tables(api, name).await?;

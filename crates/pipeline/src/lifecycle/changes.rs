@@ -76,8 +76,8 @@ impl<'a> Changes<'a> {
     ) -> Result<Self> {
         let comparison = Comparison { context, wanted, pipeline, observed };
         let source = comparison.source()?;
-        let (form, trail) =
-            (form_of(context.kinds, &source.after), prefix_of(context.kinds, &source.after));
+        let form = form_of(context.kinds, &source.after);
+        let trail = prefix_of(context.kinds, &source.after);
         let mut changes =
             Self { source, form, trail, destinations: Vec::new(), removed: Vec::new() };
         for destination in &wanted.destinations {
@@ -151,7 +151,8 @@ impl<'a> Comparison<'a, '_> {
     }
 
     fn source(&self) -> Result<Change> {
-        let (part, stored) = (&self.wanted.source, self.pipeline.source.as_ref());
+        let part = &self.wanted.source;
+        let stored = self.pipeline.source.as_ref();
         let name = shell_word(&part.name);
         if stored.is_none() && self.observed.connectors.iter().any(|it| it.name == part.name) {
             let what = format!("connector {name} already exists, and is not a source");

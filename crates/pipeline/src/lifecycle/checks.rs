@@ -94,7 +94,8 @@ impl Checks<'_> {
         Box::pin(self.confirm_described(changes)).await?;
         Box::pin(self.confirm_rules(changes)).await?;
         for (index, destination) in changes.destinations.iter().enumerate() {
-            let (part, is_copy) = (&destination.wanted.part, destination.wanted.kind == Kind::Copy);
+            let part = &destination.wanted.part;
+            let is_copy = destination.wanted.kind == Kind::Copy;
             // A table that joins must not overwrite rows that somebody else has put into a target.
             if destination.is_empty() && !is_new(destination) && !(is_copy && has_other_tables) {
                 continue;
@@ -141,7 +142,8 @@ impl Checks<'_> {
 
     /// Rejects a trail that an earlier connector has filled, because no destination may get that.
     async fn require_unused_trail(&self, changes: &Changes<'_>) -> Result<()> {
-        let (api, name) = (self.context.api, shell_word(&self.pipeline.name));
+        let api = self.context.api;
+        let name = shell_word(&self.pipeline.name);
         let list: TopicList = fetch(api, "/highwater/v1/topics").await?;
         let Some(topic) = list.topics.iter().find(|it| Some(&it.name) == changes.trail.as_ref())
         else {
@@ -184,7 +186,8 @@ impl Checks<'_> {
     /// Confirms the new names of a source whose connector lists its tables.
     async fn confirm_described(&self, changes: &Changes<'_>) -> Result<()> {
         let Some(spelling) = &self.wanted.spelling else { return Ok(()) };
-        let (spec, operator) = (self.wanted.spec, self.context.api.operator());
+        let spec = self.wanted.spec;
+        let operator = self.context.api.operator();
         let mut unexcluded = changes.source.after.clone();
         unexcluded.remove(spelling.form.key(EXCLUDED_TABLES));
         for (names, config, is_of_source) in [
@@ -256,9 +259,10 @@ impl Checks<'_> {
     }
 
     async fn source(&self, changes: &Changes<'_>) -> Result<()> {
-        let (api, name) = (self.context.api, &self.pipeline.name);
-        let (config, stored) =
-            (json!(changes.source.after), changes.source.before.as_ref().map(|it| json!(it)));
+        let api = self.context.api;
+        let name = &self.pipeline.name;
+        let config = json!(changes.source.after);
+        let stored = changes.source.before.as_ref().map(|it| json!(it));
         match changes.form {
             Some(form) => {
                 check_connector(

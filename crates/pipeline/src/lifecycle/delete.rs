@@ -131,7 +131,8 @@ pub(super) async fn require_unmanaged(
 
 /// Removes a stream, or a sink with its position and its bookkeeping in the target.
 pub(super) async fn remove_member(context: Context<'_>, member: &Member) -> Result<()> {
-    let (api, stored) = (context.api, &member.stored);
+    let api = context.api;
+    let stored = &member.stored;
     let name = &stored.name;
     if member.kind == Kind::Stream {
         return existing(api.call(Method::DELETE, &stream_path(name), None).await).map(drop);
@@ -220,7 +221,8 @@ async fn remove_source(
     database: Option<&Database<'_>>,
     force: bool,
 ) -> Result<()> {
-    let (api, name) = (context.api, &pipeline.name);
+    let api = context.api;
+    let name = &pipeline.name;
     let objects = database.map_or(&[][..], |database| &database.objects);
     let failed = |error: CommandError| {
         if !force {

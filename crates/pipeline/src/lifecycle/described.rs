@@ -68,7 +68,8 @@ pub(super) fn of_destinations<'a>(spelling: &Spelling, changes: &'a Changes<'_>)
     let mut names = Vec::new();
     for destination in &changes.destinations {
         let earlier = destination.change.before.as_ref().map(|config| Lists::of(config, None));
-        let (earlier, wanted) = (earlier.unwrap_or_default(), destination.wanted);
+        let earlier = earlier.unwrap_or_default();
+        let wanted = destination.wanted;
         let own = entries(&wanted.spec.part.selection, wanted.kind != Kind::Copy);
         names.extend(own.filter(|name| !name.is_in(&earlier, spelling)));
     }

@@ -82,7 +82,8 @@ impl Observed {
     pub(super) async fn read(context: Context<'_>) -> Result<Self, CommandError> {
         let listed = context.api.get("/services/v2/stream").await?;
         let streams = items(&listed["response"]["items"]).iter().map(|item| {
-            let (name, config) = (plain(&item["name"]), attributes(&item["details"]));
+            let name = plain(&item["name"]);
+            let config = attributes(&item["details"]);
             let source = &item["details"]["source"];
             let topics = ["trail", "topic"].into_iter().filter_map(|key| source[key].as_str());
             let active_topics = topics.map(str::to_owned).collect();

@@ -156,7 +156,8 @@ impl Offer {
         let reader = checks.listing(&config)?;
         let unlisted = "the tables of this source cannot be listed";
         let Some(spelling) = wanted.spelling else { return Ok(Err(unlisted)) };
-        let (form, operator) = (spelling.form, context.api.operator());
+        let form = spelling.form;
+        let operator = context.api.operator();
         if destination.is_none() && !form.kind().needs_table_names() {
             let lists = [TABLES, EXCLUDED_TABLES].map(|key| form.key(key));
             config.retain(|key, _| !lists.contains(&key.as_str()));

@@ -117,7 +117,8 @@ impl Moves {
         [before, after]: [&BTreeSet<TableName>; 2],
         all: &[Listed],
     ) -> Self {
-        let (gained, lost) = (after - before, before - after);
+        let gained = after - before;
+        let lost = before - after;
         let shown = roots(&gained, all);
         Self {
             revealed: if lists.exclude_tables.is_empty() { Vec::new() } else { shown.clone() },
@@ -190,7 +191,8 @@ impl Planner<'_> {
     }
 
     fn source(&mut self) {
-        let (name, Changes { source, form, destinations, .. }) = (self.name, self.changes);
+        let name = self.name;
+        let Changes { source, form, destinations, .. } = self.changes;
         let after = Lists::of(&source.after, *form);
         let Some(stored) = &source.before else {
             let sentence = format!("Create the source connector {name}.");
@@ -335,7 +337,9 @@ impl Planner<'_> {
 
     fn destination(&mut self, destination: &DestinationChange<'_>) -> Result<(), CommandError> {
         let DestinationChange { wanted, change, members, outdated } = destination;
-        let (key, part, kind) = (&wanted.spec.key, wanted.part.name.as_str(), wanted.kind);
+        let key = &wanted.spec.key;
+        let part = wanted.part.name.as_str();
+        let kind = wanted.kind;
         let after = Lists::of(&change.after, None);
         let Some(stored) = &change.before else { return self.creation(destination, &after) };
         let before = Lists::of(stored, None);
@@ -388,7 +392,8 @@ impl Planner<'_> {
     fn refuse_moved_exclusion(&self, key: &str, lifted: &[String]) -> Result<(), CommandError> {
         let moved = match self.catalog {
             Some(catalog) => {
-                let (lifted, hidden) = (compiled(lifted), compiled(&self.effects.hidden));
+                let lifted = compiled(lifted);
+                let hidden = compiled(&self.effects.hidden);
                 let mut columns = catalog.columns.iter().map(Column::full_name);
                 columns.find(|it| lifted.matches(it) && hidden.matches(it))
             }
@@ -408,7 +413,8 @@ impl Planner<'_> {
         let Some(Catalog { tables: all, .. }) = self.catalog else {
             return Ok(Moves::of_entries(before, after));
         };
-        let (old, new) = (before.choose(all)?, after.choose(all)?);
+        let old = before.choose(all)?;
+        let new = after.choose(all)?;
         let kept = &self.before & &self.after;
         let mut moves = Moves::of_tables(before, [&(&old & &kept), &(&new & &kept)], all);
         // The trail may still hold changes of a table that the source no longer captures.
@@ -444,7 +450,8 @@ impl Planner<'_> {
         lists: &Lists,
     ) -> Result<(), CommandError> {
         let wanted = destination.wanted;
-        let (key, part) = (&wanted.spec.key, &wanted.part.name);
+        let key = &wanted.spec.key;
+        let part = &wanted.part.name;
         let tables = match self.catalog {
             _ if lists.tables.is_empty() && lists.exclude_tables.is_empty() => Vec::new(),
             Some(catalog) => {

@@ -68,7 +68,8 @@ pub(super) fn source_url(
 ) -> Option<String> {
     let part = |common| literal_setting(&source.shown, form.key(common));
     let database = literal_setting(&source.shown, form.database_key())?;
-    let (user, host) = (part("database.user")?, part("database.hostname")?);
+    let user = part("database.user")?;
+    let host = part("database.hostname")?;
     let port = part("database.port").or_else(|| default_port(form))?;
     let is_list = form.database_key().ends_with(".list");
     let database = if is_list { tables_of(patterns(&database).first()?) } else { database };

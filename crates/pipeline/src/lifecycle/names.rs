@@ -70,8 +70,8 @@ pub(super) fn confirm(
     scope.confirm_columns(&wanted.spec.source.selection, &earlier)?;
     for destination in &changes.destinations {
         scope.has_rules = destination.wanted.kind != Kind::Copy;
-        let (selection, earlier) =
-            (&destination.wanted.spec.part.selection, before(&destination.change, None));
+        let selection = &destination.wanted.spec.part.selection;
+        let earlier = before(&destination.change, None);
         scope.confirm_tables(selection, &earlier)?;
         scope.confirm_columns(selection, &earlier)?;
     }

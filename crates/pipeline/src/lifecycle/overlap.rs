@@ -43,7 +43,8 @@ pub(super) fn refuse_overlap(
             None if lists.tables.is_empty() => named.clone(),
             None => names_of(&lists.tables),
         };
-        let (kind, config) = (kinds.target(&copy.wanted.url)?, &copy.change.after);
+        let kind = kinds.target(&copy.wanted.url)?;
+        let config = &copy.change.after;
         let mut place = kind.place(config);
         place.mode = None;
         // An address that comes from a reference is not shown.
@@ -58,7 +59,8 @@ pub(super) fn refuse_overlap(
             let first = *writers.entry((place.clone(), name.clone())).or_insert(index);
             let other = copies[first].0;
             if first != index && !(copy.is_empty() && other.is_empty()) {
-                let (key, other) = (&copy.wanted.spec.key, &other.wanted.spec.key);
+                let key = &copy.wanted.spec.key;
+                let other = &other.wanted.spec.key;
                 return Err(spec.mistake(
                     copy.wanted.part.line,
                     format!("{key} and {other} would both write {name} in the same target"),

@@ -66,7 +66,8 @@ impl Picker<'_> {
 
     /// Changes the lists, or returns the reason why they cannot express the change.
     pub(super) fn apply(&self, lists: &mut Selection, edit: &SelectionEdit) -> Result<(), String> {
-        let (added, removed) = (&edit.add_tables, &edit.remove_tables);
+        let added = &edit.add_tables;
+        let removed = &edit.remove_tables;
         if lists.tables.is_empty() {
             self.change(Kind::Table, &mut lists.exclude_tables, removed, added)?;
         } else {

@@ -103,7 +103,8 @@ impl Checks<'_> {
         let Some(catalog) = self.rule_catalog(&changes.source.after).await? else { return Ok(()) };
         let tables = catalog.described();
         for (DestinationChange { wanted, change, .. }, [earlier, rules]) in changed {
-            let (key, part) = (&wanted.spec.key, &wanted.part);
+            let key = &wanted.spec.key;
+            let part = &wanted.part;
             let review = Review::of(&rules, &Masks::default(), &tables, &catalog);
             let is_copy = setting(&change.after, WEBHOOK_MODE) == "copy";
             let of_copy = rules.copy_problem(&catalog).filter(|_| is_copy);

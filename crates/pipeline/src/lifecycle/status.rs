@@ -24,16 +24,16 @@ const OVERVIEW: &str = "/highwater/v1/overview/granted";
 
 /// Lists the pipelines, including those that commands or connector files have created.
 pub async fn list(context: Context<'_>) -> Result<PipelineList> {
-    let (observed, overview) =
-        (Observed::read(context).await?, fetch(context.api, OVERVIEW).await?);
+    let observed = Observed::read(context).await?;
+    let overview = fetch(context.api, OVERVIEW).await?;
     let pipelines = observed.pipelines.values().map(|it| status(context, it, &overview)).collect();
     Ok(build!(PipelineList { pipelines }))
 }
 
 /// Describes one pipeline.
 pub async fn show(context: Context<'_>, name: &str) -> Result<PipelineStatus> {
-    let (observed, overview) =
-        (Observed::read(context).await?, fetch(context.api, OVERVIEW).await?);
+    let observed = Observed::read(context).await?;
+    let overview = fetch(context.api, OVERVIEW).await?;
     Ok(status(context, observed.named(name)?, &overview))
 }
 

@@ -180,7 +180,8 @@ impl Fake {
 
     /// Plans a file. Returns its effects, and the server after the change.
     fn plan(&self, kinds: &Kinds, text: &str) -> Result<(Effects, Self)> {
-        let (allowed, observed) = (AllowedPaths::new("", []), self.observe(kinds));
+        let allowed = AllowedPaths::new("", []);
+        let observed = self.observe(kinds);
         let context = Context::new(self, self, kinds, &allowed);
         let spec = PipelineSpec::read(text, "")?;
         let absent = Pipeline { name: spec.name().to_owned(), ..Pipeline::default() };
@@ -195,8 +196,8 @@ impl Fake {
         for destination in &changes.destinations {
             let mut config = destination.change.after.clone();
             if destination.wanted.kind == Kind::Stream {
-                let (name, active_topics) =
-                    (destination.wanted.part.name.clone(), ["shop".to_owned()].into());
+                let name = destination.wanted.part.name.clone();
+                let active_topics = ["shop".to_owned()].into();
                 next.streams.push(StoredConnector {
                     name,
                     shown: config.clone(),
@@ -233,7 +234,8 @@ impl Fake {
     }
 
     fn export(&self, kinds: &Kinds) -> String {
-        let (allowed, observed) = (AllowedPaths::new("", []), self.observe(kinds));
+        let allowed = AllowedPaths::new("", []);
+        let observed = self.observe(kinds);
         let pipeline = observed.pipelines.values().next().unwrap();
         let context = Context::new(self, self, kinds, &allowed);
         export::spec(context, pipeline, pipeline.source.as_ref().unwrap()).to_yaml()

@@ -76,7 +76,9 @@ async fn compare(
     let mut results = Vec::new();
     for copy in copies {
         let path = own_path(&copy.part, "/verify");
-        let (name, sink, status) = (copy.name.clone(), copy.part.clone(), fetch(api, &path).await?);
+        let name = copy.name.clone();
+        let sink = copy.part.clone();
+        let status = fetch(api, &path).await?;
         let mut compared = Compared { name, sink, status, is_repaired: false };
         // The server finishes the comparison or repair of a command that was killed.
         compared.wait(api).await?;

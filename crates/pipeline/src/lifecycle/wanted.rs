@@ -248,7 +248,8 @@ impl<'a> Reader<'a, '_> {
             _ => Kind::Copy,
         };
         self.check_members(spec, kind)?;
-        let (url, stream) = (url.unwrap_or_default(), spec.stream.clone().unwrap_or_default());
+        let url = url.unwrap_or_default();
+        let stream = spec.stream.clone().unwrap_or_default();
         let mut wanted = WantedDestination { spec, kind, url, part, stream };
         match kind {
             Kind::Copy => self.copy(&mut wanted, referenced.flatten())?,

@@ -51,8 +51,8 @@ fn a_target_that_keeps_rows_gets_neither_marks_nor_repeated_rows() {
     ] {
         let circumstances = Circumstances { kept, has_key, ..Circumstances::default() };
         let choice = choose(&report(rows), circumstances);
-        let (step, requests) =
-            (choice.step(String::new()), choice.requests(false, "TRUE", Repair::default));
+        let step = choice.step(String::new());
+        let requests = choice.requests(false, "TRUE", Repair::default);
         assert_eq!((step.method, step.removes), (method, kept.is_none()), "{rows:?}");
         assert_eq!(Vec::from_iter(requests.iter().map(|it| it.condition.as_deref())), conditions);
     }

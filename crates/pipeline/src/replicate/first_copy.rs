@@ -45,7 +45,8 @@ impl Rate {
     /// Estimates how many seconds the sink needs to write `rows` rows. Returns `None` if its write
     /// rate is not known yet.
     fn seconds_for(&self, rows: u64) -> Option<u64> {
-        let ((began, first), (now, last)) = (self.0.front()?, self.0.back()?);
+        let (began, first) = self.0.front()?;
+        let (now, last) = self.0.back()?;
         let period = Some(*now - *began).filter(|period| *period >= MIN_RATE_WINDOW)?;
         let millis =
             (u128::from(rows) * period.as_millis()).checked_div(u128::from(last - first))?;
@@ -98,7 +99,8 @@ impl FirstCopy {
             self.reported = Some(Instant::now());
         }
         self.rate.add(Instant::now(), number(&state["rows_written"]).unwrap_or(0));
-        let (mut unread, lag) = (Some(0), number(&state["lag_records"]));
+        let mut unread = Some(0);
+        let lag = number(&state["lag_records"]);
         if let Some(table) = &table {
             let read = number(&state["snapshot_rows"]).unwrap_or(0);
             let size = number(&state["snapshot_rows_estimate"]).or(self.sizes.get(table).copied());
@@ -171,7 +173,8 @@ mod tests {
 
     #[test]
     fn the_estimate_follows_the_rate_since_the_last_restart() {
-        let (mut rate, began) = (Rate::default(), Instant::now());
+        let mut rate = Rate::default();
+        let began = Instant::now();
         for (second, written, expected) in [
             (0, 0, None),
             (9, 0, None),

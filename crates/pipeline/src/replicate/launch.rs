@@ -158,7 +158,8 @@ impl Launch<'_> {
     /// Requests a new snapshot from an existing source connector, to fill the target of a new sink
     /// that does not choose its start. All readers receive this snapshot.
     async fn snapshot_again(&self, tables: Option<&[Listed]>) -> Result<(), CommandError> {
-        let (api, name) = (self.api, &self.plan.name);
+        let api = self.api;
+        let name = &self.plan.name;
         api.operator().note(&format!(
             "connector {name} has run before; reading its tables again for the new target"
         ));
@@ -189,7 +190,8 @@ impl Launch<'_> {
 
     /// Returns the commands that remove the pipeline.
     pub(super) fn removal(&self) -> String {
-        let (name, at) = (&self.plan.name, url_flag(self.api));
+        let name = &self.plan.name;
+        let at = url_flag(self.api);
         // For a source without a slot, the flag deletes the offset, which is useless without the trail.
         let steps = [
             format!("connector delete {}", self.draft.sink),

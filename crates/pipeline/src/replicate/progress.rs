@@ -29,7 +29,8 @@ async fn state(
     let tasks = statuses.each_ref().map(|status| &status["tasks"][0]);
     let [read, written] = tasks.map(|task| &task["highwater"]["facts"]);
     let source_state = tasks[0].get("state").unwrap_or(&statuses[0]["connector"]["state"]);
-    let (reading, writing) = (overview(source).await?, overview(sink).await?);
+    let reading = overview(source).await?;
+    let writing = overview(sink).await?;
     let lags = [&reading, &writing].map(|overview| overview.lag_seconds);
     Ok(json!({
         "source": source,

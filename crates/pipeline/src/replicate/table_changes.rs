@@ -28,7 +28,8 @@ pub(super) fn setting(
     form: &dyn UrlForm,
     draft: &Draft,
 ) -> Option<(String, Value)> {
-    let (key, config) = (form.key(MODE), draft.source_config.as_object()?);
+    let key = form.key(MODE);
+    let config = draft.source_config.as_object()?;
     // An operator who has turned snapshots off does not get one by default (rule R7).
     let omits_snapshots =
         config.iter().any(|(key, mode)| key.ends_with(".snapshot.mode") && mode != "initial");

@@ -125,7 +125,8 @@ fn clearing(
 
 /// Reports the consequences of replacing the `stored` configuration of a source with `config`.
 pub(super) async fn report(api: &dyn Server, plan: &Plan, stored: &Value, config: &Value) {
-    let (operator, name) = (api.operator(), &plan.name);
+    let operator = api.operator();
+    let name = &plan.name;
     let lines = changes(stored, config, plan.key(TABLES));
     let hidden = difference(list(config, EXCLUDED_COLUMNS), list(stored, EXCLUDED_COLUMNS));
     if !lines.is_empty() || !hidden.is_empty() {

@@ -390,7 +390,8 @@ fn column_list(
 pub(crate) fn tables_of(list: &str) -> String {
     // A source without a default schema lets any qualifiers precede a name.
     let list = list.replace(r"([^.]*\.)?", "").replace(r"[^.]*\.", "");
-    let (mut letters, mut tables) = (list.chars().peekable(), String::new());
+    let mut letters = list.chars().peekable();
+    let mut tables = String::new();
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => tables.extend(letters.next()),

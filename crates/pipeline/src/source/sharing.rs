@@ -65,7 +65,8 @@ pub(crate) async fn share(
     stored: &Value,
     webhook: Option<&str>,
 ) -> Result<Option<NameFilter>, CommandError> {
-    let (name, key) = (plan.name.clone(), plan.key(TABLES));
+    let name = plan.name.clone();
+    let key = plan.key(TABLES);
     let requested = json!(plan.config(Some(stored))?);
     if list(&requested, key).is_empty()
         || stored[key] == requested[key]
@@ -122,7 +123,8 @@ fn filter_of(tables: &str) -> Result<NameFilter, CommandError> {
 
 /// Makes the plan select the `stored` tables, and the `requested` ones that they lack.
 fn keep_tables(plan: &mut Plan, stored: &Value, requested: &Value) -> Result<(), CommandError> {
-    let (tables_key, databases_key) = (plan.key(TABLES), plan.form.database_key());
+    let tables_key = plan.key(TABLES);
+    let databases_key = plan.form.database_key();
     let databases = lists::union(list(stored, databases_key), list(requested, databases_key));
     let tables = list(stored, tables_key);
     if matches!(tables, "" | ".*") {

@@ -17,7 +17,8 @@ pub(crate) struct Advice {
 /// Recommends a snapshot only for tables that a snapshot can repair.
 pub(crate) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&TableReport]) -> Advice {
     let captured = selected(&pipeline.source.config, tables).unwrap_or_else(|_| tables.to_vec());
-    let (mut sentences, mut repairable) = (Vec::new(), Vec::new());
+    let mut sentences = Vec::new();
+    let mut repairable = Vec::new();
     for report in different {
         let name = &report.source;
         let is_captured =
@@ -61,7 +62,9 @@ pub(crate) fn obstacle(
     report: &TableReport,
     is_captured: bool,
 ) -> Option<String> {
-    let (source, sink, table) = (&pipeline.source, &pipeline.sink, &report.source);
+    let source = &pipeline.source;
+    let sink = &pipeline.sink;
+    let table = &report.source;
     let [missing, extra, different, _] = report.counts;
     let lacks_schema = report.is_missing || !report.missing_columns.is_empty();
     let keeps_rows = source.list("skipped.operations").any(|operation| operation == "d")

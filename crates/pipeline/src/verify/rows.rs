@@ -79,7 +79,8 @@ impl<'a> UrlSource<'a> {
         let connector = connector.and_then(|class| kinds.source_of_class(class));
         let connector = connector.ok_or_else(|| invalid("no connector has its scheme"))?;
         selection.insert(form.key("topic.prefix").to_owned(), "verify".to_owned());
-        let (database, connection) = (parsed.database, parsed.connection);
+        let database = parsed.database;
+        let connection = parsed.connection;
         Ok(Self { form, connector, database, connection, selection, descriptions: Vec::new() })
     }
 
@@ -117,7 +118,8 @@ impl<'a> UrlSource<'a> {
         let mut may_ask = operator.can_prompt();
         loop {
             settings.extend(self.connection.clone());
-            let (connector, descriptions) = (self.connector, &self.descriptions[..]);
+            let connector = self.connector;
+            let descriptions = &self.descriptions[..];
             let login = RowLogin { connector, settings: &settings, descriptions };
             let key = self.form.key("database.password");
             // Some connectors reject a missing password before they try to log in.
@@ -154,7 +156,8 @@ impl<'a> UrlSource<'a> {
             source.tables().iter().map(|it| format!(".{}", it.name).to_lowercase()).collect();
         for name in &options.tables {
             let ending = format!(".{}", name.trim().to_lowercase());
-            let (only, timeout) = (std::slice::from_ref(name), options.copy.base.statement_timeout);
+            let only = std::slice::from_ref(name);
+            let timeout = options.copy.base.statement_timeout;
             if !found.iter().any(|table| table.ends_with(&ending))
                 && self.open(operator, only, timeout).await?.tables().is_empty()
             {
@@ -180,7 +183,8 @@ pub(super) async fn verify<S: Server>(
         wait_for_pipeline(&server()?, connector, |sink| writes_to(sink, connector, &*target))
             .await?;
     }
-    let (timeout, recheck) = (options.copy.base.statement_timeout, options.copy.base.recheck);
+    let timeout = options.copy.base.statement_timeout;
+    let recheck = options.copy.base.recheck;
     let mut known: Option<(S, Pipeline)> = None;
     if verifier.connect(operator, timeout).await?
         && let Ok(api) = server()
@@ -215,8 +219,8 @@ pub(super) async fn verify<S: Server>(
         ignore_hidden_columns(api, &pipeline.source.name, &all, &mut options.copy).await?;
     }
     let pipeline = known.map(|(_, pipeline)| pipeline);
-    let (side, sink) =
-        (SourceRows::new(source, &tables, options.copy), pipeline.as_ref().map(|it| &it.sink));
+    let side = SourceRows::new(source, &tables, options.copy);
+    let sink = pipeline.as_ref().map(|it| &it.sink);
     let comparison = verifier.compare_rows(operator, side, sink).await?;
     Ok(Verification { comparison, pipeline, tables: all, recheck })
 }

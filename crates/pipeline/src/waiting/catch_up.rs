@@ -65,7 +65,8 @@ pub(crate) struct Reached {
 /// # Errors
 /// Fails with [`UNSUPPORTED`] if the server or the connector does not support barrier requests.
 pub(crate) async fn barrier(api: &dyn Server, source: &str) -> Result<Reached, CommandError> {
-    let (path, mut body) = (own_path(source, "/barrier"), BarrierRequest::default());
+    let path = own_path(source, "/barrier");
+    let mut body = BarrierRequest::default();
     loop {
         let answer: Barrier = match through_outage(async || post(api, &path, &body).await).await {
             Ok(answer) => answer,

@@ -171,7 +171,8 @@ impl Catalog {
         partition: &Table,
         readable: &Table,
     ) -> Result<Option<AttachedRows>, ConnectorError> {
-        let (oid, doing) = (partition.oid, format!("probing {}", partition.name));
+        let oid = partition.oid;
+        let doing = format!("probing {}", partition.name);
         let sql = "SELECT coalesce(pg_get_partition_constraintdef($1), 'true')";
         let constraint: String = self.one(&doing, sql, &[&oid]).await?.get(0);
         let sql = format!(

@@ -25,7 +25,8 @@ pub(super) fn comment(settings: &Settings) -> String {
 
 /// Returns the statement that records a new publication as this connector's.
 pub(crate) fn claim_statement(settings: &Settings) -> String {
-    let (name, comment) = (quoted(&settings.publication), standard_literal(&comment(settings)));
+    let name = quoted(&settings.publication);
+    let comment = standard_literal(&comment(settings));
     format!("COMMENT ON PUBLICATION {name} IS {comment}")
 }
 

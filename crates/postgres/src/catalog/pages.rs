@@ -58,7 +58,8 @@ impl Catalog {
         table: &Target,
         exported: &str,
     ) -> Result<Size, ConnectorError> {
-        let (doing, sql) = (table.doing(), format!("{TREE}{SIZE}"));
+        let doing = table.doing();
+        let sql = format!("{TREE}{SIZE}");
         let is_prepared = self.statements.lock().contains_key(&sql);
         let measure = async { self.one(&doing, &sql, &[&table.oid]).await };
         let queries = futures_util::future::join(self.open_exported(table, exported), measure);

@@ -64,7 +64,8 @@ impl Catalog {
                 .await?;
         for row in parents {
             if row.get(2) {
-                let (clause, key): (Option<&str>, Option<_>) = (row.get(4), row.get(5));
+                let clause: Option<&str> = row.get(4);
+                let key: Option<_> = row.get(5);
                 places.push(Place::new(row.get(3), clause.unwrap_or(""), key.unwrap_or_default()));
                 lineage.oids.push(row.get(3));
                 lineage.ancestors.push(name(&row));

@@ -191,7 +191,9 @@ impl Catalog {
         let names: Vec<String> = order.names().map(quoted).collect();
         // A cast to text would not give the type's own output for `boolean` or `char(n)`.
         let texts: Vec<String> = names.iter().map(|name| format!("format('%s', {name})")).collect();
-        let (names, texts, skipped) = (names.join(", "), texts.join(", "), rows.saturating_sub(1));
+        let names = names.join(", ");
+        let texts = texts.join(", ");
+        let skipped = rows.saturating_sub(1);
         let sql = format!(
             "SELECT ARRAY[{texts}] FROM (SELECT {names} {}
              ORDER BY {names} OFFSET {skipped} LIMIT 1) last",
@@ -267,7 +269,8 @@ impl Catalog {
         is_binary: bool,
     ) -> Result<CopyRows, ConnectorError> {
         let columns = columns.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ");
-        let (rows, format) = (table.filtered(condition), if is_binary { "binary" } else { "text" });
+        let rows = table.filtered(condition);
+        let format = if is_binary { "binary" } else { "text" };
         let sql = format!("COPY (SELECT {columns} {rows}) TO STDOUT (FORMAT {format})");
         self.copy(table, self.answer(&table.doing(), self.client.prepare(&sql)).await?).await
     }
@@ -367,7 +370,8 @@ const COLUMNS: &str = "
     ORDER BY a.attnum";
 
 fn column(row: &Row) -> Column {
-    let (oid, modifier): (u32, i32) = (row.get(3), row.get(4));
+    let oid: u32 = row.get(3);
+    let modifier: i32 = row.get(4);
     Column {
         id: None,
         name: row.get(0),

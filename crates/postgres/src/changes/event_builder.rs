@@ -96,7 +96,8 @@ impl Open {
         parts: u64,
         floor: Lsn,
     ) -> Option<Origin<'_>> {
-        let (index, order) = (self.index, self.metadata.as_mut().map(|it| it.add(&table(), parts)));
+        let index = self.index;
+        let order = self.metadata.as_mut().map(|it| it.add(&table(), parts));
         self.index += 1;
         (index >= self.skip).then(|| Origin {
             lane: Some(LANE),
@@ -224,7 +225,8 @@ impl EventBuilder {
 
     /// Caches a table's Relation message together with the table's details from the catalog.
     pub(crate) fn relation(&mut self, relation: Relation, facts: RelationFacts) {
-        let (oid, mut known) = (relation.oid, KnownRelation::new(relation, facts));
+        let oid = relation.oid;
+        let mut known = KnownRelation::new(relation, facts);
         if let Some(old) = self.relations.remove(&oid) {
             known.has_narrow_partition = old.has_narrow_partition;
             let is_same = old.relation == known.relation;
@@ -665,7 +667,10 @@ impl EventBuilder {
     ) -> Result<(), ConnectorError> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let Delivery { output, tracker, at: (floor, _), .. } = &mut self.delivery;
-        let (index, commit_lsn, xid, floor) = (open.index, open.commit_lsn, open.xid, *floor);
+        let index = open.index;
+        let commit_lsn = open.commit_lsn;
+        let xid = open.xid;
+        let floor = *floor;
         let parts = 1 + u64::from(matches!(op, Ok(Op::Update { key_changed: true, .. })));
         let Some(origin) = open.count(|| table.name.plain(), parts, floor) else { return Ok(()) };
         let position =
@@ -704,12 +709,14 @@ impl EventBuilder {
         message: (&str, &[u8]),
         out: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        let (filter, floor) = (self.delivery.output.settings.messages.as_ref(), self.floor());
+        let filter = self.delivery.output.settings.messages.as_ref();
+        let floor = self.floor();
         if filter.is_none_or(|filter| !filter.accepts(message.0)) {
             return Ok(());
         }
         if let Some(open) = self.open.as_mut().filter(|_| is_transactional) {
-            let (commit_lsn, xid) = (open.commit_lsn, Some(open.xid));
+            let commit_lsn = open.commit_lsn;
+            let xid = Some(open.xid);
             let Some(origin) = open.count(|| MESSAGES.to_owned(), 1, floor) else { return Ok(()) };
             let position =
                 self.delivery.tracker.position((floor, partial(commit_lsn, origin.index + 1)));
@@ -720,8 +727,10 @@ impl EventBuilder {
             // From this position the server does not send the message again.
             self.reached(lsn)?;
             // The next commit may start at `lsn`, and must have another position.
-            let (at, position) = (self.delivery.at, Lsn(lsn.0 - 1).sortable());
-            let (lane, sequence) = (Some(LANE), Some((floor.0, lsn.0)));
+            let at = self.delivery.at;
+            let position = Lsn(lsn.0 - 1).sortable();
+            let lane = Some(LANE);
+            let sequence = Some((floor.0, lsn.0));
             let origin = Origin {
                 lane,
                 position: &position,

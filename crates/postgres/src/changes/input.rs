@@ -84,8 +84,8 @@ impl Input {
         } else {
             "proto_version '1'"
         };
-        let (slot, publication) =
-            (quoted(&settings.slot), standard_literal(&quoted(&settings.publication)));
+        let slot = quoted(&settings.slot);
+        let publication = standard_literal(&quoted(&settings.publication));
         let messages = if protocol.has_messages { ", messages 'true'" } else { "" };
         let sql = format!(
             "START_REPLICATION SLOT {slot} LOGICAL {from} ({version}, publication_names {publication}{messages})"

@@ -93,7 +93,8 @@ mod tests {
     use super::*;
 
     fn begin(lag_us: i64) -> Vec<u8> {
-        let (sent, commit) = ((1_000_000 + lag_us).to_be_bytes(), 1_000_000_i64.to_be_bytes());
+        let sent = (1_000_000 + lag_us).to_be_bytes();
+        let commit = 1_000_000_i64.to_be_bytes();
         [&b"w"[..], &[0; 16], &sent, b"B", &[0; 8], &commit, &[0; 4]].concat()
     }
 
@@ -128,7 +129,8 @@ mod tests {
 
     #[test]
     fn a_single_transaction_is_read_without_a_pause() {
-        let (mut pacer, now) = (pacer(true, &[500]), Instant::now());
+        let mut pacer = pacer(true, &[500]);
+        let now = Instant::now();
         assert!((0..3).all(|_| pacer.pause(100, now).is_zero()));
     }
 }

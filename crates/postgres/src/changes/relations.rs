@@ -51,7 +51,10 @@ pub(super) enum Uncovered<'a> {
 impl KnownRelation {
     pub(super) fn new(relation: Relation, facts: RelationFacts) -> Self {
         let name = TableName::new(relation.schema.as_str(), relation.table.as_str());
-        let (is_captured, first, table, key_pending) = (None, None, None, None);
+        let is_captured = None;
+        let first = None;
+        let table = None;
+        let key_pending = None;
         Self {
             relation,
             name,

@@ -163,7 +163,8 @@ impl Replay {
     /// messages of in-progress transactions is removed.
     pub(super) async fn next(&mut self) -> io::Result<Option<Wal>> {
         while self.fill(HEAD).await? {
-            let (is_whole, number) = (self.buffer.get_u8() == 1, self.buffer.get_u64());
+            let is_whole = self.buffer.get_u8() == 1;
+            let number = self.buffer.get_u64();
             let length = self.buffer.get_u32() as usize;
             if !self.fill(length).await? {
                 return Err(io::ErrorKind::UnexpectedEof.into());

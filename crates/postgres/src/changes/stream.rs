@@ -125,8 +125,8 @@ impl Stream {
         delivery: Delivery,
         is_snapshot_stored: bool,
     ) -> Result<Self, ConnectorError> {
-        let (stored, external) =
-            (delivery.at, delivery.tracker.header().next_external_signal.clone());
+        let stored = delivery.at;
+        let external = delivery.tracker.header().next_external_signal.clone();
         Ok(Self {
             input: Input::start(Arc::clone(settings), session, protocol, stored.0, stored.0)
                 .await?,
@@ -292,7 +292,8 @@ impl Stream {
         &mut self,
         relation: &Relation,
     ) -> Result<RelationFacts, ConnectorError> {
-        let (oid, has_modes) = (relation.oid, self.settings.modes.is_some());
+        let oid = relation.oid;
+        let has_modes = self.settings.modes.is_some();
         let xid = self.engine.open_xid().unwrap_or_default();
         let mut facts = in_time(self.catalog().await?.facts(relation, xid, has_modes)).await?;
         let tracker = &self.engine.delivery.tracker;
@@ -402,9 +403,10 @@ impl Stream {
 
     /// Reads the signals topic to its end, and handles any snapshot requests that are new.
     async fn read_signals(&mut self, items: &mut Vec<SourceItem>) -> Result<(), ConnectorError> {
-        let (delivery, mut records) = (&mut self.engine.delivery, Vec::new());
-        let (topic, next) =
-            (signals_topic(&self.settings.prefix), delivery.tracker.header().next_signal);
+        let delivery = &mut self.engine.delivery;
+        let mut records = Vec::new();
+        let topic = signals_topic(&self.settings.prefix);
+        let next = delivery.tracker.header().next_signal;
         self.store.read_back(&topic, next, &mut |record| records.push(record)).await?;
         for record in records {
             signal::take_request(delivery, &record);
@@ -542,7 +544,8 @@ impl Stream {
             return "the snapshot has been read; waiting for its offset to be stored".to_owned();
         }
         let slot = &self.settings.slot;
-        let (read, stored) = (self.engine.floor(), self.stored.0);
+        let read = self.engine.floor();
+        let stored = self.stored.0;
         let state = match (self.engine.open_commit(), self.last_change) {
             (Some(_), _) => "in the middle of a transaction".to_owned(),
             (None, None) => "no changes received since the start".to_owned(),

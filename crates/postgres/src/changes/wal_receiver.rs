@@ -70,7 +70,8 @@ impl Reader {
         let (sender, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
         let (stored, receiver) = watch::channel(stored);
         let work = tokio::spawn(async move {
-            let (heard, batch) = (Instant::now(), Batch::default());
+            let heard = Instant::now();
+            let batch = Batch::default();
             let pacer = ReadPacer::new(!settings.login.host.starts_with('/'));
             let mut pump = Pump {
                 session,

@@ -125,7 +125,8 @@ impl Session {
 
     /// Opens a connection and sends the startup message.
     async fn greet(login: &Login, is_replication: bool) -> Result<Self, ConnectorError> {
-        let (stream, frames) = (Transport::open(login).await?, FrameBuffer::new(HANDSHAKE_LIMIT));
+        let stream = Transport::open(login).await?;
+        let frames = FrameBuffer::new(HANDSHAKE_LIMIT);
         let mut session = Self { stream, frames, login: login.clone(), mark: None };
         let parameters = [
             ("user", login.user.as_str()),
@@ -181,7 +182,8 @@ impl Session {
     /// When the server rejects the statement or the connection fails.
     pub(crate) async fn query_unbounded(&mut self, sql: &str) -> Result<Vec<TextRow>, QueryError> {
         self.ask(sql).await?;
-        let (mut rows, mut error) = (Vec::new(), None);
+        let mut rows = Vec::new();
+        let mut error = None;
         loop {
             let (tag, body) = self.message().await?;
             match tag {
@@ -343,7 +345,8 @@ pub(crate) fn text_row(body: Bytes) -> Result<TextRow, ConnectorError> {
 /// Parses an `ErrorResponse`.
 pub(crate) fn server_error(doing: &str, body: Bytes) -> ServerError {
     let mut cursor = Cursor::new(body);
-    let (mut sqlstate, mut message) = (String::new(), String::new());
+    let mut sqlstate = String::new();
+    let mut message = String::new();
     while let Ok(field @ 1..) = cursor.u8("error field") {
         let Ok(text) = cursor.text("error text") else { break };
         match field {

@@ -298,7 +298,8 @@ impl Inventory {
     /// Returns the ids of the transactions that altered the composite type `type_oid`, or a
     /// composite type nested in `type_oid`.
     pub(crate) fn composite_changes(&self, type_oid: u32) -> Vec<u32> {
-        let (mut changes, mut open) = (Vec::new(), vec![(type_oid, false)]);
+        let mut changes = Vec::new();
+        let mut open = vec![(type_oid, false)];
         while let Some((oid, is_field)) = open.pop() {
             let Some(parts) = self.types.get(&oid) else { continue };
             let is_field = is_field || parts.is_composite;
@@ -310,7 +311,9 @@ impl Inventory {
 
     /// Returns the tables that a table inherits from, directly or not.
     fn inherited(&self, table: &Table) -> Vec<&Table> {
-        let (mut found, mut seen, mut open) = (Vec::new(), HashSet::new(), table.inherits.clone());
+        let mut found = Vec::new();
+        let mut seen = HashSet::new();
+        let mut open = table.inherits.clone();
         while let Some(oid) = open.pop() {
             if let Some(parent) = self.tables.get(&oid).filter(|_| seen.insert(oid)) {
                 open.extend(&parent.inherits);
@@ -378,7 +381,9 @@ impl Inventory {
     /// Only labels whose OID is at most `limit` are hashed. Passing the OID from an earlier call as
     /// `limit` therefore ignores labels that were added since.
     pub(crate) fn label_digest(&self, type_oid: u32, limit: u32) -> Option<(u32, String)> {
-        let (mut hash, mut highest, mut open) = (Sha256::new(), None, vec![type_oid]);
+        let mut hash = Sha256::new();
+        let mut highest = None;
+        let mut open = vec![type_oid];
         while let Some(oid) = open.pop() {
             let Some(parts) = self.types.get(&oid) else { continue };
             for (oid, label) in parts.labels.iter().filter(|(oid, _)| *oid <= limit) {

@@ -66,7 +66,9 @@ impl Publication {
     /// rest of `lineage` are that table's partitioned parents.
     pub(super) fn covers(&self, lineage: &[&Table]) -> Option<Published> {
         let table = lineage.first().filter(|table| table.is_logged)?;
-        let (mut paths, mut links, mut top) = (Vec::new(), String::new(), table);
+        let mut paths = Vec::new();
+        let mut links = String::new();
+        let mut top = table;
         for level in lineage {
             let found = paths.len();
             paths.extend(self.members.get(&level.oid).map(|it| format!("{}{links}", it.row)));

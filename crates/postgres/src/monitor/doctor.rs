@@ -37,9 +37,10 @@ async fn findings(
     offset: Option<&SourceOffset>,
 ) -> Result<Vec<Finding>, ConnectorError> {
     let slot = catalog.slot(&settings.slot).await?;
-    let (room, holding) = (catalog.room().await?, catalog.holding(&settings.slot).await?);
-    let (capacity, (inventory, _)) =
-        (catalog.capacity().await?, catalog.inventory(settings, None).await?);
+    let room = catalog.room().await?;
+    let holding = catalog.holding(&settings.slot).await?;
+    let capacity = catalog.capacity().await?;
+    let (inventory, _) = catalog.inventory(settings, None).await?;
     let is_first = offset.is_none();
     let is_streamed = settings.snapshot.streams();
     let mut problems = preflight::server_problems(settings, &capacity, i64::from(slot.is_none()));

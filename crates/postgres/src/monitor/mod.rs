@@ -96,10 +96,12 @@ impl Watch {
         store: Arc<dyn TaskStore>,
         findings: Vec<Finding>,
     ) -> Self {
-        let (shared, wake) = (Arc::<Mutex<Shared>>::default(), Arc::new(Notify::new()));
+        let shared = Arc::<Mutex<Shared>>::default();
+        let wake = Arc::new(Notify::new());
         shared.lock().warn(findings);
-        let (settings, results, woken) =
-            (Arc::clone(settings), Arc::clone(&shared), Arc::clone(&wake));
+        let settings = Arc::clone(settings);
+        let results = Arc::clone(&shared);
+        let woken = Arc::clone(&wake);
         let own = Arc::clone(&settings);
         let work = Background::spawn(async move {
             loop {

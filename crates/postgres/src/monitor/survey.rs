@@ -190,7 +190,8 @@ pub(crate) async fn survey(
     files: &Files,
 ) -> Result<Survey, ConnectorError> {
     let empty = empty_tables(catalog, &inventory, files).await?;
-    let (mut preserved, mut attached) = (HashSet::new(), HashMap::new());
+    let mut preserved = HashSet::new();
+    let mut attached = HashMap::new();
     for table in inventory.captured().filter(|it| it.is_logged && !empty.contains(&it.oid)) {
         let has_new_file = files
             .by_table

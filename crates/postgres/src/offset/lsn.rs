@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn sortable_text_sorts_as_the_numbers_do() {
-        let (low, high) = (Lsn(0xF_FFFF_FFFF), Lsn(0x10_0000_0000));
+        let low = Lsn(0xF_FFFF_FFFF);
+        let high = Lsn(0x10_0000_0000);
         assert!(low < high && low.sortable() < high.sortable());
     }
 }

@@ -37,7 +37,8 @@ impl Delivery {
         values: &[MissingValue],
         at: Lsn,
     ) -> Option<(&'static str, Bytes)> {
-        let (before, after) = (resolved.before.as_ref()?, &resolved.description);
+        let before = resolved.before.as_ref()?;
+        let after = &resolved.description;
         // Readers merge partitions, and each partition has missing values of its own.
         let is_plain = [before, after].iter().all(|it| it.identity.parents.is_empty());
         // A column that has vanished without proof may be the one that looks new.
@@ -90,8 +91,8 @@ impl Delivery {
             let Some(description) = self.newest(&name).filter(|_| is_spared) else { continue };
             let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
             let what = &defaults::gap_text(&description.table, &names);
-            let (table, op) =
-                (self.output.bare_table(&description)?, Op::Gap { code: defaults::CODE, what });
+            let table = self.output.bare_table(&description)?;
+            let op = Op::Gap { code: defaults::CODE, what };
             self.mark(&table, op, &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
             if let Some(SourceItem::Record(gap)) = items.last_mut() {
                 let ids = columns.into_iter().map(|column| column.id).collect();

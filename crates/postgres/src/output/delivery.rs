@@ -82,7 +82,8 @@ pub(crate) struct Delivery {
 
 impl Delivery {
     pub(crate) fn new(output: Output, tracker: Tracker) -> Self {
-        let (at, index) = ((tracker.offset.lsn, tracker.offset.partial), tracker.header().index);
+        let at = (tracker.offset.lsn, tracker.offset.partial);
+        let index = tracker.header().index;
         Self {
             output,
             tracker,
@@ -139,7 +140,8 @@ impl Delivery {
         if image.as_ref().is_ok_and(|row| self.output.shared.take_delivered(&table.schema, *row)) {
             return Ok(());
         }
-        let (origin, position) = (self.next_origin(stamp), self.tracker.position(self.at));
+        let origin = self.next_origin(stamp);
+        let position = self.tracker.position(self.at);
         let source = self.output.source(stamp.xid, stamp.lsn);
         self.output
             .change(table, image.map(Op::Read), origin, source, |_| Arc::clone(&position))?;
@@ -163,7 +165,8 @@ impl Delivery {
         stamp: &Stamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        let (origin, position) = (self.next_origin(stamp), self.tracker.position(self.at));
+        let origin = self.next_origin(stamp);
+        let position = self.tracker.position(self.at);
         let source = self.output.source(stamp.xid, stamp.lsn);
         self.output.shared.tombstone(&table.schema, key, origin, source, &position)?;
         self.take_records(items);
@@ -179,7 +182,8 @@ impl Delivery {
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         for key in &repair.removals {
-            let (origin, position) = (self.next_origin(stamp), self.tracker.position(self.at));
+            let origin = self.next_origin(stamp);
+            let position = self.tracker.position(self.at);
             let source = self.output.source(stamp.xid, stamp.lsn);
             self.output.shared.removal(&table.schema, (repair, key), origin, source, &position)?;
         }
@@ -237,7 +241,8 @@ impl Delivery {
         stamp: &Stamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        let (origin, position) = (self.next_origin(stamp), self.tracker.position(self.at));
+        let origin = self.next_origin(stamp);
+        let position = self.tracker.position(self.at);
         let source = self.output.source(stamp.xid, stamp.lsn);
         self.output.shared.change(&table.schema, op, origin, source, |_| Arc::clone(&position))?;
         self.take_records(items);

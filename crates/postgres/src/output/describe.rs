@@ -262,8 +262,8 @@ impl Delivery {
         let description = &resolved.description;
         // The `ddl` record goes first. After a crash it is then repeated, not lost.
         if let Some(change) = resolved.change.as_ref().filter(|it| self.is_announced(oid, it)) {
-            let (table, statement) =
-                (self.output.bare_table(description)?, &change.statement(Dialect::Postgres));
+            let table = self.output.bare_table(description)?;
+            let statement = &change.statement(Dialect::Postgres);
             let op = Op::Ddl { statement, is_inferred: true, change: Some(change) };
             self.mark(&table, op, stamp, items)?;
         }

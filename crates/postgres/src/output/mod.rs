@@ -241,7 +241,8 @@ impl Output {
         failure: &RowError,
     ) -> ConnectorError {
         let key = key.map_or_else(|| "unknown".into(), |it| row_data(String::from_utf8_lossy(it)));
-        let (topic, table) = (table.schema.topic(), &table.name);
+        let topic = table.schema.topic();
+        let table = &table.name;
         let skip = |code| {
             format!(
                 "{}; or, to skip such rows: {patch}",

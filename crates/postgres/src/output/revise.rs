@@ -92,7 +92,8 @@ impl Delivery {
     /// Also records which tables need a new snapshot, so it must be called before
     /// `Tracker::compare`.
     pub(crate) fn revise(&mut self, revision: &mut Revision<'_>) {
-        let (inventory, prefix) = (revision.inventory, self.tracker.header().id_prefix.clone());
+        let inventory = revision.inventory;
+        let prefix = self.tracker.header().id_prefix.clone();
         self.described.forget(&inventory.visibility);
         self.omitted_columns = omitted_columns(inventory);
         self.describe_departing(revision);
@@ -143,7 +144,8 @@ impl Delivery {
         revision: &mut Revision<'_>,
         is_read: impl Fn(&TableName) -> bool,
     ) {
-        let (inventory, settings) = (revision.inventory, Arc::clone(&self.output.settings));
+        let inventory = revision.inventory;
+        let settings = Arc::clone(&self.output.settings);
         let mut new: Vec<&Table> = inventory.captured().collect();
         new.retain(|table| {
             self.output.shared.history.by_id(&self.tracker.table_id(table.oid)).is_none()
@@ -174,7 +176,8 @@ impl Delivery {
     /// Highwater 0.2.0 stored without them. The columns themselves are not updated from the
     /// catalog, because the stream may lag far behind the catalog.
     pub(crate) fn refresh(&mut self, revision: &mut Revision<'_>) {
-        let (inventory, position) = (revision.inventory, revision.position.clone());
+        let inventory = revision.inventory;
+        let position = revision.position.clone();
         let has_rules = !self.output.settings.options.columns.is_empty();
         let outputs =
             self.tracker.tables().filter(|(_, it)| it.is_output() && it.first_seen.is_none());
@@ -269,10 +272,8 @@ impl Delivery {
         let Some(description) = self.newest(name) else { return Ok(()) };
         let what = format!("{reason}; a snapshot replaces the changes that were not delivered");
         if !self.output.is_per_table() {
-            let (table, op) = (
-                self.output.bare_table(&description)?,
-                Op::Gap { code: CHANGES_REPLACED, what: &what },
-            );
+            let table = self.output.bare_table(&description)?;
+            let op = Op::Gap { code: CHANGES_REPLACED, what: &what };
             self.mark(&table, op, &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
         }
         tracing::warn!(code = crate::error::code::TABLE_CHANGED, "{what}");
@@ -283,7 +284,8 @@ impl Delivery {
     /// Returns the newest schema version of the table called `name`. If no table has that name now,
     /// returns the version of the last table that had it.
     pub(crate) fn newest(&self, name: &TableName) -> Option<Arc<TableDescription>> {
-        let (history, text) = (&self.output.shared.history, name.to_string());
+        let history = &self.output.shared.history;
+        let text = name.to_string();
         let mut outputs =
             self.tracker.tables().filter(|(_, it)| it.is_output() && it.name == *name);
         let own = outputs.find_map(|(oid, _)| history.by_id(&self.tracker.table_id(oid)));
@@ -375,9 +377,10 @@ impl Delivery {
         table: &Table,
         before: Option<&TableDescription>,
     ) {
-        let (inventory, name) = (revision.inventory, &table.name);
-        let (checked, parents) =
-            (CheckedColumns::of(inventory, table), self.parents(inventory, table));
+        let inventory = revision.inventory;
+        let name = &table.name;
+        let checked = CheckedColumns::of(inventory, table);
+        let parents = self.parents(inventory, table);
         let has_returned = before.is_some_and(|before| self.has_lent_name(inventory, before));
         let is_current = |before: &TableDescription| {
             !has_returned
@@ -395,15 +398,16 @@ impl Delivery {
         let identity = TableIdentity { parents, dropped_columns, ..TableIdentity::default() };
         let observed =
             ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
-        let (shape, position) =
-            (Shape { oid: table.oid, name, observed, origins, facts }, revision.position.clone());
+        let shape = Shape { oid: table.oid, name, observed, origins, facts };
+        let position = revision.position.clone();
         self.add_version(revision, shape, (&position, self.index));
     }
 
     fn add_version(&mut self, revision: &mut Revision<'_>, shape: Shape<'_>, at: At<'_>) {
         let Shape { oid, name, facts, .. } = shape;
         let version = self.resolve(shape, at);
-        let (description, rules) = (&*version.resolved.description, &version.rules);
+        let description = &*version.resolved.description;
+        let rules = &version.rules;
         if let values @ [_, ..] = revision.inventory.missing_values_of(oid)
             && let Ok(table) =
                 self.output.table(Definition { name, description, relation: None, facts, rules })
@@ -479,7 +483,8 @@ impl Delivery {
         if !self.reports_removals() {
             return;
         }
-        let (id, at) = (before.identity.id.as_deref(), (&*revision.position, self.index));
+        let id = before.identity.id.as_deref();
+        let at = (&*revision.position, self.index);
         if let Some(resolved) = self.output.shared.history.drop_table(&before.table, id, at) {
             self.keep(revision, oid, resolved);
         }
@@ -538,7 +543,8 @@ impl Delivery {
         if self.output.is_per_table() || !self.reports_removals() {
             return;
         }
-        let (inventory, prefix) = (revision.inventory, &self.tracker.header().id_prefix);
+        let inventory = revision.inventory;
+        let prefix = &self.tracker.header().id_prefix;
         let has_left = |(oid, old): &(u32, &TableState)| {
             let root = old.published_as.filter(|_| old.first_seen.is_none() && !old.is_partitioned);
             let parents = |table| inventory.places(table).into_iter().map(|place| place.parent);

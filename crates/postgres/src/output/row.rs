@@ -67,7 +67,8 @@ impl<'a> Image<'a> {
     }
 
     fn counted(self, tuple: &Tuple) -> Result<Self, RowError> {
-        let (expected, found) = (self.table.schema.columns().len(), tuple.0.len());
+        let expected = self.table.schema.columns().len();
+        let found = tuple.0.len();
         if expected == found { Ok(self) } else { Err(RowError::Count { expected, found }) }
     }
 

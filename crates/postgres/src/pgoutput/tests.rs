@@ -63,7 +63,8 @@ fn version_1_transaction_messages_decode() {
         Wire::new(b'O').u64(1).text("peer").read(),
         Ok(Message::Origin { commit_lsn: Lsn(1), name: "peer".to_owned() })
     );
-    let (prefix, content) = ("app".to_owned(), Bytes::from_static(b"hi"));
+    let prefix = "app".to_owned();
+    let content = Bytes::from_static(b"hi");
     assert_eq!(
         Wire::new(b'M').u8(1).u64(3).text("app").u32(2).bytes(b"hi").read(),
         Ok(Message::Logical { transactional: true, lsn: Lsn(3), prefix, content })
@@ -90,7 +91,8 @@ fn relation_and_type_messages_decode() {
         let message = message.u8(1).text("ключ").u32(23).u32(u32::MAX).read();
         assert_eq!(message, Ok(Message::Relation(relation(schema))));
     }
-    let (schema, name) = ("s".to_owned(), "mood".to_owned());
+    let schema = "s".to_owned();
+    let name = "mood".to_owned();
     assert_eq!(
         Wire::new(b'Y').u32(4).text("s").text("mood").read(),
         Ok(Message::Type { oid: 4, schema, name })
@@ -140,7 +142,8 @@ fn streamed_rows_carry_the_subtransaction_id() {
     let abort = Message::StreamAbort { xid: 5, subxid: 6, at };
     assert_eq!(read(Wire::new(b'A').u32(5).u32(6).u64(1).u64(5)).1, abort);
     let commit = Wire::new(b'c').u32(5).u8(0).u64(1).u64(2).u64(5);
-    let (commit_lsn, end_lsn) = (Lsn(1), Lsn(2));
+    let commit_lsn = Lsn(1);
+    let end_lsn = Lsn(2);
     let expected = Message::StreamCommit { xid: 5, commit_lsn, end_lsn, commit_time: TIME };
     assert_eq!(read(commit).1, expected);
 }
@@ -153,7 +156,10 @@ fn version_3_prepared_transaction_messages_decode() {
         let wire = if flags { wire.u8(0) } else { wire };
         wire.u64(1).u64(2).u64(5).u32(7).text("g").read().unwrap()
     };
-    let (prepare_lsn, end_lsn, time, xid) = (Lsn(1), Lsn(2), TIME, 7);
+    let prepare_lsn = Lsn(1);
+    let end_lsn = Lsn(2);
+    let time = TIME;
+    let xid = 7;
     let expected = Message::BeginPrepare { prepare_lsn, end_lsn, time, xid, gid: gid.clone() };
     assert_eq!(plain(b'b', false), expected);
     let expected = Message::Prepare { prepare_lsn, end_lsn, time, xid, gid: gid.clone() };
@@ -164,7 +170,8 @@ fn version_3_prepared_transaction_messages_decode() {
     let expected = Message::StreamPrepare { prepare_lsn, end_lsn, time, xid, gid: gid.clone() };
     assert_eq!(plain(b'p', true), expected);
     let wire = Wire::new(b'r').u8(0).u64(1).u64(2).u64(4).u64(5).u32(7).text("g");
-    let (prepare_end_lsn, prepare_time) = (Lsn(1), PgTime(4));
+    let prepare_end_lsn = Lsn(1);
+    let prepare_time = PgTime(4);
     assert_eq!(
         wire.read(),
         Ok(Message::RollbackPrepared { prepare_end_lsn, end_lsn, prepare_time, time, xid, gid })

@@ -193,7 +193,8 @@ fn unmatched_columns<'a>(settings: &'a Settings, inventory: &Inventory) -> BTree
         let name = table.name.plain();
         table.columns.iter().map(|column| format!("{name}.{}", column.name)).collect::<Vec<_>>()
     };
-    let (mut keyed, mut restricted) = (BTreeMap::new(), BTreeMap::new());
+    let mut keyed = BTreeMap::new();
+    let mut restricted = BTreeMap::new();
     for table in inventory.captured().filter(|_| rules.has_patterns()) {
         // A partitioned table may get its first partition later.
         let output = inventory.output_of(table).or(table.partitioned.then_some(table));

@@ -114,7 +114,8 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
     let warning = |what: String, reason: &str, remedy: &str| {
         Finding::new(Severity::Warning, code::NOT_PUBLISHED, what, reason, remedy)
     };
-    let (mut work_tables, mut children) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut work_tables = Vec::new();
+    let mut children = BTreeMap::<_, Vec<_>>::new();
     for table in inventory.tables.values() {
         match &table.left_out {
             Some(LeftOut::WorkTable) => work_tables.push(&table.name),
@@ -142,8 +143,8 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
         warning(what, reason, "to capture it, add it to the include list")
     }));
     findings.extend(roots(&settings.filter, inventory).into_iter().take(10).map(|(root, it)| {
-        let (what, remedy) =
-            (explain(root, &list(it.excluded)), format!("exclude {root} too, or remove the item"));
+        let what = explain(root, &list(it.excluded));
+        let remedy = format!("exclude {root} too, or remove the item");
         Finding::new(Severity::Warning, code::TABLE, what, "the rows are delivered", remedy)
     }));
     findings

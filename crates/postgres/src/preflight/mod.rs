@@ -419,7 +419,8 @@ fn check_readable(settings: &Settings, inventory: &Inventory) -> Result<(), Conn
 
 /// Returns the statements that publish tables without their row filters and column lists.
 fn republish(settings: &Settings, tables: &[&TableName]) -> String {
-    let (name, tables) = (quoted(&settings.publication), sql_list(tables));
+    let name = quoted(&settings.publication);
+    let tables = sql_list(tables);
     format!(
         "ALTER PUBLICATION {name} DROP TABLE {tables}; ALTER PUBLICATION {name} ADD TABLE {tables}"
     )

@@ -38,7 +38,8 @@ pub(crate) fn problems(
     inventory: &Inventory,
     plan: &Plan,
 ) -> Vec<ConnectorError> {
-    let (name, user) = (&settings.login.user, quoted(&settings.login.user));
+    let name = &settings.login.user;
+    let user = quoted(&settings.login.user);
     let mut problems = Vec::new();
     let mut lacks = |what: String, sql: Vec<String>| {
         let remedy = format!("{AS_ADMINISTRATOR} {}", sql.join("; "));

@@ -294,7 +294,8 @@ pub(crate) fn usable(name: &str, slot: &Slot, server: &Server) -> Result<(), Con
 }
 
 fn missing(situation: &StartInputs<'_>, stored: &StoredOffset) -> ConnectorError {
-    let (name, server) = (situation.slot_name, situation.server);
+    let name = situation.slot_name;
+    let server = situation.server;
     if let Err(error) = same_server(stored, server) {
         return error;
     }

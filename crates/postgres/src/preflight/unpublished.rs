@@ -115,7 +115,8 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
 }
 
 fn warning(settings: &Settings, obstacle: Obstacle, tables: &[&Table]) -> Finding {
-    let (name, user) = (quoted(&settings.publication), quoted(&settings.login.user));
+    let name = quoted(&settings.publication);
+    let user = quoted(&settings.login.user);
     let named: &[&TableName] = &tables.iter().take(10).map(|it| &it.name).collect::<Vec<_>>();
     let add = format!("ALTER PUBLICATION {name} ADD TABLE {}", sql_list(named));
     let each = |action: &str| {

@@ -66,7 +66,8 @@ impl KeyOrder {
     /// how a key column's type sorts.
     pub(crate) fn compare(&self, first: &Key, second: &Key) -> Option<Ordering> {
         for column in &self.0 {
-            let (first, second) = (first.get(&column.name)?, second.get(&column.name)?);
+            let first = first.get(&column.name)?;
+            let second = second.get(&column.name)?;
             let ordering = match column.base_type.as_str() {
                 _ if first == second => Ordering::Equal,
                 "smallint" | "integer" | "bigint" => {

@@ -18,7 +18,9 @@ impl EnumType {
         }
         // Explicit dimensions precede the first brace, as in `[0:1]={a,b}`.
         let mut characters = text.chars().skip_while(|character| *character != '{');
-        let (mut label, mut is_open, mut is_quoted) = (String::new(), false, false);
+        let mut label = String::new();
+        let mut is_open = false;
+        let mut is_quoted = false;
         while let Some(character) = characters.next() {
             match character {
                 '\\' => label.extend(characters.next()),

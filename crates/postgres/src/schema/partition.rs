@@ -74,7 +74,8 @@ fn bounds(clause: &str, key: Vec<String>) -> Option<Bounds> {
     }
     if let Some(hash) = clause.strip_prefix("FOR VALUES WITH (modulus ") {
         let (modulus, remainder) = hash.strip_suffix(')')?.split_once(", remainder ")?;
-        let (modulus, remainder) = (modulus.parse().ok()?, remainder.parse().ok()?);
+        let modulus = modulus.parse().ok()?;
+        let remainder = remainder.parse().ok()?;
         return Some(Bounds::Hash { columns: key, modulus, remainder });
     }
     if let Some(list) = clause.strip_prefix("FOR VALUES IN (") {

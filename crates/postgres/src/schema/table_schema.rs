@@ -142,7 +142,8 @@ impl Table {
         topic: Arc<str>,
     ) -> Result<Self, ConnectorError> {
         let Definition { name, description, relation, facts, rules } = definition;
-        let (name, modes) = (name.clone(), settings.modes.as_ref());
+        let name = name.clone();
+        let modes = settings.modes.as_ref();
         let names = rule_names(&name, &facts.lineage.ancestors);
         let column_names: Vec<&str> =
             description.columns.iter().map(|column| column.name.as_str()).collect();
@@ -310,7 +311,8 @@ fn catalog_key(
 }
 
 fn unsupported_key(table: &TableName, column: &Column, facts: &TableFacts) -> ConnectorError {
-    let (type_name, column) = (column_facts(column, facts).type_name, &column.name);
+    let type_name = column_facts(column, facts).type_name;
+    let column = &column.name;
     ConnectorError::stop(
         code::KEY_FORM,
         ErrorKind::Data,

@@ -11,7 +11,8 @@ use crate::name::quoted;
 /// (`E'...'`) and dollar quotes.
 pub(crate) fn check_quoting(condition: &str) -> Result<(), &'static str> {
     check_condition(condition)?;
-    let (mut quote, mut before) = (None, ' ');
+    let mut quote = None;
+    let mut before = ' ';
     for letter in condition.chars() {
         match (quote, letter) {
             (_, '\0') => return Err("contains a NUL character"),

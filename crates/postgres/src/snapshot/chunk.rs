@@ -94,7 +94,8 @@ pub(super) async fn read(
     if query.condition.is_some() {
         catalog.use_search_path(source).await?;
     }
-    let (mut condition, mut end) = (query.condition(), End::Table);
+    let mut condition = query.condition();
+    let mut end = End::Table;
     match (&query.rows, &layout.order) {
         (Rows::After(after, count), Some(order))
             if after.as_ref().is_none_or(|key| order.fits(key)) =>
@@ -112,7 +113,8 @@ pub(super) async fn read(
         }
         (Rows::Probe | Rows::All, _) => condition = format!("false AND {condition}"),
     }
-    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     let statement = catalog.prepare_copy(source, &layout, &condition).await?;
     let mut copy = catalog.copy(source, statement).await?;
     while let Some(line) = catalog.next_row(&mut copy).await? {

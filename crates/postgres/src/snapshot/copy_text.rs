@@ -18,7 +18,8 @@ pub(crate) fn row(line: &Bytes, columns: usize) -> Result<Tuple, RowError> {
         return Ok(Tuple::default());
     }
     let mut cells = Vec::with_capacity(columns);
-    let (mut start, has_escapes) = (0, memchr(b'\\', line).is_some());
+    let mut start = 0;
+    let has_escapes = memchr(b'\\', line).is_some();
     for end in memchr_iter(b'\t', line).chain([line.len()]) {
         let field = line.slice(start..end);
         cells.push(match has_escapes.then(|| memchr(b'\\', &field)).flatten() {

@@ -196,7 +196,8 @@ impl Source {
                 let condition = format!("{condition} AND {range}");
                 let mut rows =
                     catalog.copy_columns(target, &columns, &condition, is_binary).await?;
-                let (mut has_header, mut count) = (is_binary, 0);
+                let mut has_header = is_binary;
+                let mut count = 0;
                 while let Some(data) = catalog.next_message(&mut rows).await? {
                     let row = match std::mem::take(&mut has_header) {
                         true => data.strip_prefix(BINARY_HEADER),

@@ -262,7 +262,8 @@ impl FirstReader {
                 match batch.ok_or_else(ended)?? {
                     Some(lines) => current.lines.extend(lines),
                     None => {
-                        let (through, end) = (through.clone(), *end);
+                        let through = through.clone();
+                        let end = *end;
                         self.row(end, delivery, items)?;
                         self.end_chunk(through, delivery, items)?;
                     }

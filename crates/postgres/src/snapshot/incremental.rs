@@ -641,7 +641,8 @@ fn is_newly_attached(chunk: &Chunk, tracker: &Tracker) -> bool {
 /// Returns the reason to read a snapshot chunk again if its table was altered during the read. In
 /// that case the stream has already delivered the newer schema.
 fn outdated(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
-    let (oid, visibility) = (chunk.query.output.oid, &chunk.point.visibility);
+    let oid = chunk.query.output.oid;
+    let visibility = &chunk.point.visibility;
     let newest = delivery.output.shared.history.by_id(&delivery.tracker.table_id(oid))?;
     // A table's first description does not differ from an earlier one.
     let is_altered = newest.identity.revision > 1
@@ -661,8 +662,8 @@ fn describe(
     replaces: bool,
     turn: &mut StepContext<'_>,
 ) -> Result<Table, ConnectorError> {
-    let (Chunk { query: Query { output, .. }, layout, point, .. }, from) =
-        (chunk, turn.items.len());
+    let Chunk { query: Query { output, .. }, layout, point, .. } = chunk;
+    let from = turn.items.len();
     let table = turn.delivery.describe(output, layout, stamp, replaces, turn.items)?;
     if turn.items.len() > from {
         let moment = Moment::Query(point.visibility.clone());
@@ -685,8 +686,8 @@ fn begin(
     if let Some(repair) = &active.repair {
         turn.delivery.removals(table, repair, stamp, turn.items)?;
     }
-    let (begun, index) =
-        (Some((turn.passed, turn.delivery.output.generation())), turn.delivery.index);
+    let begun = Some((turn.passed, turn.delivery.output.generation()));
+    let index = turn.delivery.index;
     turn.delivery
         .tracker
         .jobs
@@ -713,7 +714,8 @@ fn deliver(
     turn.changes.apply(table, &mut chunk.rows);
     let rows = chunk.rows.iter().flatten();
     rows.clone().try_for_each(|row| turn.delivery.row(table, Ok(row), stamp, turn.items))?;
-    let (count, index) = (rows.count() as u64, turn.delivery.index);
+    let count = rows.count() as u64;
+    let index = turn.delivery.index;
     if count > 0 {
         turn.delivery.tracker.jobs.notify_progress(&active.name);
     }

@@ -80,7 +80,8 @@ pub(super) fn spawn(
     is_direct: bool,
 ) -> (Pieces, Background<()>) {
     let (pieces, receiver) = mpsc::channel(2 * settings.snapshot_threads);
-    let (settings, readers) = (Arc::clone(settings), JoinSet::new());
+    let settings = Arc::clone(settings);
+    let readers = JoinSet::new();
     let mut planner =
         Planner { settings, exported: exported.into(), catalog, is_direct, pieces, readers };
     let work = Background::spawn(async move {
@@ -161,7 +162,8 @@ impl Planner {
             self.open(&target).await?;
             let columns = self.catalog.column_types(&target).await?;
             self.catalog.end().await?;
-            let (target, layout) = (Arc::clone(&target), layout.clone());
+            let target = Arc::clone(&target);
+            let layout = layout.clone();
             if self.offer(Candidate { target, layout, columns, pages: size.pages }).await? {
                 return Ok(());
             }
@@ -254,7 +256,8 @@ impl Planner {
     }
 
     async fn begin(&self, target: &Arc<Target>, layout: &Arc<Layout>, is_resumed: bool) {
-        let (target, layout) = (Arc::clone(target), Arc::clone(layout));
+        let target = Arc::clone(target);
+        let layout = Arc::clone(layout);
         self.send(Piece::Table { target, layout, is_resumed }).await;
     }
 
@@ -289,8 +292,10 @@ impl Planner {
         };
         let idle = finished.and_then(Result::ok).flatten();
         let (sender, receiver) = mpsc::channel(WAITING_BATCHES);
-        let (settings, exported) = (Arc::clone(&self.settings), Arc::clone(&self.exported));
-        let (target, layout) = (Arc::clone(target), Arc::clone(layout));
+        let settings = Arc::clone(&self.settings);
+        let exported = Arc::clone(&self.exported);
+        let target = Arc::clone(target);
+        let layout = Arc::clone(layout);
         self.readers.spawn(async move {
             let read = async {
                 let catalog = match idle {
@@ -331,7 +336,8 @@ pub(super) async fn copy(
     batches: &mpsc::Sender<Batch>,
 ) -> Result<(), ConnectorError> {
     let mut rows = catalog.copy(target, statement).await?;
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     while let Some(row) = catalog.next_row(&mut rows).await? {
         bytes += row.len() + size_of::<Bytes>();
         batch.push(row);

@@ -89,8 +89,8 @@ pub(crate) async fn catch_up_with_trail(
     trail: &str,
 ) -> Result<(), ConnectorError> {
     let tracker = &delivery.tracker;
-    let (point, has_job) =
-        (tracker.header().point, tracker.jobs.waiting().any(|(_, job)| job.cursor.begun.is_some()));
+    let point = tracker.header().point;
+    let has_job = tracker.jobs.waiting().any(|(_, job)| job.cursor.begun.is_some());
     let mut newest = None;
     let mut take = |record| {
         newest = Some(record);
@@ -144,7 +144,8 @@ fn continue_first(delivery: &mut Delivery, last: LastRecord, point: Lsn) {
 }
 
 fn continue_job(delivery: &mut Delivery, last: LastRecord, stored_index: u64) {
-    let (tracker, index) = (&mut delivery.tracker, delivery.index);
+    let tracker = &mut delivery.tracker;
+    let index = delivery.index;
     // Only the records of one step follow the stored offset, so they are the begun job's.
     if tracker.jobs.job(&last.table).is_none_or(|job| job.cursor.begun.is_none()) {
         return;
@@ -176,7 +177,8 @@ pub(super) async fn load_delivered(
     started: Lsn,
 ) -> Result<(), ConnectorError> {
     let Delivery { output, index, .. } = delivery;
-    let (generation, started) = (output.generation(), started.sortable());
+    let generation = output.generation();
+    let started = started.sortable();
     // Otherwise the rows after the stored offset are delivered again, unless they were in a transaction.
     let has_row_keys = output.settings.options.has_row_keys();
     let delivered = &mut output.shared.delivered;

@@ -60,7 +60,8 @@ async fn resolve(
     tables.dedup_by_key(|table| table.oid);
     for table in &tables {
         if !table.readable || table.hides_rows {
-            let (name, user) = (table.name.sql(), crate::name::quoted(&settings.login.user));
+            let name = table.name.sql();
+            let user = crate::name::quoted(&settings.login.user);
             let remedy = format!(
                 "GRANT SELECT ON {name} TO {user}; with row-level security also ALTER ROLE {user} BYPASSRLS"
             );
@@ -71,7 +72,9 @@ async fn resolve(
         }
         let Some(condition) = condition else { continue };
         check_partial_read(arguments, &table.name, !table.key.is_empty())?;
-        let (oid, name, is_partitioned) = (table.oid, table.name.clone(), table.partitioned);
+        let oid = table.oid;
+        let name = table.name.clone();
+        let is_partitioned = table.partitioned;
         let target = Target {
             oid,
             name,

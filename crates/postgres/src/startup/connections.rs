@@ -59,7 +59,10 @@ async fn identify(session: &mut Session) -> Result<Server, ConnectorError> {
     let mut fields = rows.into_iter().next().unwrap_or_default().into_iter().flatten();
     let mut next =
         || fields.next().ok_or_else(|| unreadable("IDENTIFY_SYSTEM returned too few columns"));
-    let (system_id, timeline, wal_end, database) = (next()?, next()?, next()?, next()?);
+    let system_id = next()?;
+    let timeline = next()?;
+    let wal_end = next()?;
+    let database = next()?;
     let timeline = timeline.parse().map_err(|_| {
         unreadable(
             "IDENTIFY_SYSTEM returned a timeline that is not a \

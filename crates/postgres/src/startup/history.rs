@@ -21,7 +21,8 @@ impl Starter<'_> {
         action: Action,
         slot: Option<&Slot>,
     ) -> Result<(Self, Action), ConnectorError> {
-        let (settings, confirmed) = (self.settings, slot.and_then(|slot| slot.confirmed_flush));
+        let settings = self.settings;
+        let confirmed = slot.and_then(|slot| slot.confirmed_flush);
         let (Action::Resume(stored), Some(confirmed)) = (&action, confirmed) else {
             return Ok((self, action));
         };
@@ -39,7 +40,8 @@ impl Starter<'_> {
             let error = ConnectorError::again(code::STALLED, ErrorKind::Source, stall.what);
             return Err(ConnectorError { remedy: stall.remedy, ..error });
         }
-        let (session, is_raw) = (self.connections.session, self.connections.catalog.is_raw());
+        let session = self.connections.session;
+        let is_raw = self.connections.catalog.is_raw();
         let is_unchanged =
             reread::is_unchanged(settings, session, is_raw, confirmed, comparison).await?;
         released(&self.connections.catalog, &settings.slot).await?;

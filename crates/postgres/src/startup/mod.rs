@@ -166,7 +166,8 @@ impl Starter<'_> {
         &self,
         stored: Option<&StoredOffset>,
     ) -> Result<(Action, Option<Slot>), ConnectorError> {
-        let (settings, server) = (self.settings, &self.connections.server);
+        let settings = self.settings;
+        let server = &self.connections.server;
         if settings.snapshot == SnapshotMode::InitialOnly {
             let resumed = stored.filter(|it| it.system_id.as_ref() == Some(&server.system_id));
             return Ok((
@@ -231,7 +232,8 @@ impl Starter<'_> {
         slot: Option<&Slot>,
         replaces: bool,
     ) -> Result<StoredOffset, ConnectorError> {
-        let (settings, name) = (self.settings, &self.settings.slot);
+        let settings = self.settings;
+        let name = &self.settings.slot;
         let is_kept = matches!(action, Action::Resume(_) | Action::Adopt(_));
         if is_kept && settings.failover && slot.is_some_and(|slot| !slot.is_failover) {
             self.connections
@@ -283,7 +285,8 @@ impl Starter<'_> {
         plan: &Plan,
         is_first: bool,
     ) -> Result<HashSet<TableName>, ConnectorError> {
-        let (settings, catalog) = (self.settings, &self.connections.catalog);
+        let settings = self.settings;
+        let catalog = &self.connections.catalog;
         if is_first
             || delivery.tracker.offset.state.is_slotless() && !delivery.tracker.has_baseline()
         {
@@ -342,7 +345,9 @@ impl Starter<'_> {
         let Delivery { tracker, output, index, .. } = &mut delivery;
         let is_new_state = !tracker.has_baseline();
         let is_new_trail = is_new_state && output.shared.history.tables().next().is_none();
-        let (is_resumed, mut temporary, mut time_us) = (self.export.is_none(), None, 0);
+        let is_resumed = self.export.is_none();
+        let mut temporary = None;
+        let mut time_us = 0;
         let is_read = tracker.offset.state != State::Streaming
             || !joining.is_empty()
             || !first::pending(tracker).is_empty();
@@ -421,8 +426,8 @@ fn describe_tables(
     inventory: &Inventory,
     is_new_state: bool,
 ) -> Result<Vec<SourceItem>, ConnectorError> {
-    let (mut revision, mut items) =
-        (Revision::new(inventory, delivery.at.0, !is_new_state), Vec::new());
+    let mut revision = Revision::new(inventory, delivery.at.0, !is_new_state);
+    let mut items = Vec::new();
     if is_new_state {
         delivery.revise(&mut revision);
         delivery.introduce(&mut revision, |_| false);

@@ -34,7 +34,8 @@ pub(crate) fn position_text(offset: &SourceOffset) -> Option<String> {
 }
 
 pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
-    let (left, right) = (positioned(left)?, positioned(right)?);
+    let left = positioned(left)?;
+    let right = positioned(right)?;
     let systems = left.system_id.as_ref().zip(right.system_id.as_ref());
     let order = (left.lsn, left.partial).cmp(&(right.lsn, right.partial));
     systems.is_none_or(|(left, right)| left == right).then_some(order)
@@ -171,7 +172,8 @@ fn start_over(
 }
 
 fn no_time(settings: &Settings, slot: Option<&Slot>) -> ConnectorError {
-    let (name, what) = (&settings.slot, "PostgreSQL cannot convert a time to an LSN");
+    let name = &settings.slot;
+    let what = "PostgreSQL cannot convert a time to an LSN";
     match slot.and_then(|slot| slot.confirmed_flush) {
         Some(oldest) => MoveTarget::refused(
             format!("{what}, and slot {name} sends no WAL from before {oldest}"),

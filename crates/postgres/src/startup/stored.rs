@@ -78,7 +78,8 @@ pub(super) async fn tracker(
     if let Some(topic) =
         settings.options.signal_topic.as_ref().filter(|topic| stored != Some(topic))
     {
-        let (mut next, mut has_records) = (0, false);
+        let mut next = 0;
+        let mut has_records = false;
         // Unlike the other read, this one accepts a topic that its user has not created yet.
         let mut note = |_| {
             has_records = true;

@@ -82,7 +82,8 @@ impl Tracker {
     ///
     /// See rule R10 in `docs/reference/invariants.md`.
     fn is_withheld(&self, name: &TableName, relation: &Relation, facts: &RelationFacts) -> bool {
-        let (filter, lineage) = (&self.settings.filter, &facts.table.lineage);
+        let filter = &self.settings.filter;
+        let lineage = &facts.table.lineage;
         let exists = |oid| facts.rebuilt_table == Some(oid) || self.tables.contains_key(&oid);
         if filter.excludes(name) || filter.is_work_table(name, exists) {
             return true;

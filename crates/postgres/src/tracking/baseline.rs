@@ -59,8 +59,8 @@ impl Tracker {
         empty: &HashSet<u32>,
         is_described: impl Fn(&TableName) -> bool,
     ) {
-        let (listed, progress) =
-            (self.offset.listed_rows(), std::mem::take(&mut self.offset.snapshot));
+        let listed = self.offset.listed_rows();
+        let progress = std::mem::take(&mut self.offset.snapshot);
         self.take_baseline(inventory, empty);
         if progress.is_empty() && self.offset.state != State::Streaming {
             let names = inventory.outputs().map(|table| &table.name);

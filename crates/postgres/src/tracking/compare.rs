@@ -224,7 +224,8 @@ impl Comparer<'_> {
     /// A change of only the publication's owner is ignored.
     fn publication(&mut self) {
         let inventory = &self.survey.inventory;
-        let (old, new) = (&self.tracker.header.publication, PublicationState::of(inventory));
+        let old = &self.tracker.header.publication;
+        let new = PublicationState::of(inventory);
         let row = inventory.publication.as_ref().map(|it| &it.row);
         let has_new_owner =
             old.owner != new.owner && *old == PublicationState { owner: old.owner, ..new };
@@ -494,8 +495,8 @@ impl Comparer<'_> {
     /// Returns true if the publication entry that includes a table, such as an entry for its parent
     /// or its schema, already existed at the previous catalog check.
     fn has_old_path(&self, table: &Table) -> bool {
-        let (then, now) =
-            (self.tracker.horizon.unwrap_or_default(), self.survey.inventory.visibility.horizon);
+        let then = self.tracker.horizon.unwrap_or_default();
+        let now = self.survey.inventory.visibility.horizon;
         let is_old = |path: &String| {
             let version = path.split([':', '/']).nth(1).and_then(|it| it.parse::<u32>().ok());
             version.is_none_or(|xid| precedes(xid, then.xmin) || !precedes(xid, now.xmax))

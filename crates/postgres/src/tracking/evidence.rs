@@ -72,7 +72,9 @@ impl Evidence<'_> {
         let Some(found) = found.filter(|_| !self.catalog().is_empty()) else {
             return self.without_catalog();
         };
-        let (mut columns, mut unproven, mut highest) = (Vec::new(), None, 0);
+        let mut columns = Vec::new();
+        let mut unproven = None;
+        let mut highest = 0;
         for (column, slots) in self.relation.columns.iter().zip(found) {
             let possible: Vec<&CatalogColumn> =
                 slots.into_iter().map(|slot| &self.catalog()[slot]).collect();

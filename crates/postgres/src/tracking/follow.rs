@@ -83,7 +83,8 @@ impl Comparer<'_> {
     /// Returns true if the caller has nothing more to report. Either a `ddl` record is enough for
     /// consumers, or this function has requested a new snapshot of the partitioned table.
     pub(super) fn leaves_by_id(&mut self, old: &TableState, new: Option<&TableState>) -> bool {
-        let (settings, inventory) = (&self.tracker.settings, &self.survey.inventory);
+        let settings = &self.tracker.settings;
+        let inventory = &self.survey.inventory;
         if !settings.follows_ids {
             return false;
         }
@@ -114,7 +115,8 @@ impl Comparer<'_> {
     /// Consumers delete all rows within the removed partition's bounds, including rows that now
     /// belong to another partition.
     pub(super) fn refill_vacated_bounds(&mut self) {
-        let (tracker, inventory) = (self.tracker, &self.survey.inventory);
+        let tracker = self.tracker;
+        let inventory = &self.survey.inventory;
         if !tracker.settings.follows_ids {
             return;
         }

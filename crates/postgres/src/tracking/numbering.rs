@@ -63,7 +63,8 @@ pub(super) fn candidates(
     }
     let mut found: Vec<Vec<usize>> = Vec::with_capacity(columns.len());
     for (index, column) in columns.iter().enumerate() {
-        let (mut possible, mut is_reached) = (Vec::new(), index == 0);
+        let mut possible = Vec::new();
+        let mut is_reached = index == 0;
         for slot in 0..slots.len() {
             if is_reached && completes[index + 1][slot + 1] && slots[slot].fits(column) {
                 possible.push(slot);

@@ -54,8 +54,8 @@ impl Tracker {
         let inventory = &survey.inventory;
         self.horizon = Some(inventory.visibility.horizon);
         self.offset.publication = inventory.publication.as_ref().map(|it| it.row.clone());
-        let (publication, fingerprint) =
-            (PublicationState::of(inventory), &self.settings.fingerprint);
+        let publication = PublicationState::of(inventory);
+        let fingerprint = &self.settings.fingerprint;
         if (&publication, fingerprint) != (&self.header.publication, &self.header.fingerprint) {
             self.header.fingerprint = fingerprint.clone();
             self.header_mut().publication = publication;
@@ -64,7 +64,8 @@ impl Tracker {
         self.forget_unused_names();
         // The whole table comes first, and makes reading a partition unnecessary.
         drifts.sort_by_key(|it| (!it.scope.replaces(), it.kind != DriftKind::Changed));
-        let (mut replaced, mut notices) = (HashSet::new(), BTreeMap::new());
+        let mut replaced = HashSet::new();
+        let mut notices = BTreeMap::new();
         for drift in drifts {
             if replaced.contains(&drift.name) {
                 continue;

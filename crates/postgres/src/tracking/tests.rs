@@ -27,7 +27,8 @@ fn entries(tracker: &Tracker) -> Entries {
 /// Writes the tracker's pending changes, and returns the state topic records and the offset that
 /// refers to them.
 fn flush(tracker: &mut Tracker) -> (Vec<OwnRecord>, StoredOffset) {
-    let (mut items, at) = (Vec::new(), (Lsn(1), None));
+    let mut items = Vec::new();
+    let at = (Lsn(1), None);
     tracker.flush(at, Generation::from_bits(1), &mut items);
     let record = |item| match item {
         SourceItem::Record(SourceRecord { key, value, .. }) => OwnRecord { offset: 0, key, value },
@@ -139,7 +140,8 @@ fn the_fixture_of_form_2_loads() {
 #[test]
 fn table_with_a_row_streamed_after_the_probe_is_not_empty() {
     let (mut tracker, ..) = started(1);
-    let (table, name) = (Table::sample(0, "t0"), TableName::new("public", "t0"));
+    let table = Table::sample(0, "t0");
+    let name = TableName::new("public", "t0");
     let mut inventory =
         Inventory::new(vec![table], Some(Publication::sample(&[0])), &tracker.settings.filter);
     inventory.visibility = crate::offset::xid::Visibility::parse("10:10:").unwrap();

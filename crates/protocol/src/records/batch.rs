@@ -22,7 +22,8 @@ impl Batch {
     /// The errors of [`BatchHeader::parse`], or [`BatchError::Cut`] if the batch is truncated.
     pub fn parse(bytes: &Bytes) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(bytes)?;
-        let (needed, left) = (header.size(), bytes.len());
+        let needed = header.size();
+        let left = bytes.len();
         if left < needed {
             return Err(BatchError::Cut { needed, left });
         }
@@ -34,7 +35,8 @@ impl Batch {
     /// # Errors
     /// [`BatchError::Crc`] on a mismatch.
     pub fn verify_crc(&self) -> Result<(), BatchError> {
-        let (stored, computed) = (self.header.crc, crc(&self.bytes));
+        let stored = self.header.crc;
+        let computed = crc(&self.bytes);
         if stored == computed { Ok(()) } else { Err(BatchError::Crc { stored, computed }) }
     }
 

@@ -204,7 +204,8 @@ impl BatchHeader {
         if self.size() < HEADER_SIZE {
             return Err(BatchError::Length { length: self.batch_length });
         }
-        let (base, delta) = (self.base_offset, self.last_offset_delta);
+        let base = self.base_offset;
+        let delta = self.last_offset_delta;
         // The offset after the batch must not overflow either, because the log continues there.
         let end = base.checked_add(delta.into()).and_then(|last| last.checked_add(1));
         if base < 0 || delta < 0 || end.is_none() {

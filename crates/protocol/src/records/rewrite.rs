@@ -67,7 +67,8 @@ impl Batch {
         mut keep: impl FnMut(RecordRef<'_>) -> bool,
     ) -> Result<Selection, BatchError> {
         let body = self.body(limit)?;
-        let (mut chosen, mut has_tombstone) = (Vec::new(), false);
+        let mut chosen = Vec::new();
+        let mut has_tombstone = false;
         let mut walk = Walk::new(&self.header);
         let mut from = 0;
         while let Some(record) = walk.next(&body) {

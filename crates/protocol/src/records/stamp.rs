@@ -18,7 +18,8 @@ impl<'a> BatchMut<'a> {
     /// The errors of [`BatchHeader::parse`], or [`BatchError::Cut`] if the batch is truncated.
     pub fn parse(bytes: &'a mut [u8]) -> Result<(Self, &'a mut [u8]), BatchError> {
         let header = BatchHeader::parse(bytes)?;
-        let (needed, left) = (header.size(), bytes.len());
+        let needed = header.size();
+        let left = bytes.len();
         let (batch, behind) =
             bytes.split_at_mut_checked(needed).ok_or(BatchError::Cut { needed, left })?;
         Ok((Self { header, bytes: batch }, behind))

@@ -40,7 +40,9 @@ impl Visitor for Write {
                 header.encode(&mut bytes, M::KEY, version);
             } else {
                 let client_id = Some("seed".to_owned());
-                let (api_key, api_version, correlation_id) = (M::KEY, version, 7);
+                let api_key = M::KEY;
+                let api_version = version;
+                let correlation_id = 7;
                 RequestHeader { api_key, api_version, correlation_id, client_id }
                     .encode(&mut bytes);
             }

@@ -100,7 +100,8 @@ pub(super) fn decide(
     trend: Trend,
     now: Timestamp,
 ) -> ConnectorAssessment {
-    let (own, tasks) = (&connector.status["connector"], items(&connector.status["tasks"]));
+    let own = &connector.status["connector"];
+    let tasks = items(&connector.status["tasks"]);
     // A task's verdict wins a tie, because it has the details.
     let troubled = tasks.iter().chain([own]).filter_map(|part| Some((trouble(part)?, part)));
     if let Some((state, part)) = troubled.min_by_key(|(state, _)| state.clone()) {
@@ -197,7 +198,8 @@ fn moving(trend: Trend, lag: Option<f64>) -> ConnectorAssessment {
         (Some(_), Some(_)) => (State::Behind, "; the lag is not shrinking".to_owned()),
         (Some(_), None) => (State::Behind, "; the trend is not known yet".to_owned()),
     };
-    let (pace, behind) = (pace.unwrap_or_default(), behind.unwrap_or_default());
+    let pace = pace.unwrap_or_default();
+    let behind = behind.unwrap_or_default();
     let sentence = format!("Delivering records{pace}{behind}{outlook}");
     ConnectorAssessment { state, sentence, since: None, error: Value::Null }
 }

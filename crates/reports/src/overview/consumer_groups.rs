@@ -103,7 +103,8 @@ impl ConsumerGroups {
                 totals.committed.saturating_add(u64::try_from(*committed).unwrap_or(0));
             totals.lag = totals.lag.saturating_add(u64::try_from(lag).unwrap_or(0));
         }
-        let (mut rates, now) = (self.rates.lock(), Instant::now());
+        let mut rates = self.rates.lock();
+        let now = Instant::now();
         let mut progress = BTreeMap::new();
         for (topic, totals) in topics {
             let key = GroupTopic { group: group.to_owned(), topic: topic.to_owned() };

@@ -102,7 +102,8 @@ impl History {
     pub(super) fn points(&self) -> Vec<ChartPoint> {
         let pairs = self.samples.iter().zip(self.samples.iter().skip(1)).rev();
         let point = |(sample, earlier): (&Sample, &Sample)| {
-            let (at, rate) = (format!("{:.0}", sample.at), sample.rate_since(earlier));
+            let at = format!("{:.0}", sample.at);
+            let rate = sample.rate_since(earlier);
             build!(ChartPoint { at, rate, lag_seconds: sample.lag_seconds })
         };
         pairs.map(point).collect()

@@ -203,7 +203,8 @@ fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
 impl Overview {
     /// Returns the status of every stream, with the rate at which it sends records to its clients.
     fn stream_entries(&self) -> Vec<StreamStatus> {
-        let (mut streams, now) = (self.streams.statuses(), Instant::now());
+        let mut streams = self.streams.statuses();
+        let now = Instant::now();
         let mut rates = self.stream_rates.lock();
         rates.expire(now);
         for stream in &mut streams {

@@ -63,7 +63,8 @@ mod tests {
 
     #[test]
     fn a_rate_covers_the_recent_period_and_restarts_with_its_counter() {
-        let (mut rates, start) = (Rates::default(), Instant::now());
+        let mut rates = Rates::default();
+        let start = Instant::now();
         let at = |second| start + Duration::from_secs(second);
         assert_eq!(rates.observe("a", 100, at(0)), None);
         assert_eq!(rates.observe("a", 110, at(1)), None);

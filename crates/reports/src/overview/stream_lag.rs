@@ -28,7 +28,8 @@ pub(super) async fn mark_behind(cluster: &Cluster, streams: &mut [StreamStatus])
 async fn is_behind(Cluster { reader, .. }: &Cluster, stream: &StreamStatus) -> Option<bool> {
     let lag = stream.largest_lag().and_then(|lag| lag.parse::<i64>().ok());
     let Some(lag) = lag.filter(|lag| *lag > 0) else { return Some(false) };
-    let (topic, partition) = (stream.topic.as_deref()?, stream.partition?);
+    let topic = stream.topic.as_deref()?;
+    let partition = stream.partition?;
     let since_ms = Timestamp::now().as_millisecond() - (BEHIND_SECONDS * 1e3) as i64;
     let recent =
         reader.list_offset(topic, partition, OffsetSpec::Timestamp(since_ms)).await.ok()?;

@@ -138,7 +138,8 @@ mod tests {
         let partition = PartitionCursor { start: 1, from: 2, next: 5, end: 9, seen: seen.clone() };
         let cursor =
             Cursor { search: "a".into(), partitions: vec![partition], ..Cursor::default() };
-        let (text, topic) = (cursor.encode(), [Retained { start: 7, end: 12 }]);
+        let text = cursor.encode();
+        let topic = [Retained { start: 7, end: 12 }];
         assert_eq!(Cursor::decode(&text, "a", &topic).unwrap().partitions[0].seen, seen);
         assert!(Cursor::decode(&text, "b", &topic).is_err());
         assert!(Cursor::decode(&text[1..], "a", &topic).is_err());

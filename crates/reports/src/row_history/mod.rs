@@ -55,7 +55,8 @@ struct Searches {
 }
 
 pub(super) fn router(bootstrap: &Bootstrap, worker: Worker) -> Router {
-    let (cluster, turns) = (Cluster::new(bootstrap), Semaphore::new(PIECES_AT_ONCE));
+    let cluster = Cluster::new(bootstrap);
+    let turns = Semaphore::new(PIECES_AT_ONCE);
     Router::new()
         .route("/highwater/v1/topics/{topic}/tables", get(tables))
         .route("/highwater/v1/topics/{topic}/row-history", get(history))

@@ -74,7 +74,8 @@ impl Report<'_> {
     }
 
     fn notes(&self) -> Vec<String> {
-        let (table, row) = (self.table, &self.cursor.row);
+        let table = self.table;
+        let row = &self.cursor.row;
         let mut notes = Vec::new();
         let mut add = |applies: bool, note: String| notes.extend(applies.then_some(note));
         add(
@@ -162,7 +163,8 @@ impl Report<'_> {
 
 /// Says how many changes were found, in which range, and whether older records were deleted.
 fn summary(topic: &str, cursor: &Cursor, is_compacted: bool) -> String {
-    let (searched, partitions) = (cursor.searched(), &cursor.partitions[..]);
+    let searched = cursor.searched();
+    let partitions = &cursor.partitions[..];
     let found = match cursor.row.changes {
         0 => "No changes".to_owned(),
         changes => counted(changes, "change"),

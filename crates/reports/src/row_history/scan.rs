@@ -173,7 +173,8 @@ impl Scan<'_> {
                 }
             }
             let Some(index) = earliest(&buffers) else { break };
-            let (buffer, progress) = (&mut buffers[index], &mut cursor.partitions[index]);
+            let buffer = &mut buffers[index];
+            let progress = &mut cursor.partitions[index];
             let Some(Waiting { record, .. }) = buffer.records.pop_front() else { break };
             progress.next =
                 if buffer.records.is_empty() { buffer.next_fetch } else { record.offset + 1 };
@@ -207,7 +208,9 @@ impl Scan<'_> {
         buffer: &mut Buffer,
         partitions: u32,
     ) -> Result<bool, CommandError> {
-        let (topic, next, end) = (self.topic, progress.next, progress.end);
+        let topic = self.topic;
+        let next = progress.next;
+        let end = progress.end;
         let fetched =
             match self.reader.fetch(topic, partition, next, FETCH_BYTES / partitions).await {
                 Err(error) if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) => {

@@ -172,7 +172,8 @@ impl Catalog<'_> {
     /// Returns the current and former names of the tables whose records the topic holds. A grant on
     /// one table's topic therefore reveals no other table.
     fn names(&self) -> Vec<&str> {
-        let (topic, prefix) = (&self.topic.description.name, self.topic.table_prefix());
+        let topic = &self.topic.description.name;
+        let prefix = self.topic.table_prefix();
         let is_held = |name: &&str| prefix.is_none_or(|prefix| is_topic_of(topic, prefix, name));
         let mut names: Vec<_> = self.history.tables().filter(is_held).collect();
         names.sort_unstable();

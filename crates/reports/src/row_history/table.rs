@@ -113,7 +113,8 @@ impl Table {
             key_columns.iter().map(|column| family.identity(newest, column)).collect();
 
         let mut versions: HashMap<String, HashMap<u32, Option<Version>>> = HashMap::new();
-        let (mut key_names, mut formerly_hidden) = (Vec::new(), BTreeSet::new());
+        let mut key_names = Vec::new();
+        let mut formerly_hidden = BTreeSet::new();
         for description in family.members.iter().rev() {
             let version = family.version(description, &key_identities, &hidden);
             let names = version.key.iter().flatten().map(|column| column.name.clone());
@@ -287,7 +288,8 @@ impl<'a> Family<'a> {
         let delivered: BTreeSet<_> =
             self.newest.columns.iter().map(|column| self.identity(self.newest, column)).collect();
         let tables: BTreeSet<_> = self.members.iter().flat_map(|it| rule_names(it)).collect();
-        let (tables, current_tables) = (Vec::from_iter(tables), rule_names(self.newest));
+        let tables = Vec::from_iter(tables);
+        let current_tables = rule_names(self.newest);
 
         let is_hidden = |identity: &str, names: &[&str], latest: &str| {
             let is_this = |hidden: &HiddenColumn| {
@@ -321,7 +323,8 @@ impl<'a> Family<'a> {
         key_identities: &[String],
         hidden: &HashMap<String, String>,
     ) -> Version {
-        let (mut columns, mut keys) = (Vec::new(), HashMap::new());
+        let mut columns = Vec::new();
+        let mut keys = HashMap::new();
         for column in &description.columns {
             let identity = self.identity(description, column);
             if column.key {

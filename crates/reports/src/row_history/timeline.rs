@@ -415,7 +415,8 @@ impl<'a> Timeline<'a> {
     fn differences(&self, row: &RowEvent<'_>, omitted: &[KeyColumn]) -> Vec<ColumnChange> {
         let mut differences = Vec::new();
         for column in &row.version.columns {
-            let (name, known) = (&column.name, self.values.get(&column.identity));
+            let name = &column.name;
+            let known = self.values.get(&column.identity);
             let before = row.value(row.before.as_ref(), name).or_else(|| known?.value.clone());
             let after = row.value(row.after.as_ref(), name);
             let is_added = before.is_none() && known.is_none() && !self.values.is_empty();

@@ -185,7 +185,8 @@ impl Targets {
     }
 
     fn backlog(&self, sink: &str, trail: &str) -> Arc<tokio::sync::Mutex<Backlog>> {
-        let (mut backlogs, now) = (self.backlogs.lock(), Instant::now());
+        let mut backlogs = self.backlogs.lock();
+        let now = Instant::now();
         backlogs.retain(|_, kept| now.duration_since(kept.used_at) < BACKLOG_KEPT);
         let kept = backlogs
             .entry(BacklogKey { sink: sink.to_owned(), trail: trail.to_owned() })

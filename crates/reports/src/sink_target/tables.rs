@@ -56,7 +56,8 @@ pub(super) fn replicated(
     feed: &Feed,
     replication: Option<&Replication>,
 ) -> Vec<TargetTable> {
-    let (described, naming) = (described(feed), naming(inputs, feed));
+    let described = described(feed);
+    let naming = naming(inputs, feed);
     let captured = replication.and_then(|known| known.position.captured.tables.as_ref());
     let captured = captured.into_iter().flatten();
     // A partitioned table would look left out until one of its partitions is described.

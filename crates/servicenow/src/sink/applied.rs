@@ -125,7 +125,8 @@ mod tests {
 
     #[test]
     fn only_an_unexplained_difference_counts_as_discarded() {
-        let (id, long) = ("a".repeat(32), "x".repeat(50));
+        let id = "a".repeat(32);
+        let long = "x".repeat(50);
         let cases = [
             ("7", json!("1"), Discarded),
             ("-1", json!("1"), Discarded),

@@ -84,7 +84,8 @@ async fn send(client: Arc<Client>, turn: RequestPermit, items: Vec<Item>) {
 fn batch(calls: &[Call]) -> Call {
     let headers = ["Accept", "Content-Type"].map(|name| json!({ "name": name, "value": JSON }));
     let request = |(id, Call { method, target, body }): (usize, &Call)| {
-        let (id, body) = (id.to_string(), BASE64_STANDARD.encode(body));
+        let id = id.to_string();
+        let body = BASE64_STANDARD.encode(body);
         json!({ "id": id, "method": method.as_str(), "url": target, "headers": headers, "body": body })
     };
     let requests: Value = calls.iter().enumerate().map(request).collect();

@@ -59,7 +59,8 @@ pub(super) struct Mapping {
 impl Mapping {
     pub(super) fn read(config: &Config) -> Result<Self, Problem> {
         let set = |key| BTreeSet::from_iter(config.list(key).into_iter().map(str::to_owned));
-        let (allowed, mut denied) = (set(keys::ALLOWLIST), set(keys::DENYLIST));
+        let allowed = set(keys::ALLOWLIST);
+        let mut denied = set(keys::DENYLIST);
         ensure(
             allowed.is_empty() || denied.is_empty(),
             keys::DENYLIST,

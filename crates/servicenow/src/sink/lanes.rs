@@ -122,7 +122,8 @@ impl Lanes {
             return false;
         };
         self.accepted += 1;
-        let (write, opened) = (Write::of(record, settings), partition.opened);
+        let write = Write::of(record, settings);
+        let opened = partition.opened;
         partition.incomplete.insert(self.accepted);
         let may_overtake =
             !write.as_ref().is_ok_and(|write| write.is_blind_create(&settings.creates));

@@ -55,7 +55,8 @@ impl Reporter {
     }
 
     pub(super) fn success(&self, job: &Job, written: Written) -> Option<Receipt> {
-        let (topic, mut report) = (self.success_topic.clone()?, self.report(job));
+        let topic = self.success_topic.clone()?;
+        let mut report = self.report(job);
         report["status"] = written.status.into();
         report["request_id"] = written.request_id.into();
         if let Some(id) = written.id {
@@ -70,7 +71,8 @@ impl Reporter {
         rejection: &Rejection,
         retries: usize,
     ) -> Option<Receipt> {
-        let (topic, mut report) = (self.error_topic.clone()?, self.report(job));
+        let topic = self.error_topic.clone()?;
+        let mut report = self.report(job);
         report["classification"] = rejection.classification().into();
         report["retries"] = retries.into();
         report["exception"] = rejection.error().about(ErrorKind::Sink, "").code.into();
@@ -84,8 +86,8 @@ impl Reporter {
     }
 
     fn report(&self, job: &Job) -> Value {
-        let (write, LogRecord { from, offset, .. }) =
-            (job.write.as_ref().ok(), &job.record.original);
+        let write = job.write.as_ref().ok();
+        let LogRecord { from, offset, .. } = &job.record.original;
         let mut report = json!({
             "operation": write.map(|write| write.operation.name()),
             "table": write.map(|write| &write.table),

@@ -129,8 +129,8 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn read(config: &Config) -> Result<Self, Problem> {
-        let (in_flight, unknown_fields) =
-            (count(config, keys::IN_FLIGHT), choice(config, keys::UNKNOWN_FIELDS)?);
+        let in_flight = count(config, keys::IN_FLIGHT);
+        let unknown_fields = choice(config, keys::UNKNOWN_FIELDS)?;
         let is_within = in_flight <= Connection::read(config)?.permits;
         ensure(is_within, keys::IN_FLIGHT, "must not exceed snow.http.max.concurrent.requests")?;
         let reporter = Reporter::read(config)?;

@@ -227,7 +227,8 @@ impl SinkTask for WritingTask {
     fn activity(&self) -> String {
         let Some(engine) = &self.engine else { return "Opening the sink".to_owned() };
         let State { lanes, at_work, written, rejected, .. } = &*engine.state();
-        let (host, waiting) = (instance_name(&engine.client.connection.url), lanes.waiting);
+        let host = instance_name(&engine.client.connection.url);
+        let waiting = lanes.waiting;
         let doing =
             format!("Writing to {host}: {written} written, {rejected} rejected, {waiting} waiting");
         let slow = at_work

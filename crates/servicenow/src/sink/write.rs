@@ -131,7 +131,8 @@ fn target(
     settings: &Settings,
 ) -> Result<(Option<String>, Operation), String> {
     check_header_names(record, &settings.operations.header)?;
-    let (stated, is_null) = (stated_operation(record, settings)?, record.value.value.is_null());
+    let stated = stated_operation(record, settings)?;
+    let is_null = record.value.value.is_null();
     if settings.uses_import_sets {
         return match stated == Stated::Exactly(Operation::Delete) || is_null {
             true => Err("the Import Set API cannot delete rows".to_owned()),

@@ -150,7 +150,8 @@ impl SourceConnector for ServiceNowSource {
             )
         };
         let deletes = |time| format!("Deletes up to {time} UTC count as delivered.");
-        let (rows, deleted) = (offset.text("timestamp"), offset.text("deletes_timestamp"));
+        let rows = offset.text("timestamp");
+        let deleted = offset.text("deletes_timestamp");
         rows.map(says).into_iter().chain(deleted.map(deletes)).collect()
     }
 
@@ -211,7 +212,8 @@ impl SourceConnector for ServiceNowSource {
     ) -> Result<Vec<Finding>, ConnectorError> {
         let table = &Table::first(config).map_err(invalid)?;
         let client = &self.instances.client(config, 1).map_err(invalid)?;
-        let (vetting, failure) = (TableValidator { client, table }, |error| table.failure(&error));
+        let vetting = TableValidator { client, table };
+        let failure = |error| table.failure(&error);
         let sample = vetting.sample().await.map_err(failure)?;
         vetting.probe(&sample).await.map_err(failure)?;
         let hidden = vetting.hidden_columns(&sample).await;

@@ -138,7 +138,8 @@ impl Scheduled {
     /// Advances this reader by at most one page of rows, and returns the rows. Returns `None` if
     /// the reader is a snapshot that has finished.
     async fn step(&mut self) -> Result<Option<Vec<PositionedRow>>, Error> {
-        let (mut rows, mut pause) = (Vec::new(), Duration::ZERO);
+        let mut rows = Vec::new();
+        let mut pause = Duration::ZERO;
         if self.stage == Stage::Unopened {
             self.reader.open().await?;
             self.stage = Stage::Sweeping;

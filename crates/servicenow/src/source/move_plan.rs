@@ -54,7 +54,8 @@ pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Order
 /// For a move backwards, the summary has no count of repeated records, because ServiceNow keeps
 /// only the current version of each row.
 pub(super) fn described(table: &Table, offset: Option<SourceOffset>, skips: bool) -> MovePlan {
-    let (name, overlap) = (&table.name, table.overlap);
+    let name = &table.name;
+    let overlap = table.overlap;
     let time = offset.as_ref().and_then(|it| it.text("timestamp"));
     let time = time.map_or_else(|| table.start.to_string(), str::to_owned);
     let skipped = if skips {

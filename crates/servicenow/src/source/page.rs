@@ -62,12 +62,14 @@ pub(super) async fn fetch(
     window: &Window,
     ask: PageRequest,
 ) -> Result<Page, Fault> {
-    let (Table { time_column: time, id_column: id, .. }, limit) = (table, ask.limit);
+    let Table { time_column: time, id_column: id, .. } = table;
+    let limit = ask.limit;
     let query = table.query.and(&window.terms(time, id));
     let call = table.list(&format!("{query}^ORDERBY{time}^ORDERBY{id}"), limit);
     let call = call.with("sysparm_no_count", !ask.counts);
     let answer = list(client, table, &call, ask.counts.then_some(&query)).await?;
-    let (texts, count) = (answer.row_texts()?, answer.count.filter(|_| ask.counts));
+    let texts = answer.row_texts()?;
+    let count = answer.count.filter(|_| ask.counts);
     drop(answer);
     let evidence = Evidence { limit, rows: texts.len(), count, reach: None };
     place(texts, table, window, evidence).await.map_err(Fault::Fatal)
@@ -180,7 +182,8 @@ async fn place(
 pub(super) fn cursor(row: &Row, table: &Table) -> Result<Cursor, Error> {
     let text =
         |column: &String| row.text(column).ok_or_else(|| Error::ColumnHidden(column.clone()));
-    let (time, id) = (text(&table.time_column)?, text(&table.id_column)?);
+    let time = text(&table.time_column)?;
+    let id = text(&table.id_column)?;
     let second = Second::parse(time).filter(|_| (1..=255).contains(&id.len()));
     let bad = || {
         let [id, time] = [id, time].map(|text| row_data(format_args!("\"{text:.40}\"")));

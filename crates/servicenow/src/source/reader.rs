@@ -217,7 +217,8 @@ impl Reader {
         self.check_columns(&page)?;
         let Page { mut rows, evidence, skipped, skipped_versions, .. } = page;
         self.skipped_versions = skipped_versions;
-        let (shown, placed) = (evidence.rows, rows.len());
+        let shown = evidence.rows;
+        let placed = rows.len();
         let was_long = shown > evidence.limit / 2;
         self.verdict = self.sweep.take(window.clone(), evidence.clone())?;
         self.ask.counts =
@@ -269,7 +270,8 @@ impl Reader {
     /// The number is confirmed with a separate request, because a short page does not prove that
     /// rows were hidden. ServiceNow may cap the page size, and rows can change during a request.
     async fn count_hidden(&mut self, from: RowBoundary, evidence: &Evidence) -> usize {
-        let (&Evidence { limit, rows, count, .. }, to) = (evidence, self.sweep.from.clone());
+        let &Evidence { limit, rows, count, .. } = evidence;
+        let to = self.sweep.from.clone();
         let expected = count.map_or(limit, |count| count.min(limit));
         let checked = Some((from.clone(), rows, count));
         let is_counted = self.counted_until.is_some_and(|until| to.second() <= until);
@@ -320,7 +322,8 @@ impl Reader {
     }
 
     async fn page(&mut self) -> Result<Option<(Window, Page)>, Error> {
-        let (mut backoff, mut is_repeat) = (self.client.connection.retries.begin(), false);
+        let mut backoff = self.client.connection.retries.begin();
+        let mut is_repeat = false;
         let needed = if let PageOutcome::NeedsLimit(limit) = self.verdict { limit } else { 1 };
         while let Some(window) = self.sweep.window() {
             let ask = PageRequest { limit: self.ask.limit.max(needed), ..self.ask };

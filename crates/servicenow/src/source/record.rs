@@ -35,7 +35,8 @@ pub(super) struct Records {
 
 impl Records {
     pub(super) fn new(table: Arc<Table>, generation: Generation) -> Self {
-        let (text, number) = (Schema::new(Type::String), Schema::new(Type::Int64));
+        let text = Schema::new(Type::String);
+        let number = Schema::new(Type::Int64);
         let source = Schema::of_fields(SOURCE.map(|name| (name, text.clone())));
         let source = source.named(Some(format!("{NAMESPACE}.Source").into()));
         Self {
@@ -62,7 +63,8 @@ impl Records {
         offset: Offset,
         repeats_from: Second,
     ) -> Result<ValueRecord, Error> {
-        let (second, is_delete) = (row.cursor.second, feed == Feed::Deletes);
+        let second = row.cursor.second;
+        let is_delete = feed == Feed::Deletes;
         let id = if is_delete { deleted_id(row) } else { row.cursor.id.clone() };
         let now = Value::Int64(jiff::Timestamp::now().as_millisecond());
         let time =

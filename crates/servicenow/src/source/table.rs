@@ -138,8 +138,8 @@ impl Table {
         let table_name = name(&own, "name").map_err(in_full)?;
         let classes = [vec![&*table_name], own.list("deletes.child.tables")].concat();
         let has_deletes = own.flag("deletes");
-        let (key, why) =
-            ("deletes.child.tables", "must contain table names, and requires deletes=true");
+        let key = "deletes.child.tables";
+        let why = "must contain table names, and requires deletes=true";
         ensure(classes[1..].iter().all(|it| has_deletes && is_name(it)), key, why)
             .map_err(in_full)?;
         let table = Self {

@@ -42,7 +42,8 @@ impl TableValidator<'_> {
     /// Returns a sample of the table's rows, without applying the configured query. Retries with a
     /// single row if the response is too large or too slow.
     pub(super) async fn sample(self) -> Result<Vec<Row>, Error> {
-        let (mut backoff, mut limit) = (self.client.connection.retries.begin(), SAMPLE);
+        let mut backoff = self.client.connection.retries.begin();
+        let mut limit = SAMPLE;
         loop {
             let call = self.table.list("", limit).with("sysparm_no_count", true);
             match self.client.ask(&call).await.and_then(Answer::rows) {
@@ -117,7 +118,8 @@ impl TableValidator<'_> {
 
     /// Returns the offset from UTC, in minutes, at which the instance interprets times in queries.
     async fn zone(self, witness: &Cursor) -> Result<i32, Error> {
-        let (mut low, mut high) = (-QUARTERS, QUARTERS);
+        let mut low = -QUARTERS;
+        let mut high = QUARTERS;
         while low < high {
             let middle = low + (high - low) / 2;
             let time = witness.second.plus(i64::from(900 * middle));
@@ -151,7 +153,8 @@ impl TableValidator<'_> {
     /// Returns how many rows of the table's first page are hidden by ServiceNow access rules, or 0
     /// if that cannot be determined.
     pub(super) async fn hidden_rows(self) -> usize {
-        let (table, limit) = (self.table, self.table.batch_size.min(50 * SAMPLE));
+        let table = self.table;
+        let limit = self.table.batch_size.min(50 * SAMPLE);
         let terms = format!("{}>={}", table.time_column, table.start);
         let count = async || page::hidden_rows(self.client, table, &terms, limit).await.ok();
         let check = async {
@@ -169,7 +172,8 @@ impl TableValidator<'_> {
     /// Counts up to a page of rows whose timestamp is further ahead than the instance's nodes can
     /// disagree. Returns `None` if the request cannot be sent soon, or fails.
     pub(super) async fn future_rows(self) -> Option<usize> {
-        let (table, from) = (self.table.cursors_only(), self.client.now().ok()?.plus(SKEW));
+        let table = self.table.cursors_only();
+        let from = self.client.now().ok()?.plus(SKEW);
         let query = table.query.and(&format!("{}>{from}", table.time_column));
         let call = table.list(&query, 50 * SAMPLE).with("sysparm_no_count", true);
         // An abandoned request would free its permit while the instance still works on it.
@@ -198,7 +202,8 @@ impl TableValidator<'_> {
 /// Does what [`TableValidator::future_rows`] does, but waits at most [`COUNT_TIMEOUT`]. A slower
 /// request continues by itself, so that it keeps its permit until the instance has answered.
 pub(super) async fn future_rows_soon(client: &Arc<Client>, table: &Table) -> Option<usize> {
-    let (client, table) = (Arc::clone(client), table.clone());
+    let client = Arc::clone(client);
+    let table = table.clone();
     let search =
         async move { TableValidator { client: &client, table: &table }.future_rows().await };
     timeout(COUNT_TIMEOUT, tokio::spawn(search)).await.ok()?.ok()?

@@ -108,7 +108,8 @@ impl Window {
     /// and timestamp. Otherwise the range is split at its middle second. A range within one second
     /// is split at a middle ID.
     pub(super) fn middle(&self) -> Option<RowBoundary> {
-        let (first, last) = (self.from.next_second(), self.to.second());
+        let first = self.from.next_second();
+        let last = self.to.second();
         match &self.from {
             RowBoundary::Before(at) => {
                 Some(RowBoundary::After(at.clone())).filter(|cut| *cut != self.to)
@@ -124,8 +125,10 @@ impl Window {
 
 /// Returns an ID about halfway between `low` and `high`. It sorts above `low` in any collation.
 fn between(low: &str, high: Option<&str>) -> Option<String> {
-    let (low, high) = (digits(low), high.map_or([RADIX - 1; DIGITS], digits));
-    let (mut middle, mut carry) = ([0; DIGITS], 0);
+    let low = digits(low);
+    let high = high.map_or([RADIX - 1; DIGITS], digits);
+    let mut middle = [0; DIGITS];
+    let mut carry = 0;
     for at in (0..DIGITS).rev() {
         let sum = low[at] + high[at] + carry;
         (middle[at], carry) = (sum % RADIX, sum / RADIX);

@@ -137,7 +137,8 @@ impl MappedColumn {
 
 impl Mapping {
     pub(crate) fn new(id: &str, shape: &Shape) -> Self {
-        let (table, wanted) = (shape.table.clone(), shape.table.clone());
+        let table = shape.table.clone();
+        let wanted = shape.table.clone();
         Self { id: id.to_owned(), table, wanted, origin: shape.source.clone(), ..Self::default() }
     }
 

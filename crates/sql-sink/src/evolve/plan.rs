@@ -121,7 +121,8 @@ impl Planner<'_> {
                 mapping.cleared.push(wanted.name.clone());
                 continue;
             };
-            let (column, mut source) = (&mut mapping.columns[index], self.source_column(at));
+            let column = &mut mapping.columns[index];
+            let mut source = self.source_column(at);
             match &column.holds {
                 // The source's new column is NULL in the existing rows, unless a snapshot follows.
                 None if !mapping.cleared.contains(&column.name) && !is_first && *is_trail => {
@@ -240,7 +241,8 @@ impl Planner<'_> {
             else {
                 continue;
             };
-            let (declared, column) = (declared_type(engine, self.shape, at), self.actual(name)?);
+            let declared = declared_type(engine, self.shape, at);
+            let column = self.actual(name)?;
             if source.declared == declared {
                 continue;
             }
@@ -347,14 +349,15 @@ impl Planner<'_> {
         let mut refused = None;
         for column in &mapping.columns {
             let Some(to) = new_name(column, self.shape) else { continue };
-            let (from, occupant) =
-                (column.name.clone(), self.occupant(to).map(|at| &mapping.columns[at]));
+            let from = column.name.clone();
+            let occupant = self.occupant(to).map(|at| &mapping.columns[at]);
             let at = self.shape.columns.iter().position(|own| own.name == to).unwrap_or_default();
             let may_copy = may_update(&from) && may_update(to) && !self.shape.key.contains(&at);
             let declared = column.holds.as_ref().map(|source| &source.declared);
             match occupant {
                 None if may_copy && self.settings.evolution > Evolution::None => {
-                    let (engine, table) = (self.settings.engine(), self.table);
+                    let engine = self.settings.engine();
+                    let table = self.table;
                     return Ok(Some(Step::Extend(addition(
                         engine,
                         self.collation,

@@ -141,7 +141,8 @@ impl Scopes<'_> {
                 Err(_) => return None,
             },
         };
-        let (name, operator) = (self.name(column), if is_lower { '>' } else { '<' });
+        let name = self.name(column);
+        let operator = if is_lower { '>' } else { '<' };
         let rest = self.compared(columns, limits, is_lower)?;
         Some(format!("({name} {operator} {value} OR {name} = {value} AND {rest})"))
     }

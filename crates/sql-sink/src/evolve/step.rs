@@ -52,8 +52,10 @@ pub(crate) enum Step {
 
 impl Step {
     pub(crate) fn sql(&self, planner: &Planner<'_>) -> String {
-        let (engine, table) = (planner.settings.engine(), planner.table);
-        let (quoted, rows) = (engine.qualified(&table.name), table.rows(engine));
+        let engine = planner.settings.engine();
+        let table = planner.table;
+        let quoted = engine.qualified(&table.name);
+        let rows = table.rows(engine);
         let quote = |name: &String| engine.quoted(name);
         let clause = match self {
             Self::Extend(sql) => return sql.clone(),
@@ -123,7 +125,8 @@ impl Step {
     /// Returns `None` if the step is not `Retype`, or if the column cannot safely be set to NULL.
     pub(crate) fn without_values(&self, planner: &Planner<'_>) -> Option<Vec<String>> {
         let Self::Retype { name, declared } = self else { return None };
-        let (engine, table) = (planner.settings.engine(), planner.table);
+        let engine = planner.settings.engine();
+        let table = planner.table;
         table.column(engine, name).filter(|column| column.is_nullable)?;
         match engine {
             Engine::Postgres => Some(vec![format!(
@@ -143,8 +146,8 @@ impl Step {
 /// Returns the clause of ALTER TABLE that converts a column to another type.
 fn retyping(planner: &Planner<'_>, column: &Column, declared: &str) -> String {
     let engine = planner.settings.engine();
-    let (name, kind) =
-        (engine.quoted(&column.name), ColumnType::parse(engine.into(), declared).kind);
+    let name = engine.quoted(&column.name);
+    let kind = ColumnType::parse(engine.into(), declared).kind;
     let is_same_family = column.kind != SqlType::Other && column.kind.union(kind).is_some();
     let is_text = matches!(kind, SqlType::Text(_));
     match engine {

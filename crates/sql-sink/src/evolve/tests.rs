@@ -116,7 +116,8 @@ impl Model {
         let mut steps = Vec::new();
         loop {
             assert_eq!(self.mapping.locate(self.settings.engine(), shape, &self.table), [""; 0]);
-            let (settings, identity) = (&self.settings, shape.identity.as_ref().unwrap());
+            let settings = &self.settings;
+            let identity = shape.identity.as_ref().unwrap();
             let planner = Planner {
                 settings,
                 collation: "",
@@ -218,8 +219,8 @@ fn a_key_is_dropped_before_its_columns_change() {
     let mut model = Model::new("mysql", "follow", TABLE);
     let steps = model.apply("1 id integer, *2 a text, 3 b text", &[]).unwrap();
     let retype = Step::Retype { name: "a".to_owned(), declared: "varchar(768)".to_owned() };
-    let (relax, key) =
-        (Step::Relax { name: "id".to_owned() }, Step::AddKey { names: vec!["a".to_owned()] });
+    let relax = Step::Relax { name: "id".to_owned() };
+    let key = Step::AddKey { names: vec!["a".to_owned()] };
     assert_eq!(steps, [Step::DropKey, retype, relax, key]);
 }
 
@@ -239,7 +240,9 @@ fn basic_keeps_names_and_moves_values_or_stops() {
 
 fn member(sequence: u64, bound: Bound) -> Member {
     let levels = vec![Level { parent: "t".to_owned(), columns: vec!["1".to_owned()], bound }];
-    let (name, source, membership) = (Default::default(), None, Membership::Bounds);
+    let name = Default::default();
+    let source = None;
+    let membership = Membership::Bounds;
     let partition = Partition {
         id: sequence.to_string(),
         root: "t".to_owned(),
@@ -258,7 +261,8 @@ fn a_partition_leaves_the_rows_of_its_successor() {
         |end: &str| Bound::Range { from: vec![Limit::Min], to: vec![Limit::Value(end.to_owned())] };
     let rest = Bound::Range { from: vec![Limit::Value("10".to_owned())], to: vec![Limit::Max] };
     let [old, other, new] = [member(1, below("10")), member(2, rest), member(3, below("5"))];
-    let (root, table) = (&model.mapping, &model.table);
+    let root = &model.mapping;
+    let table = &model.table;
     let scopes = Scopes {
         engine: Engine::MySql,
         connector: "",

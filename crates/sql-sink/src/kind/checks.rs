@@ -277,7 +277,8 @@ pub(super) async fn missing_privileges(
             "choose a primary server that accepts writes",
         ));
     }
-    let (user, mut grants) = (target.value(user).await?, BTreeSet::new());
+    let user = target.value(user).await?;
+    let mut grants = BTreeSet::new();
     let mut tables: Vec<_> = tables.collect();
     if target.engine == Engine::Postgres {
         // One missing table stands for its schema, and the writable tables are found together.
@@ -350,7 +351,8 @@ async fn mysql_lacks(
     exists: bool,
     follows: bool,
 ) -> Option<String> {
-    let (engine, name) = (target.engine, table.quoted(target.engine));
+    let engine = target.engine;
+    let name = table.quoted(target.engine);
     let mut statements =
         vec![format!("INSERT INTO {name} () VALUES ()"), format!("DELETE FROM {name}")];
     statements.extend((!exists).then(|| format!("CREATE TABLE {name} (id INT)")));

@@ -246,7 +246,8 @@ impl<'a> Copies<'a> {
         source: &mut Database,
         target: &mut Database,
     ) -> Result<Vec<Expected>, CommandError> {
-        let (config, settings) = (self.source_config, self.sink_config);
+        let config = self.source_config;
+        let settings = self.sink_config;
         let described = BTreeSet::from_iter(described_tables(api, connector).await?);
         let names = target.target_names(source, table_format(settings).as_deref()).await?;
         let written =
@@ -290,7 +291,9 @@ impl<'a> Copies<'a> {
             && has_snapshot_rows(config)
             && delivers_all_rows(config)
             && !self.has_refilled;
-        let (mut expected, mut copies, mut originals) = (Vec::new(), Vec::new(), Vec::new());
+        let mut expected = Vec::new();
+        let mut copies = Vec::new();
+        let mut originals = Vec::new();
         for listed in &selected(config, &all)? {
             let table = qualified(&listed.name);
             if !described.contains(&table) {
@@ -301,7 +304,8 @@ impl<'a> Copies<'a> {
                 true => root_of(listed, &all),
                 false => &listed.name,
             };
-            let (full, written) = (full_name(name), copy_of(name));
+            let full = full_name(name);
+            let written = copy_of(name);
             let is_created = is_predictable && !name.table.starts_with("highwater_");
             let copy = written.clone().or_else(|| is_created.then(|| qualified(&names.of(name))));
             let found = copy.map(|copy| existing.get(&folded(&copy)));
@@ -395,7 +399,9 @@ async fn lost_copies(
     originals: Vec<(usize, String)>,
     contents: Vec<Content>,
 ) -> Vec<usize> {
-    let (mut lost, mut empty, mut queries) = (Vec::new(), Vec::new(), Vec::new());
+    let mut lost = Vec::new();
+    let mut empty = Vec::new();
+    let mut queries = Vec::new();
     for ((at, query), content) in originals.into_iter().zip(contents) {
         match content {
             Content::Replaced => lost.push(at),
@@ -442,7 +448,9 @@ async fn written_tables(
             (is_exact, name.schema == default_schema, *copy == name_part(&name.table))
         })
     };
-    let (mut expected, mut copies, mut places) = (Vec::new(), Vec::new(), Vec::new());
+    let mut expected = Vec::new();
+    let mut copies = Vec::new();
+    let mut places = Vec::new();
     for table in described_tables(api, source).await? {
         // The sink puts the database's name before the connector's name of a table.
         let is_own = |full: &str| full == table || full.ends_with(&format!(".{table}"));

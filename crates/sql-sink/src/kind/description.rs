@@ -80,7 +80,9 @@ pub(super) fn copy_name(
 
 /// Fills in a name format, and returns the name's parts. Only a dot of the format separates them.
 fn formatted<'a>(format: &str, value: impl Fn(&str) -> Option<&'a str>) -> Option<Vec<String>> {
-    let (mut parts, mut part, mut rest) = (Vec::new(), String::new(), format);
+    let mut parts = Vec::new();
+    let mut part = String::new();
+    let mut rest = format;
     while let Some(letter) = rest.chars().next() {
         if let Some(inside) = rest.strip_prefix("${") {
             let (placeholder, tail) = inside.split_once('}')?;

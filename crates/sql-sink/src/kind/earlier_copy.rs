@@ -64,7 +64,8 @@ pub(super) async fn compare(
     if !existing.iter().any(|table| is_bookkeeping(&table.name)) {
         return Ok(Differences::default());
     }
-    let (of_source, mut of_target) = (read_columns(source).await?, read_columns(target).await?);
+    let of_source = read_columns(source).await?;
+    let mut of_target = read_columns(target).await?;
     // The schema copy also creates the columns that the source excludes, and they stay NULL.
     let originals: BTreeMap<_, _> =
         selected.iter().map(|pair| (folded(&pair.copy), &pair.table.name)).collect();
@@ -89,7 +90,8 @@ pub(super) async fn compare(
 
 /// Returns true if a column has a value other than NULL, or `None` if it cannot be read.
 async fn has_value(database: &mut Database, table: &TableName, column: &str) -> Option<bool> {
-    let (table, column) = (table.quoted(database.engine), database.engine.quoted(column));
+    let table = table.quoted(database.engine);
+    let column = database.engine.quoted(column);
     let sql = format!("SELECT 1 FROM {table} WHERE NOT ({column} IS NULL) LIMIT 1");
     database.rows(&sql).await.ok().map(|rows| !rows.is_empty())
 }
@@ -179,11 +181,13 @@ mod tests {
 
     #[test]
     fn a_name_is_missing_if_it_is_sent_and_the_copy_lacks_it() {
-        let (tables, source) = ([table("a"), table("b")], columns("a", "ID card"));
+        let tables = [table("a"), table("b")];
+        let source = columns("a", "ID card");
         let found = |target: &Columns, configs: [&Value; 2]| {
             missing(&pairs(&tables), &source, target, configs).unwrap().join(", ")
         };
-        let (copy, all) = (columns("a", "id"), json!({}));
+        let copy = columns("a", "id");
+        let all = json!({});
         let excluded = json!({ "column.exclude.list": r"s\.a\.card" });
         let included = json!({ "column.include.list": r"s\.a\.id" });
         assert_eq!(found(&copy, [&all, &all]), "column s.a.card, table s.b");

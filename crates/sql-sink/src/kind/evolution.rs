@@ -107,7 +107,9 @@ mod tests {
 
     #[test]
     fn only_new_connectors_get_the_settings_and_they_stay_consistent() {
-        let (plain, follow, basic) = (json!({}), json!({ KEY: FOLLOW }), json!({ KEY: "basic" }));
+        let plain = json!({});
+        let follow = json!({ KEY: FOLLOW });
+        let basic = json!({ KEY: "basic" });
         let by_id = json!({ FOLLOW_IDS_KEY: "true" });
         for (source, sink, [is_source_new, is_sink_new, is_supported], sets_sink, expected) in [
             (&plain, &plain, [true, true, true], true, Some(true)),

@@ -23,7 +23,8 @@ pub(super) async fn check(
     if existing.is_empty() {
         return Ok(None);
     }
-    let (originals, mut twins) = (read_columns(source).await?, Vec::new());
+    let originals = read_columns(source).await?;
+    let mut twins = Vec::new();
     for Listed { name, .. } in tables {
         let copy = names.of(name);
         let lower =

@@ -264,7 +264,8 @@ async fn mysql_features(
     target: &mut Database,
     tables: &BTreeSet<&TableName>,
 ) -> Result<Vec<Vec<String>>, CommandError> {
-    let (engine, mut features) = (target.engine, Vec::new());
+    let engine = target.engine;
+    let mut features = Vec::new();
     let folds_case = target.value("SELECT @@lower_case_table_names").await? != "0";
     let folded = |name: &str| if folds_case { name.to_lowercase() } else { name.to_owned() };
     let grants = Grants::read(target, folds_case).await?;

@@ -158,7 +158,8 @@ impl SqlTarget {
     }
 
     fn config(&self, draft: &Draft) -> Result<Value, CommandError> {
-        let (name, stored) = (&draft.sink, draft.stored_sink.as_ref());
+        let name = &draft.sink;
+        let stored = draft.stored_sink.as_ref();
         let keys = [
             ("name", name.as_str()),
             ("connector.class", "SqlSink"),

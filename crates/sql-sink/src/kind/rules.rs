@@ -40,7 +40,8 @@ pub(super) async fn store(
     let engine = reader.engine;
     // An empty record counts as none, which is safer than an outdated one.
     let record = if engine == Engine::MySql && record.len() > MYSQL_BYTES { "" } else { record };
-    let (name, text) = (engine.literal(sink), engine.literal(record));
+    let name = engine.literal(sink);
+    let text = engine.literal(record);
     let sql = format!("SELECT topic_id FROM {OFFSETS} WHERE connector = {name}");
     if !is_owner(trail_id, &reader.rows(&sql).await?.concat()) {
         return Ok(false);

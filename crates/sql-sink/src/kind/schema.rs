@@ -118,7 +118,8 @@ impl Request<'_> {
         let [host, port, _] = source.place();
         let [own_host, own_port] = [("database.hostname", host), ("database.port", port)]
             .map(|(key, usual)| self.config[key].as_str().unwrap_or(usual));
-        let (old, new) = (format!("@{host}:{port}/"), format!("@{own_host}:{own_port}/"));
+        let old = format!("@{host}:{port}/");
+        let new = format!("@{own_host}:{own_port}/");
         sink[SOURCE_URL] = source.url(true).replacen(&old, &new, 1).into();
         let password = self
             .given

@@ -77,7 +77,8 @@ pub(super) async fn forget_at(sink: &str, address: &Address) -> Result<(), Comma
         (SNAPSHOT_KEYS, vec![SnapshotKeys::discard_all(sink)]),
         (TABLES, statements::removal(reader.engine, &name).to_vec()),
     ];
-    let (mut existing, mut is_used) = (Vec::new(), false);
+    let mut existing = Vec::new();
+    let mut is_used = false;
     for (table, removal) in deletions {
         if has_table(&mut reader, table).await? {
             for statement in removal {

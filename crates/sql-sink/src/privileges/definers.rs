@@ -65,7 +65,8 @@ pub(super) async fn compare(
     collation: &str,
     plan: &mut Plan,
 ) -> Result<(), Error> {
-    let (originals, copies) = (read(source).await?, read(target).await?);
+    let originals = read(source).await?;
+    let copies = read(target).await?;
     let login = Account::parse(&source.value("SELECT CURRENT_USER()").await?);
     let user = Account::parse(&target.value("SELECT CURRENT_USER()").await?);
     let may_choose = target.rows("SHOW GRANTS").await?.concat().iter().any(|line| {
@@ -95,7 +96,8 @@ pub(super) async fn compare(
             }
         }
         let Some(copy) = group.iter().find(|copy| wanted(copy) != copy.definer) else { continue };
-        let (definer, actual) = (wanted(copy), &copy.definer);
+        let definer = wanted(copy);
+        let actual = &copy.definer;
         // The rights of one administrator replace those of another.
         let is_minor = definer.is_built_in() || definer == login;
         let mut fix = Fix::manual(

@@ -311,11 +311,13 @@ async fn compare_settings(
         ("collation_database", collation),
     ] {
         let sql = format!("SELECT {expression}");
-        let (wanted, actual) = (source.value(&sql).await?, target.value(&sql).await?);
+        let wanted = source.value(&sql).await?;
+        let actual = target.value(&sql).await?;
         if wanted == actual {
             continue;
         }
-        let (label, quoted) = (format!("setting {name}"), ENGINE.quoted(&wanted));
+        let label = format!("setting {name}");
+        let quoted = ENGINE.quoted(&wanted);
         let what = format!("is '{wanted}' in the source, and '{actual}' in the target");
         let known = "SELECT * FROM information_schema.collation_character_set_applicability";
         if expression == collation && target.rows(known).await?.concat().contains(&wanted) {
@@ -395,8 +397,8 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
         if is_administrator || !wanted.contains_key(role) {
             continue;
         }
-        let (is_more_open, [to, of]) =
-            (!members.contains(pair), [member, role].map(Account::quoted));
+        let is_more_open = !members.contains(pair);
+        let [to, of] = [member, role].map(Account::quoted);
         let (side, sql) = match is_more_open {
             true => ("target", format!("REVOKE {of} FROM {to};")),
             false => ("source", format!("GRANT {of} TO {to};")),
@@ -448,7 +450,8 @@ fn grant_fixes(
     account: &Account,
     wanted: Option<&Grants>,
 ) -> Vec<Fix> {
-    let (actual, mut fixes) = (target.grants.get(account), Vec::new());
+    let actual = target.grants.get(account);
+    let mut fixes = Vec::new();
     let levels: BTreeSet<_> = wanted.into_iter().chain(actual).flat_map(Grants::keys).collect();
     for level in levels {
         let is_copy = |name: &String| {
@@ -475,7 +478,8 @@ fn grant_fixes(
             [wanted, actual].map(|it| it.and_then(|it| it.get(level)).cloned().unwrap_or_default());
         let [missing, surplus] =
             [&own - &other, &other - &own].map(|it| Vec::from_iter(it).join(", "));
-        let (name, grantee) = (format!("privileges of {account} on {label}"), account.quoted());
+        let name = format!("privileges of {account} on {label}");
+        let grantee = account.quoted();
         if !missing.is_empty() {
             let sql = format!("GRANT {missing} ON {} TO {grantee};", subject(own_pattern));
             let what = format!("differ: only the source grants {missing}");

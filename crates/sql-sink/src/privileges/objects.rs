@@ -125,7 +125,8 @@ fn translated(roles: &Roles<'_>, grants: &[Grant], [owner, present]: [&str; 2]) 
     let mapped = |name: &str| if name == owner { present } else { roles.mapped(name) }.to_owned();
     let mut result = Vec::new();
     for grant in grants {
-        let (grantee, grantor) = (mapped(&grant.grantee), mapped(&grant.grantor));
+        let grantee = mapped(&grant.grantee);
+        let grantor = mapped(&grant.grantor);
         if !roles.exists(&grantee) || grant.privilege == "MAINTAIN" && !roles.target.has_maintain {
             continue;
         }
@@ -221,7 +222,8 @@ impl Pair<'_> {
 
     /// Returns the wanted grants, each after the one that entitles its grantor.
     fn in_order(&self) -> Vec<&Grant> {
-        let (mut done, mut waiting) = (Vec::<&Grant>::new(), Vec::from_iter(&self.wanted));
+        let mut done = Vec::<&Grant>::new();
+        let mut waiting = Vec::from_iter(&self.wanted);
         while !waiting.is_empty() {
             let is_ready = |grant: &&Grant| {
                 let entitles = |it: &&Grant| {
@@ -239,7 +241,8 @@ impl Pair<'_> {
 
     pub(super) fn owner(&self, roles: &Roles<'_>) -> Option<Fix> {
         let [object, copy] = self.objects?;
-        let (wanted, user) = (roles.mapped(&object.owner), &roles.target.user);
+        let wanted = roles.mapped(&object.owner);
+        let user = &roles.target.user;
         // A column's sequence follows its table, and a missing role has its own difference.
         let stays = object.keeps_owner || !copy.numbered_column.is_empty() || !roles.exists(wanted);
         if stays || wanted == copy.owner {

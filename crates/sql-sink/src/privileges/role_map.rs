@@ -81,7 +81,9 @@ impl RoleMap {
     }
 
     fn in_policy(&self, policy: &str) -> String {
-        let (mut result, mut rest, mut is_role) = (String::new(), policy, false);
+        let mut result = String::new();
+        let mut rest = policy;
+        let mut is_role = false;
         loop {
             let mut is_quoted = false;
             let end = rest.find(|letter| {

@@ -68,7 +68,8 @@ impl<'a> Roles<'a> {
 
     pub(super) fn involved(&self, scope: &Scope) -> Involved<'a> {
         let source = self.source;
-        let (mut all, mut owners) = (BTreeSet::new(), BTreeSet::new());
+        let mut all = BTreeSet::new();
+        let mut owners = BTreeSet::new();
         for object in source.objects.iter().filter(|object| object.is_copied(scope)) {
             owners.extend((!object.keeps_owner).then_some(object.owner.as_str()));
             let grantees = object.grants.iter().map(|grant| grant.grantee.as_str());
@@ -121,7 +122,8 @@ impl<'a> Roles<'a> {
 
     /// Returns the differences of the roles, and then those of their memberships.
     pub(super) fn fixes(&self, involved: &Involved<'_>) -> Vec<Fix> {
-        let (mut fixes, mut wanted) = (Vec::<Fix>::new(), BTreeSet::new());
+        let mut fixes = Vec::<Fix>::new();
+        let mut wanted = BTreeSet::new();
         let is_relevant = |group: &&String| {
             involved.all.contains(group.as_str()) || ALL_DATA.contains(&group.as_str())
         };

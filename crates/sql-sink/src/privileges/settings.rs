@@ -99,7 +99,8 @@ fn normalized(value: &str) -> String {
 }
 
 fn fix(roles: &Roles<'_>, scope: &Scope, key: Key<'_>, values: [Option<&str>; 2]) -> Fix {
-    let (Key { role, name }, [wanted, actual]) = (key, values);
+    let Key { role, name } = key;
+    let [wanted, actual] = values;
     let target = roles.target;
     let database = ENGINE.quoted(&target.name);
     let (label, alter) = match role {

@@ -64,7 +64,8 @@ impl ParentChange {
     /// `changes_key` is true if the event is the delete half of a primary key change on a per-table
     /// topic.
     pub(super) fn of(event: &Event, changes_key: bool) -> Option<Box<Self>> {
-        let (shape, cascades) = (&event.shape, event.shape.cascades.as_ref()?);
+        let shape = &event.shape;
+        let cascades = event.shape.cascades.as_ref()?;
         let old = event.before.as_ref()?;
         let new = match event.operation {
             Operation::Delete if changes_key => Some(&vec![Cell::Null; old.len()]),
@@ -82,7 +83,8 @@ impl ParentChange {
         let kept =
             |(new, old): (&Cell, &Cell)| if *new == Cell::Missing { old } else { new }.clone();
         let new = new.map(|new| new.iter().zip(old).map(kept).collect());
-        let (cascades, old) = (Arc::clone(cascades), old.clone());
+        let cascades = Arc::clone(cascades);
+        let old = old.clone();
         Some(Box::new(Self { cascades, acting, old, new, is_trail: event.is_trail }))
     }
 }

@@ -164,7 +164,8 @@ impl ConnectReader {
         let old_key = if after.is_some() { &[][..] } else { &key };
         let before = before.map(|row| cells(&shape, row.iter().chain(old_key), placeholder));
         let after = after.map(|row| cells(&shape, row.iter().chain(&key), placeholder));
-        let (before, after) = (before.transpose()?, after.transpose()?);
+        let before = before.transpose()?;
+        let after = after.transpose()?;
         let coordinates = if settings.key_mode == KeyMode::Kafka { COORDINATES.len() } else { 0 };
         let is_partial = after
             .as_ref()

@@ -187,8 +187,10 @@ fn integer_text(name: &str, number: i64, is_moment: bool) -> Option<String> {
 }
 
 fn clock(nanos: i128) -> String {
-    let (sign, nanos) = (if nanos < 0 { "-" } else { "" }, nanos.unsigned_abs());
-    let (seconds, fraction) = (nanos / 1_000_000_000, nanos % 1_000_000_000);
+    let sign = if nanos < 0 { "-" } else { "" };
+    let nanos = nanos.unsigned_abs();
+    let seconds = nanos / 1_000_000_000;
+    let fraction = nanos % 1_000_000_000;
     let fraction = format!(".{fraction:09}");
     let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
     format!("{sign}{:02}:{:02}:{:02}{fraction}", seconds / 3600, seconds / 60 % 60, seconds % 60)
@@ -211,7 +213,8 @@ fn timestamp(nanos: i128, has_time: bool) -> Option<String> {
 /// point.
 fn plain(decimal: &Decimal) -> Option<String> {
     let scale = Some(decimal.scale).filter(|scale| (-MAX_SCALE..=MAX_SCALE).contains(scale))?;
-    let (text, places) = (decimal.unscaled.to_string(), scale.unsigned_abs() as usize);
+    let text = decimal.unscaled.to_string();
+    let places = scale.unsigned_abs() as usize;
     if scale <= 0 {
         return Some(text + &"0".repeat(places));
     }

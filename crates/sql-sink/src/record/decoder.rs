@@ -94,7 +94,8 @@ impl Decoder {
             matched => matched,
         };
         let Some(event) = event else { return Ok(Decoded::default()) };
-        let (shape, is_trail) = (Arc::clone(&event.shape), event.is_trail);
+        let shape = Arc::clone(&event.shape);
+        let is_trail = event.is_trail;
         let is_partial = event.is_partial && settings.write_mode != WriteMode::History;
         let is_delete = event.operation == Operation::Delete;
         let has_row = event.before.is_some() || event.after.is_some();

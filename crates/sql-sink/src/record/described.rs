@@ -34,7 +34,8 @@ impl Described<'_> {
     /// Returns a `Shape` without columns, for a record whose source table has no description in the
     /// schema topic.
     pub(super) fn bare_shape(&self) -> Result<Arc<Shape>> {
-        let (source, provenance) = (self.source.clone(), self.provenance.clone());
+        let source = self.source.clone();
+        let provenance = self.provenance.clone();
         Shape::new(self.settings, self.topic, Fields { source, provenance, ..Fields::default() })
     }
 
@@ -142,7 +143,8 @@ impl Described<'_> {
     fn fields(&self, description: &TableDescription) -> Result<Fields> {
         let Self { settings, source, provenance, generation, is_trail, .. } = self;
         let origin = source.connector.as_deref().and_then(dialect_of);
-        let (source, provenance) = (source.clone(), provenance.clone());
+        let source = source.clone();
+        let provenance = provenance.clone();
         let mut fields = Fields { source, provenance, is_described: true, ..Fields::default() };
         for column in &description.columns {
             let is_boolean = settings.rules.tinyint_as_boolean

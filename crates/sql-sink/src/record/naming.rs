@@ -53,7 +53,8 @@ impl SourceNames {
     /// Returns a clone in which the table and its schema or database are replaced by those in the
     /// dotted name `qualified`.
     pub(super) fn with_table(&self, qualified: &str) -> Self {
-        let (mut names, mut parts) = (self.clone(), name_parts(qualified));
+        let mut names = self.clone();
+        let mut parts = name_parts(qualified);
         names.table = parts.pop();
         let has_schemas = names.schema.as_ref().is_some_and(|schema| !schema.is_empty());
         let qualifier = if has_schemas { &mut names.schema } else { &mut names.db };
@@ -90,7 +91,9 @@ enum Piece {
 
 impl NameFormat {
     pub(crate) fn parse(format: &str) -> Result<Self, String> {
-        let (mut parts, mut part, mut rest) = (Vec::new(), Vec::new(), format.trim());
+        let mut parts = Vec::new();
+        let mut part = Vec::new();
+        let mut rest = format.trim();
         while let Some(letter) = rest.chars().next() {
             if let Some(inside) = rest.strip_prefix("${") {
                 let (name, tail) = inside.split_once('}').ok_or("has a ${ without a }")?;
@@ -154,7 +157,8 @@ mod tests {
     use super::*;
 
     fn named(format: &str, engine: Engine, schema: &str) -> String {
-        let (schema, table) = (Some(schema.to_owned()), Some("a.b".to_owned()));
+        let schema = Some(schema.to_owned());
+        let table = Some("a.b".to_owned());
         let source = SourceNames { schema, table, ..SourceNames::default() };
         let name = NameFormat::parse(format).unwrap().apply(engine, "shop.x", &source);
         name.map_or_else(str::to_owned, |name| name.to_string())

@@ -75,8 +75,8 @@ impl Patterns {
         if at > 0 {
             self.recent[..=at].rotate_right(1);
         }
-        let (Pattern { text, shape, operation, is_trail, .. }, value) =
-            (self.recent.first()?, record.value.as_deref()?);
+        let Pattern { text, shape, operation, is_trail, .. } = self.recent.first()?;
+        let value = record.value.as_deref()?;
         let mut input = JsonScanner(str::from_utf8(&value[..value.len() - text.len()]).ok()?);
         let before = input.after(BEFORE, |input| input.nullable(|it| row(it, shape)))?;
         let after = input.after(AFTER, |input| input.nullable(|it| row(it, shape)))?;
@@ -172,7 +172,8 @@ const fn kind_of(byte: u8) -> u8 {
 /// byte that can replace it.
 fn variable_bytes(json: &[u8]) -> Vec<u8> {
     let mut variable = vec![0; json.len()];
-    let (mut at, mut last_string) = (0, &json[..0]);
+    let mut at = 0;
+    let mut last_string = &json[..0];
     while let Some(byte) = json.get(at) {
         at += 1;
         if *byte != b'"' {

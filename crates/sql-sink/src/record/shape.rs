@@ -179,7 +179,8 @@ impl Shape {
         if !self.key.is_empty() {
             self.key.push(self.columns.len());
         }
-        let (name, column_type) = (SOURCE_PARTITION.to_owned(), SqlType::Text(Some(128)).into());
+        let name = SOURCE_PARTITION.to_owned();
+        let column_type = SqlType::Text(Some(128)).into();
         self.columns.push(ShapeColumn { id: Some(name.clone()), name, column_type });
     }
 
@@ -217,7 +218,8 @@ impl Shape {
     /// Returns true if the tables of `self` and `other` are related, so that a schema change to one
     /// can affect how the other's records are written.
     pub(crate) fn is_related(&self, other: &Self) -> bool {
-        let (own, others) = (self.relatives(), other.relatives());
+        let own = self.relatives();
+        let others = other.relatives();
         let id = |shape: &Self| shape.identity.as_ref().map(|identity| identity.table_id.clone());
         let is_same = |a: &Self, b: &Self| a.table == b.table || id(a).is_some() && id(a) == id(b);
         let has_left =
@@ -281,7 +283,8 @@ pub(crate) fn target_table(
         Origin::MySql => (table.schema.clone(), None),
         _ => (Some(database.to_owned()), table.schema.clone()),
     };
-    let (name, table) = (Some(topic.to_owned()), Some(table.table.clone()));
+    let name = Some(topic.to_owned());
+    let table = Some(table.table.clone());
     let connector = (origin == Origin::Oracle).then(|| "oracle".to_owned());
     table_name(settings, topic, &SourceNames { connector, name, db, schema, table, pdb: None })
 }

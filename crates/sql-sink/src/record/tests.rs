@@ -171,7 +171,8 @@ fn as_values(original: LogRecord) -> Option<SinkRecord> {
             JsonConverter::new(JsonOptions { schemas_enable, ..JsonOptions::default() });
         converter.unwrap().to_connect(bytes).ok()
     };
-    let (key, value) = (read(original.key.as_deref())?, read(original.value.as_deref())?);
+    let key = read(original.key.as_deref())?;
+    let value = read(original.value.as_deref())?;
     Some(SinkRecord {
         topic: Arc::clone(&original.from.topic),
         original,

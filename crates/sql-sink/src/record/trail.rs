@@ -112,7 +112,8 @@ impl TrailReader {
             }
             Ok(Some(row))
         };
-        let (before, after) = (image(event.envelope.before)?, image(event.envelope.after)?);
+        let before = image(event.envelope.before)?;
+        let after = image(event.envelope.after)?;
         let mut read = Event {
             shape,
             operation: event.operation,

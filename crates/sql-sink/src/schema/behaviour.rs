@@ -110,9 +110,11 @@ impl Translator<'_> {
         let primary =
             Object { name: "pkey".to_owned(), columns: source.key.clone(), ..Object::default() };
         let index = |key: &Object| {
-            let (mut parts, mut ignores_case) = (Vec::new(), false);
+            let mut parts = Vec::new();
+            let mut ignores_case = false;
             for name in &key.columns {
-                let (own, copy) = (source.column(name)?, table.column(name)?);
+                let own = source.column(name)?;
+                let copy = table.column(name)?;
                 let kind = ColumnType::parse(engine.into(), &copy.declared).kind;
                 let is_caseless = is_citext(own)
                     || self.is_mysql_to_postgres()

@@ -132,7 +132,8 @@ impl Editor<'_> {
                 Change { effect, ..clause("definition of column", format!("MODIFY {text}")) };
             return if text == old.definition(engine) { Vec::new() } else { vec![change] };
         }
-        let (name, mut changes) = (engine.quoted(&old.name), Vec::new());
+        let name = engine.quoted(&old.name);
+        let mut changes = Vec::new();
         let alter = |kind: &str, text: &str| clause(kind, format!("ALTER {name} {text}"));
         let is_retyped = !new.has_type_of(old);
         if !old.identity.is_empty() && new.identity.is_empty() {
@@ -215,7 +216,8 @@ impl Editor<'_> {
 
     pub(super) fn add_object(&self, object: &Object) -> Change {
         let Object { kind, name, definition, .. } = object;
-        let (engine, noun) = (self.target.engine, kind.noun());
+        let engine = self.target.engine;
+        let noun = kind.noun();
         let quoted = engine.quoted(name);
         match engine {
             Engine::MySql => self.clause(noun, name, format!("ADD {definition}")),
@@ -232,7 +234,8 @@ impl Editor<'_> {
     }
 
     pub(super) fn drop_object(&self, object: &Object) -> Change {
-        let (engine, Object { kind, name, .. }) = (self.target.engine, object);
+        let engine = self.target.engine;
+        let Object { kind, name, .. } = object;
         let what = match (engine, kind) {
             (Engine::Postgres, _) if !object.is_constraint => {
                 let index = TableName { table: name.clone(), ..self.table.name.clone() };
@@ -356,7 +359,8 @@ impl Comparison<'_> {
     /// Returns the statement that puts the primary key's columns into the source's order. It differs
     /// after a change of the key, and in a table that was created without the source's catalog.
     pub(super) fn key_order(&self) -> Option<Change> {
-        let (Editor { target, table }, key) = (self.editor, &self.wanted.key);
+        let Editor { target, table } = self.editor;
+        let key = &self.wanted.key;
         if table.key == *key || BTreeSet::from_iter(&table.key) != BTreeSet::from_iter(key) {
             return None;
         }
@@ -375,7 +379,8 @@ impl Comparison<'_> {
     /// constraints, defaults and generation expressions.
     pub(super) fn columns(&self) -> Vec<Change> {
         let Self { editor, wanted, created, .. } = self;
-        let (mut changes, mut generated) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut generated = Vec::new();
         for new in &wanted.columns {
             let old = editor.table.column(&new.name);
             let Some(old) = old.filter(|old| new.generated.is_empty() || !old.generated.is_empty())
@@ -455,7 +460,8 @@ impl Comparison<'_> {
     /// The caller stores this record before it runs the DDL. Otherwise, after a crash, the new
     /// objects would look as if the user had created them.
     pub(super) fn claimed(&self) -> Created {
-        let (table, mut created) = (self.editor.table, self.created.clone());
+        let table = self.editor.table;
+        let mut created = self.created.clone();
         created.objects.retain(|key, _| table.object(key).is_some());
         created.defaults.retain(|name, _| table.column(name).is_some());
         created.generated.retain(|name, _| {

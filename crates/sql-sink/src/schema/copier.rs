@@ -169,7 +169,8 @@ impl Copier {
 
     async fn source(&self, names: &[TableName]) -> Result<Source> {
         if let Some(definitions) = &self.definitions {
-            let (target, keeps_case) = (self.settings.engine(), self.settings.keeps_case);
+            let target = self.settings.engine();
+            let keeps_case = self.settings.keeps_case;
             return Ok(Converter { definitions, target, keeps_case }.convert());
         }
         let mut session = self.source_session().await?;
@@ -217,8 +218,8 @@ impl Copier {
                     source.catalog.tables.iter().filter(|table| target.table(&table.name).is_none())
                 {
                     let created = Created { source: table.name.clone(), ..Created::default() };
-                    let (editor, wanted) =
-                        (Editor { target: &target, table }, translator.wanted(table, table).table);
+                    let editor = Editor { target: &target, table };
+                    let wanted = translator.wanted(table, table).table;
                     script.tables.push(
                         Comparison { editor, wanted: &wanted, created: &created, delivered: &[] }
                             .claimed(),

@@ -104,9 +104,11 @@ impl Planner<'_> {
     }
 
     fn of_column(&self, table: &Name, column: &str, counter: Counter) -> Option<String> {
-        let (engine, table) = (self.target.engine, self.target.table(self.names.get(table)?)?);
+        let engine = self.target.engine;
+        let table = self.target.table(self.names.get(table)?)?;
         let column = named(table.columns.iter(), column, |own| &own.name)?;
-        let (name, next) = (engine.qualified(&table.name), counter.next.unwrap_or(1).max(1));
+        let name = engine.qualified(&table.name);
+        let next = counter.next.unwrap_or(1).max(1);
         // A row can have a value beyond the counter, if an application has supplied one.
         column.has_counter().then(|| match engine {
             // MySQL raises this number above the column's highest value.

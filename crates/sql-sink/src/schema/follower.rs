@@ -322,7 +322,8 @@ impl Follower {
     }
 
     fn note_failure(&mut self, settings: &Settings, error: &SinkError) {
-        let (connector, what) = (&settings.connector, &error.what);
+        let connector = &settings.connector;
+        let what = &error.what;
         tracing::warn!(connector, error = what, "the target's schema cannot follow the source's");
         self.is_refused = error.code == code::LOGIN;
         self.failures = self.failures.saturating_add(1);
@@ -349,7 +350,8 @@ impl Follower {
     }
 
     async fn apply(&mut self, runner: &mut Runner<'_>, occasion: Occasion) -> Result<()> {
-        let (settings, started) = (runner.settings, Instant::now());
+        let settings = runner.settings;
+        let started = Instant::now();
         let mut managed = runner.store().managed().await?;
         let mut prepared = runner.prepared_roots(&managed).await?;
         prepared.retain(|name| !self.departed.contains(&name.to_string()));
@@ -452,7 +454,8 @@ async fn read_source(
         let what = "no Oracle or SQL Server connector of this server writes the sink's topic";
         stop(code::TABLE, what, "create that connector, or set schema.copy=none")
     })?;
-    let (target, keeps_case) = (settings.engine(), settings.keeps_case);
+    let target = settings.engine();
+    let keeps_case = settings.keeps_case;
     Ok(Converter { definitions, target, keeps_case }.convert().catalog)
 }
 

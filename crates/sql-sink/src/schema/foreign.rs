@@ -231,7 +231,8 @@ mod tests {
         let columns =
             [("ID", Delivery::Values), ("CARD", Delivery::Masked), ("PIN", Delivery::Excluded)];
         table.columns = columns.map(column).into();
-        let (mut index, mut key) = (Index::default(), ForeignKey::default());
+        let mut index = Index::default();
+        let mut key = ForeignKey::default();
         (index.is_unique, index.columns) = (true, vec!["CARD".to_owned()]);
         (key.is_deferred, key.columns) = (true, vec!["ID".to_owned()]);
         (table.indexes, table.foreign_keys) = (vec![index], vec![key]);
@@ -287,7 +288,8 @@ mod tests {
         let mut definitions = definitions();
         definitions.tables.push(definitions.tables[0].clone());
         definitions.tables[1].name.container = Some("PDB2".to_owned());
-        let (definitions, target) = (&definitions, Engine::Postgres);
+        let definitions = &definitions;
+        let target = Engine::Postgres;
         let source = Converter { definitions, target, keeps_case: true }.convert();
         assert_eq!((source.catalog.tables.len(), source.others.len()), (0, 2));
     }

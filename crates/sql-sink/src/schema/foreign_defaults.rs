@@ -152,7 +152,8 @@ mod tests {
 
     #[test]
     fn a_default_names_a_sequence_in_either_syntax() {
-        let (mut sequence, table) = (Sequence::default(), Name::new(None, "Shop", "t"));
+        let mut sequence = Sequence::default();
+        let table = Name::new(None, "Shop", "t");
         sequence.name = Name::new(None, "Shop", "ids");
         let sequences = [sequence];
         for (default, expected) in [

@@ -141,7 +141,8 @@ fn replacement(actual: &Prerequisite, wanted: &Prerequisite, tables: &[&Table]) 
     for table in tables {
         let mut clauses = Vec::new();
         for column in columns_of(table, &name) {
-            let (quoted, declared) = (ENGINE.quoted(&column.name), &column.declared);
+            let quoted = ENGINE.quoted(&column.name);
+            let declared = &column.declared;
             clauses.push(format!("ALTER {quoted} DROP DEFAULT"));
             clauses
                 .push(format!("ALTER {quoted} TYPE {declared} USING {quoted}::text::{declared}"));

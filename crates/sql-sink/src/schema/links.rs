@@ -23,7 +23,8 @@ pub(super) struct Links<'a> {
 impl<'a> Links<'a> {
     /// Follows the foreign keys between the tables of `source`.
     pub(super) fn new(source: &'a Catalog) -> Self {
-        let (mut widths, mut pairs) = (BTreeMap::new(), Vec::new());
+        let mut widths = BTreeMap::new();
+        let mut pairs = Vec::new();
         for child in &source.tables {
             for key in child.objects.iter().filter(|object| object.kind == ObjectKind::ForeignKey) {
                 let Some(parent) = source.table(&key.parent) else { continue };

@@ -165,7 +165,8 @@ fn mysql_parts(
 ) -> Option<Vec<Part>> {
     let part = |name: &String| {
         let column = table.column(name).filter(|column| column.declared != "json")?;
-        let (name, own) = (Engine::MySql.quoted(name), source.column(name)?);
+        let own = source.column(name)?;
+        let name = Engine::MySql.quoted(name);
         if !is_large(column) {
             return Some(Part { name, bytes: index_bytes(Dialect::MySql, column), length: None });
         }
@@ -205,7 +206,8 @@ impl Translator<'_> {
         object: &Object,
         table: &Table,
     ) -> Result<Object, Reason> {
-        let (engine, kind) = (self.target.engine, object.kind);
+        let engine = self.target.engine;
+        let kind = object.kind;
         let is_suitable = (kind == ObjectKind::Index || self.is_mirror())
             && (self.is_same_engine() || !object.columns.is_empty())
             && !(self.has_column_rules && self.needs_hidden_column(source, object, table));

@@ -53,8 +53,8 @@ impl<'a> Obstacles<'a> {
         settings: &'a Settings,
         name: &TableName,
     ) -> Result<Option<Self>> {
-        let (mut store, level) =
-            (Store { target, connector: &settings.connector }, settings.schema_copy.level);
+        let mut store = Store { target, connector: &settings.connector };
+        let level = settings.schema_copy.level;
         if level == Level::None {
             return Ok(None);
         }
@@ -247,7 +247,8 @@ impl<'a> Obstacles<'a> {
         if self.level != Level::Full {
             return Ok(Vec::new());
         }
-        let (engine, name) = (self.catalog.engine, &self.table.name);
+        let engine = self.catalog.engine;
+        let name = &self.table.name;
         let sql = match engine {
             Engine::Postgres => format!(
                 "SELECT conname, format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
@@ -262,7 +263,8 @@ impl<'a> Obstacles<'a> {
                 literal(&name.table)
             ),
         };
-        let (rows, managed) = (self.store.target.query(&sql).await?, self.store.managed().await?);
+        let rows = self.store.target.query(&sql).await?;
+        let managed = self.store.managed().await?;
         let own = |row: Vec<String>| {
             let [name, sql] = <[String; 2]>::try_from(row).ok()?;
             let key = Object { kind: ObjectKind::ForeignKey, name, ..Object::default() }.key();

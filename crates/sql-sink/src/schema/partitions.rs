@@ -169,7 +169,8 @@ impl<'a> Layout<'a> {
     /// Returns the statement that replaces the outdated partitions with the missing ones, and moves
     /// their rows and those of the default partitions.
     fn rearrangement(&self) -> String {
-        let (root, oid) = (Engine::Postgres.qualified(&self.actual.name), oid(&self.actual.name));
+        let root = Engine::Postgres.qualified(&self.actual.name);
+        let oid = oid(&self.actual.name);
         let is_emptied = |own: &&Partition| {
             self.outdated.contains(own)
                 || own.is_default && self.missing.iter().any(|new| new.parent == own.parent)

@@ -61,8 +61,8 @@ impl<'a> Translator<'a> {
         names: &'a BTreeMap<TableName, TableName>,
         has_column_rules: bool,
     ) -> Self {
-        let (mut relocation, is_full) =
-            (Relocation::new(source, target, names), settings.schema_copy.level == Level::Full);
+        let mut relocation = Relocation::new(source, target, names);
+        let is_full = settings.schema_copy.level == Level::Full;
         // Such a source's records can lack columns even without rules.
         let has_column_rules = has_column_rules
             || source.foreign.is_some()
@@ -188,7 +188,8 @@ pub(super) async fn reconcile(
     let mut target = target_catalog(settings, &mut Reader::Separate(session)).await?;
     let names =
         managed.iter().map(|table| (table.source.clone(), target.full_name(&table.name))).collect();
-    let (mut outcome, mut read_at) = (Outcome::default(), None);
+    let mut outcome = Outcome::default();
+    let mut read_at = None;
     let steps = [Step::Loosen, Step::Key, Step::Columns, Step::Indexes, Step::ForeignKeys];
     for step in steps.into_iter().filter(|step| scope.tightens || *step == Step::Loosen) {
         if read_at.replace(runner.successes) != Some(runner.successes) {

@@ -177,7 +177,8 @@ impl<'a> Runner<'a> {
     /// until a round makes no progress.
     pub(super) async fn create_all(&mut self, mut changes: Vec<Change>) -> Result<()> {
         loop {
-            let (mut failed, mut has_progress) = (Vec::new(), false);
+            let mut failed = Vec::new();
+            let mut has_progress = false;
             for change in changes {
                 match self.attempt(&change.sql(), change.sql_mode.as_deref()).await? {
                     Some(error) if is_duplicate(&change, &error) => {}

@@ -35,8 +35,11 @@ impl Script {
     /// Plans the creation of the tables that the target lacks. If `links` is true, foreign keys are
     /// created after the initial snapshot instead of at the cut-over.
     pub(super) fn of_tables(translator: &Translator<'_>, others: &[Other], links: bool) -> Self {
-        let (target, mut script) = (translator.target, Self::default());
-        let (mut tables, mut all_wanted, mut foreign_keys) = (Vec::new(), Vec::new(), Vec::new());
+        let target = translator.target;
+        let mut script = Self::default();
+        let mut tables = Vec::new();
+        let mut all_wanted = Vec::new();
+        let mut foreign_keys = Vec::new();
         for source in &translator.source.tables {
             let Some(name) =
                 translator.names.get(&source.name).filter(|name| target.table(name).is_none())

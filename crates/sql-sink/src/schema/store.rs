@@ -142,7 +142,8 @@ impl Store<'_> {
     pub(super) async fn set_ledger(&mut self, ledger: &Ledger) -> Result<()> {
         let json = serde_json::to_string(ledger).unwrap_or_default();
         let stored = self.rows(&format!("LIKE '{LEDGER}%'")).await?.len();
-        let (mut rest, mut number) = (json.as_str(), 0);
+        let mut rest = json.as_str();
+        let mut number = 0;
         self.target.execute("BEGIN").await?;
         while !rest.is_empty() || number < stored {
             let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
@@ -171,7 +172,8 @@ impl Store<'_> {
         recorded: &TableName,
     ) -> Result<()> {
         let Some(created) = self.created(root).await? else { return Ok(()) };
-        let (source, target) = (table.clone(), table.clone());
+        let source = table.clone();
+        let target = table.clone();
         self.set_created(recorded, &Created { source, target, ..created }).await
     }
 
@@ -267,7 +269,8 @@ impl Store<'_> {
             else {
                 continue;
             };
-            let (source, name) = (created.source.clone(), created.target.clone());
+            let source = created.source.clone();
+            let name = created.target.clone();
             managed.push(Managed {
                 source,
                 name,

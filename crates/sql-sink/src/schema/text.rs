@@ -7,8 +7,11 @@ use crate::types::Engine;
 /// Splits MySQL DDL text at each separator that is outside quotes and parentheses. Empty parts are
 /// omitted.
 pub(super) fn split(text: &str, is_separator: impl Fn(char) -> bool) -> Vec<&str> {
-    let (mut parts, mut start, mut depth) = (Vec::new(), 0, 0_u32);
-    let (mut quote, mut is_escaped) = (None, false);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut depth = 0_u32;
+    let mut quote = None;
+    let mut is_escaped = false;
     for (at, letter) in text.char_indices() {
         match (quote, letter) {
             _ if is_escaped => is_escaped = false,
@@ -82,7 +85,8 @@ pub(super) fn mentions(text: &str, name: &str) -> bool {
 
 /// Replaces the name `from` with `to` in SQL text, except where `from` is part of a longer name.
 pub(super) fn replace_name(text: &str, from: &str, to: &str) -> String {
-    let (mut result, mut done) = (String::new(), 0);
+    let mut result = String::new();
+    let mut done = 0;
     for at in positions(text, from) {
         result.extend([&text[done..at], to]);
         done = at + from.len();

@@ -98,7 +98,8 @@ impl Translator<'_> {
     /// Predicts the definition of the target table that the sink will create from the change
     /// records of `source`.
     pub(super) fn predicted(&self, source: &Table, name: &TableName) -> Table {
-        let (from, to) = (self.source.engine, self.target.engine);
+        let from = self.source.engine;
+        let to = self.target.engine;
         let names = [source.name.to_string()];
         let is_delivered = |column: &&Column| {
             (from == Engine::MySql || column.generated.is_empty())
@@ -169,8 +170,8 @@ impl Translator<'_> {
         actual: &Table,
         wanted: &mut Wanted,
     ) -> Option<Column> {
-        let (name, existing) =
-            (format!("{}.{}", table.name, source.name), actual.column(&source.name));
+        let name = format!("{}.{}", table.name, source.name);
+        let existing = actual.column(&source.name);
         let is_generated_already = existing.is_some_and(|column| !column.generated.is_empty());
         let may_generate = self.is_same_engine()
             && self.write_mode != WriteMode::History
@@ -284,7 +285,8 @@ impl Translator<'_> {
         actual: &Column,
         wanted: &mut Wanted,
     ) -> Column {
-        let (engine, mut column) = (self.target.engine, plain(self.target, actual));
+        let engine = self.target.engine;
+        let mut column = plain(self.target, actual);
         if !actual.is_custom {
             column.collation.clone_from(&actual.collation);
         }

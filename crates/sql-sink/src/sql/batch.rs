@@ -138,9 +138,10 @@ struct TableOrder {
 /// Groups row changes into steps, each of which can be applied with one kind of statement.
 /// Table-wide actions, such as a truncate, are ignored.
 pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>) -> Vec<Step<'a>> {
-    let (mut steps, hasher) = (Vec::<Step<'a>>::new(), RandomState::default());
-    let (mut tables, mut last_linked) =
-        (HashMap::<(&TableName, Option<&str>), TableOrder>::new(), 0);
+    let mut steps = Vec::<Step<'a>>::new();
+    let hasher = RandomState::default();
+    let mut tables = HashMap::<(&TableName, Option<&str>), TableOrder>::new();
+    let mut last_linked = 0;
     // The last step that wrote each key of a table, by the key's hash. A collision only adds an
     // unnecessary ordering constraint.
     let mut written = HashMap::<&TableName, HashMap<u64, usize>>::new();

@@ -38,7 +38,8 @@ impl ParentRows<'_> {
 impl ChildRows<'_> {
     /// Returns the statement that deletes the child rows of the parent rows `parents`.
     pub(crate) fn delete(&self, parents: &[KeyValues]) -> String {
-        let (rows, condition) = (self.table.rows(self.engine), self.live(&self.refer_to(parents)));
+        let rows = self.table.rows(self.engine);
+        let condition = self.live(&self.refer_to(parents));
         match self.is_soft {
             true => format!(
                 "UPDATE {rows} SET {} = TRUE{} WHERE {condition}",
@@ -56,7 +57,8 @@ impl ChildRows<'_> {
             let value = value.as_ref().map(|text| typed_literal(self.engine, column, text));
             format!("{} = {}", self.quoted(column), value.as_deref().unwrap_or("NULL"))
         });
-        let (rows, condition) = (self.table.rows(self.engine), self.live(&self.refer_to(parents)));
+        let rows = self.table.rows(self.engine);
+        let condition = self.live(&self.refer_to(parents));
         format!("UPDATE {rows} SET {assignments}{} WHERE {condition}", self.kept_times())
     }
 
@@ -100,7 +102,8 @@ impl ChildRows<'_> {
         });
         let present =
             join(wanted, "", |column| format!(" AND {} IS NOT NULL", self.quoted(column)));
-        let (rows, condition) = (self.table.rows(self.engine), self.live(&self.refer_to(parents)));
+        let rows = self.table.rows(self.engine);
+        let condition = self.live(&self.refer_to(parents));
         format!("SELECT DISTINCT {list} FROM {rows} WHERE {condition}{present} LIMIT {limit}")
     }
 
@@ -151,7 +154,8 @@ impl ChildRows<'_> {
                 });
                 format!("{left} = {right}")
             });
-            let (rows, equal) = (parent.table.rows(self.engine), self.live(&equal));
+            let rows = parent.table.rows(self.engine);
+            let equal = self.live(&equal);
             condition =
                 format!("{condition} AND NOT EXISTS (SELECT 1 FROM {rows} p WHERE {equal})");
         }

@@ -38,7 +38,8 @@ impl CopyIn {
 
     /// Returns the `COPY` for rows that a source has formatted. `columns` are quoted.
     pub(crate) fn direct(binding: &Binding, columns: &[String], is_binary: bool) -> Self {
-        let (columns, format) = (columns.join(", "), if is_binary { "binary" } else { "text" });
+        let columns = columns.join(", ");
+        let format = if is_binary { "binary" } else { "text" };
         let sql = format!("COPY {} ({columns}) FROM STDIN (FORMAT {format})", binding.name);
         // No change with a row has this action.
         Self { sql, action: discriminant(&Action::Gap), present: Vec::new(), listed: Vec::new() }

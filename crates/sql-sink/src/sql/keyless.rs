@@ -38,7 +38,8 @@ pub(crate) fn net_steps<'a>(
     }
     let written = binding.written().count();
     let is_whole = |row: &Row| present(row).count() == written;
-    let (mut effects, mut by_new_row) = (Vec::<Effect<'a>>::new(), HashMap::<_, Vec<_>>::new());
+    let mut effects = Vec::<Effect<'a>>::new();
+    let mut by_new_row = HashMap::<_, Vec<_>>::new();
     for (_, action) in changes {
         let (old, new) = match *action {
             Action::Insert(new) => (None, Some(new)),
@@ -94,7 +95,9 @@ pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Ste
             && step.unmatched().is_empty()
             && step.rows.first().is_some_and(keeps_identity)
     };
-    let (mut merged, mut last_linked, mut has_updates) = (Vec::<Step<'_>>::new(), None, false);
+    let mut merged = Vec::<Step<'_>>::new();
+    let mut last_linked = None;
+    let mut has_updates = false;
     for step in steps {
         if !step.binding.table.is_linked {
             merged.push(step);

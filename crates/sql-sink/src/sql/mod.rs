@@ -108,7 +108,8 @@ impl Dialect for Engine {
     }
 
     fn renaming(self, from: &TableName, to: &TableName) -> Vec<String> {
-        let (old, new) = (self.qualified(from), self.qualified(to));
+        let old = self.qualified(from);
+        let new = self.qualified(to);
         let renamed =
             |old: &str, name: &str| format!("ALTER TABLE {old} RENAME TO {}", self.quoted(name));
         match (self, &to.schema) {

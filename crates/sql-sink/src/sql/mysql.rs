@@ -161,7 +161,8 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
 /// unique index or under a case-insensitive collation. To protect such a row, the clause
 /// deliberately raises error 1242 with a subquery that returns two rows.
 fn on_duplicate(step: &Step<'_>) -> String {
-    let (key, quoted) = (&step.binding.shape.key, |at: usize| step.binding.quoted(at));
+    let key = &step.binding.shape.key;
+    let quoted = |at: usize| step.binding.quoted(at);
     let is_same = join(key, " AND ", |at| {
         format!("CAST({0} AS BINARY) = CAST(VALUES({0}) AS BINARY)", quoted(*at))
     });
@@ -181,8 +182,10 @@ fn update<'a>(
     moves: bool,
     inserts: bool,
 ) -> Vec<Statement<'a>> {
-    let (table, is_new) = (&step.binding.name, has_key(step, "", new));
-    let (mut statements, mut condition) = (Vec::new(), is_new.clone());
+    let table = &step.binding.name;
+    let is_new = has_key(step, "", new);
+    let mut statements = Vec::new();
+    let mut condition = is_new.clone();
     if moves {
         // After a replay or a soft delete, another row can have the new key.
         let [is_new, moved, is_old] =

@@ -36,7 +36,8 @@ fn stored(step: &Step<'_>, row: &Row, at: usize) -> String {
 /// Returns the condition that a row has exactly the values of `old`.
 fn equals(step: &Step<'_>, old: &Row) -> String {
     join(step.matched(), " AND ", |at| {
-        let (name, value) = (step.binding.quoted(at), stored(step, old, at));
+        let name = step.binding.quoted(at);
+        let value = stored(step, old, at);
         match step.binding.column(at).map(|column| column.kind) {
             Some(SqlType::Text(_)) => {
                 format!("CAST(CONVERT({name} USING utf8mb4) AS BINARY) <=> CAST({value} AS BINARY)")
@@ -50,7 +51,8 @@ fn equals(step: &Step<'_>, old: &Row) -> String {
 /// also match other rows.
 fn candidates(step: &Step<'_>, rows: &[&Row]) -> String {
     let listed = |at: usize| {
-        let (column, name) = (step.binding.column(at)?, step.binding.quoted(at));
+        let column = step.binding.column(at)?;
+        let name = step.binding.quoted(at);
         let (values, nulls): (Vec<&Row>, Vec<&Row>) =
             rows.iter().partition(|row| row[at].text().is_some());
         if !values.iter().filter_map(|row| row[at].text()).all(|it| is_searchable(column, it)) {
@@ -71,7 +73,8 @@ fn finds(step: &Step<'_>, old: &Row) -> String {
 
 /// Returns the statement that updates or deletes one row that equals `old`.
 pub(super) fn change_one<'a>(step: &Step<'_>, (old, new): (&Row, &Row)) -> Statement<'a> {
-    let (table, mut condition) = (&step.binding.name, finds(step, old));
+    let table = &step.binding.name;
+    let mut condition = finds(step, old);
     let others = join(step.unmatched(), ", ", |name| format!("IFNULL(SHA2({name}, 256), '-')"));
     if !others.is_empty() {
         // MySQL reads the changed table in a subquery only through a derived table.
@@ -128,7 +131,8 @@ impl<'s, 'a> BulkChange<'s, 'a> {
     pub(crate) fn of(step: &'s Step<'a>) -> Vec<Self> {
         let mut changes = HashMap::<&Row, Vec<&Row>>::new();
         step.rows.iter().for_each(|(old, new)| changes.entry(*old).or_default().push(*new));
-        let (mut groups, mut bytes) = (Vec::<Self>::new(), 0);
+        let mut groups = Vec::<Self>::new();
+        let mut bytes = 0;
         let mut produced = HashSet::<&Row>::new();
         for &(old, first_new) in &step.rows {
             let Some(new) = changes.remove(old) else { continue };
@@ -186,7 +190,8 @@ impl<'s, 'a> BulkChange<'s, 'a> {
         let counted =
             |row: &Vec<String>| Some((row.first()?.parse().ok()?, row.last()?.parse().ok()?));
         let counts: HashMap<usize, usize> = census.iter().filter_map(counted).collect();
-        let (mut own, mut shared) = (Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut shared = Vec::new();
         for (at, copies) in self.rows.iter().enumerate() {
             // A row without a count may equal an earlier row in MySQL, as 1.00 equals 1.0.
             let takes_all = counts.get(&at).is_some_and(|count| *count <= copies.new.len());
@@ -213,7 +218,8 @@ impl<'s, 'a> BulkChange<'s, 'a> {
     /// Returns the statement that changes as many duplicates of the row `old` as `new` has entries.
     /// All entries of `new` are equal.
     fn change_some(&self, old: &Row, new: &[&Row]) -> Statement<'a> {
-        let (table, condition) = (&self.step.binding.name, finds(self.step, old));
+        let table = &self.step.binding.name;
+        let condition = finds(self.step, old);
         let head = match (self.step.verb, new.first()) {
             (Verb::UpdateOne, Some(new)) => {
                 format!("UPDATE {table} SET {}", assignments(self.step, new))
@@ -230,7 +236,8 @@ impl<'s, 'a> BulkChange<'s, 'a> {
         if shared.is_empty() {
             return Vec::new();
         }
-        let (step, table) = (self.step, &self.step.binding.name);
+        let step = self.step;
+        let table = &self.step.binding.name;
         let rows: Vec<_> = shared.iter().map(|copies| copies.old).collect();
         let index = self.index_among(&rows);
         let condition = format!("{} AND {index} IS NOT NULL", candidates(step, &rows));

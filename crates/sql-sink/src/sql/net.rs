@@ -50,7 +50,8 @@ struct Key {
 impl Key {
     /// Returns `None` unless the records' key is the table's first, and has an exact column.
     fn of(binding: &Binding) -> Option<Self> {
-        let (names, own) = (binding.table.keys.first()?, &binding.shape.key);
+        let names = binding.table.keys.first()?;
+        let own = &binding.shape.key;
         let position = |name: &String| {
             own.iter().copied().find(|at| binding.column(*at).is_some_and(|it| it.name == *name))
         };
@@ -160,7 +161,8 @@ pub(crate) fn net_changes<'a>(
         put_parents_first(&mut tables);
     }
     // Children are deleted before their parents, and written after them.
-    let (mut deletes, mut rest) = (Vec::new(), Vec::new());
+    let mut deletes = Vec::new();
+    let mut rest = Vec::new();
     for (_, reducer) in tables {
         let mut net = reducer.finish();
         if coupling == Coupling::Checks {

@@ -30,13 +30,15 @@ impl NewTable {
 
     /// Returns the statement for a task, which may race with another task.
     pub(crate) fn statement(&self, engine: Engine) -> String {
-        let (name, parts) = (engine.qualified(&self.name), self.parts(engine).join(", "));
+        let name = engine.qualified(&self.name);
+        let parts = self.parts(engine).join(", ");
         format!("CREATE TABLE IF NOT EXISTS {name} ({parts}){}", self.ending(engine))
     }
 
     /// Returns the statement for a script, with one column on each line.
     pub(crate) fn script(&self, engine: Engine) -> String {
-        let (name, parts) = (engine.qualified(&self.name), self.parts(engine).join(",\n    "));
+        let name = engine.qualified(&self.name);
+        let parts = self.parts(engine).join(",\n    ");
         format!("CREATE TABLE {name} (\n    {parts}\n){}", self.ending(engine))
     }
 

@@ -71,7 +71,8 @@ fn insert<'a>(step: &Step<'a>, tail: &str, count: Count) -> Statement<'a> {
 }
 
 pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>> {
-    let (table, key) = (&step.binding.rows, &step.binding.shape.key);
+    let table = &step.binding.rows;
+    let key = &step.binding.shape.key;
     let by_key = Source { step, old: &[], new: key };
     let is_new = || has_key(step, 't', 'n');
     let mut statements = match step.verb {
@@ -137,14 +138,17 @@ fn listing<'a>(step: &Step<'a>) -> Option<Statement<'a>> {
 }
 
 fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>> {
-    let (table, key) = (&step.binding.rows, &step.binding.shape.key);
+    let table = &step.binding.rows;
+    let key = &step.binding.shape.key;
     let is_new = has_key(step, 't', 'n');
     let mut statements = Vec::new();
     let mut conditions = vec![is_new.clone()];
     if moves {
         // After a replay or a soft delete, another row can have the new key.
-        let (source, is_old) = (Source { step, old: key, new: key }, has_key(step, 't', 'o'));
-        let (rows, moved) = (source.relation(), has_key(step, 'm', 'o'));
+        let source = Source { step, old: key, new: key };
+        let is_old = has_key(step, 't', 'o');
+        let rows = source.relation();
+        let moved = has_key(step, 'm', 'o');
         let sql = format!(
             "DELETE FROM {table} t USING {table} m, {rows} WHERE {is_new} AND {moved} AND NOT {is_old}"
         );
@@ -216,7 +220,8 @@ fn replacement(step: &Step<'_>, found: &str) -> String {
 /// Values are compared as text, because types such as `json` and `point` have no equality operator.
 /// Columns that have such an operator are also compared by value, so that an index can be used.
 fn change_without_key<'a>(step: &Step<'a>) -> Statement<'a> {
-    let (table, matched) = (&step.binding.rows, step.matched());
+    let table = &step.binding.rows;
+    let matched = step.matched();
     let is_update = step.verb == Verb::UpdateOne;
     let source = Source { step, old: &matched, new: if is_update { &step.columns } else { &[] } };
     let found = if step.rows.len() == 1 { one_row(&source) } else { many_rows(&source) };
@@ -249,7 +254,8 @@ fn is_searchable(step: &Step<'_>, at: usize) -> bool {
 fn one_row(source: &Source<'_, '_>) -> String {
     let Source { step, old: matched, .. } = *source;
     let equal = |at: &usize| {
-        let (name, value) = (step.binding.quoted(*at), old_value(step, *at));
+        let name = step.binding.quoted(*at);
+        let value = old_value(step, *at);
         let is_same = format!("m.{name}::text COLLATE \"C\" IS NOT DISTINCT FROM {value}::text");
         match is_searchable(step, *at) {
             true => format!("m.{name} = {value} AND {is_same}"),

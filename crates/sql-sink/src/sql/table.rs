@@ -150,9 +150,11 @@ pub(crate) struct Binding {
 
 impl Binding {
     pub(crate) fn new(engine: Engine, shape: &Arc<Shape>, table: &Arc<Table>) -> Result<Self> {
-        let (mut columns, mut limits) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut limits = Vec::new();
         for (at, wanted) in shape.columns.iter().enumerate() {
-            let (found, is_key) = (table.column(engine, &wanted.name), shape.key.contains(&at));
+            let found = table.column(engine, &wanted.name);
+            let is_key = shape.key.contains(&at);
             if found.is_none() && (is_key || wanted.column_type.kind != SqlType::Unknown) {
                 let what = format!("table {} has no column {}", table.name, wanted.name);
                 let remedy =
@@ -172,7 +174,8 @@ impl Binding {
         };
         let has_unique_key =
             table.keys.iter().any(|key| key.len() == shape.key.len() && key.iter().all(is_key));
-        let (shape, table) = (Arc::clone(shape), Arc::clone(table));
+        let shape = Arc::clone(shape);
+        let table = Arc::clone(table);
         let name = engine.qualified(&table.name);
         let rows = table.rows(engine);
         Ok(Self { name, rows, shape, table, columns, limits, has_unique_key, list: None })
@@ -181,7 +184,8 @@ impl Binding {
     /// Checks that the target table can accept updates. Fails if a non-key column is an identity
     /// column, or if the table's primary key conflicts with the source's key.
     pub(crate) fn check_updates(&self, engine: Engine) -> Result<()> {
-        let (key, table) = (&self.shape.key, &self.table.name);
+        let key = &self.shape.key;
+        let table = &self.table.name;
         let Some((drop, primary)) = &self.table.primary_key else { return Ok(()) };
         let is_primary = |at: &usize| self.column(*at).is_some_and(|it| primary.contains(&it.name));
         if self.has_unique_key || key.iter().all(is_primary) {
@@ -388,7 +392,8 @@ fn exceeds_row_size(shape: &Shape) -> bool {
 
 /// Returns the SQL type with which the sink creates the target column for record column `at`.
 pub(crate) fn declared_type(engine: Engine, shape: &Shape, at: usize) -> String {
-    let (column, is_key) = (&shape.columns[at], shape.key.contains(&at));
+    let column = &shape.columns[at];
+    let is_key = shape.key.contains(&at);
     match column.column_type.kind {
         SqlType::Text(_) if engine == Engine::MySql && !is_key && exceeds_row_size(shape) => {
             "longtext".to_owned()
@@ -406,7 +411,8 @@ fn definition(
     at: usize,
     is_new_table: bool,
 ) -> String {
-    let (column, is_key) = (&shape.columns[at], shape.key.contains(&at));
+    let column = &shape.columns[at];
+    let is_key = shape.key.contains(&at);
     let declared = declared_type(engine, shape, at);
     let is_text = matches!(ColumnType::parse(engine.into(), &declared).kind, SqlType::Text(_));
     let collation = if is_text { collation } else { "" };

@@ -37,7 +37,8 @@ impl ValueList {
     /// Returns an SQL condition that is true if the partition key `values` belong to this
     /// partition. Each value is an SQL expression.
     pub(crate) fn contains(&self, engine: Engine, values: &[String]) -> String {
-        let (list_id, hash) = (self.list_id, row_hash(engine, values));
+        let list_id = self.list_id;
+        let hash = row_hash(engine, values);
         format!(
             "(SELECT l.connector_id FROM {SNAPSHOT_KEYS} l WHERE l.table_id = {list_id} AND l.key_hash = {hash}) = {}",
             self.partition_id

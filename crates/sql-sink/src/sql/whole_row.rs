@@ -62,8 +62,8 @@ pub(crate) fn select(engine: Engine, table: &Table, key: &Values) -> String {
         };
         format!("CONCAT('{PRESENT}', {value})")
     };
-    let (fields, condition) =
-        (join(stored_columns(table), ", ", text), has_key(engine, table, key));
+    let fields = join(stored_columns(table), ", ", text);
+    let condition = has_key(engine, table, key);
     format!("SELECT {fields} FROM {} t WHERE {condition} FOR UPDATE", table.rows(engine))
 }
 
@@ -93,7 +93,8 @@ pub(crate) fn insert(engine: Engine, table: &Table, values: &Values) -> String {
 pub(crate) fn keep(engine: Engine, table: &Table, key: &Values, table_id: i64) -> Option<String> {
     let columns = table.keys.first()?.iter().map(|name| format!("t.{}", engine.quoted(name)));
     let hash = row_hash(engine, &columns.collect::<Vec<_>>());
-    let (rows, condition) = (table.rows(engine), has_key(engine, table, key));
+    let rows = table.rows(engine);
+    let condition = has_key(engine, table, key);
     Some(format!(
         "DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {table_id} \
          AND key_hash = (SELECT {hash} FROM {rows} t WHERE {condition} LIMIT 1)"
@@ -112,7 +113,8 @@ impl Listing {
     /// Returns the list of partition key values for the rows that `binding` writes. Returns `None`
     /// if their source partition has no such list.
     pub(crate) fn of(binding: &Binding) -> Option<Self> {
-        let (list, columns) = (binding.list.clone()?, &binding.shape.columns);
+        let list = binding.list.clone()?;
+        let columns = &binding.shape.columns;
         let name = |id: &String| {
             let at = columns.iter().position(|column| column.id.as_ref() == Some(id))?;
             Some(binding.column(at)?.name.clone())

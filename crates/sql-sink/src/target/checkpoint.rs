@@ -85,7 +85,8 @@ impl Target {
     }
 
     fn row_of(&self, partition: &TopicPartition) -> String {
-        let (connector, topic) = (literal(&self.connector), literal(&partition.topic));
+        let connector = literal(&self.connector);
+        let topic = literal(&partition.topic);
         format!(
             "connector = {connector} AND topic = {topic} AND kafka_partition = {}",
             partition.partition
@@ -100,7 +101,8 @@ impl Target {
         columns: &str,
         values: &str,
     ) -> Result<u64> {
-        let (otherwise, connector) = (self.unless_present(), literal(&self.connector));
+        let otherwise = self.unless_present();
+        let connector = literal(&self.connector);
         self.execute(format!(
             "INSERT INTO {table} (connector, {columns}) VALUES ({connector}, {values}) {otherwise}"
         ))
@@ -110,7 +112,8 @@ impl Target {
     /// Makes this task the owner of a topic partition's checkpoint, and returns the checkpoint. The
     /// previous owner can no longer commit.
     pub(crate) async fn claim(&mut self, partition: &TopicPartition) -> Result<Checkpoint> {
-        let (row, owner) = (self.row_of(partition), literal(&self.owner));
+        let row = self.row_of(partition);
+        let owner = literal(&self.owner);
         // A stalled task would otherwise keep its locks.
         let sql = format!("SELECT owner FROM {OFFSETS} WHERE {row} AND owner <> {owner}");
         for previous in self.query(&sql).await?.concat() {
@@ -201,7 +204,8 @@ impl Target {
         partition: &TopicPartition,
         checkpoint: &Checkpoint,
     ) -> Result<()> {
-        let (row, owner) = (self.row_of(partition), literal(&self.owner));
+        let row = self.row_of(partition);
+        let owner = literal(&self.owner);
         let sql = format!("SELECT commits FROM {OFFSETS} WHERE {row} AND owner = {owner}");
         let is_stored = self.query(&sql).await?.concat() == [checkpoint.commits.to_string()];
         if is_stored { Ok(()) } else { Err(fenced(partition)) }
@@ -214,7 +218,8 @@ impl Target {
     /// Fails if another task has claimed the checkpoint. Otherwise, a claim waits until the open
     /// PostgreSQL transaction ends.
     pub(crate) async fn hold(&mut self, Fence { partition, owner }: &Fence) -> Result<()> {
-        let (row, owner) = (self.row_of(partition), literal(owner));
+        let row = self.row_of(partition);
+        let owner = literal(owner);
         let sql = format!("SELECT 1 FROM {OFFSETS} WHERE {row} AND owner = {owner} FOR SHARE");
         if self.query(&sql).await?.is_empty() { Err(fenced(partition)) } else { Ok(()) }
     }
@@ -315,7 +320,8 @@ impl Target {
         table: &TableName,
         (server, source): &(String, String),
     ) -> Result<()> {
-        let (name, texts) = (literal(&table.to_string()), [server.as_str(), source.as_str()]);
+        let name = literal(&table.to_string());
+        let texts = [server.as_str(), source.as_str()];
         if self.prefetched_rows(&name).is_some_and(|rows| self.own_text(rows).is_some()) {
             return Ok(());
         }

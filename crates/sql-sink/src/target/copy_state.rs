@@ -295,7 +295,8 @@ impl Target {
         to: Option<&TableName>,
         source: Option<&str>,
     ) -> Result<()> {
-        let (state, empty) = (self.copy_state(from).await?, CopyState::default());
+        let state = self.copy_state(from).await?;
+        let empty = CopyState::default();
         self.replace_state(&from.to_string(), &state, &empty).await?;
         let Some(to) = to else { return Ok(()) };
         let source = source.map(str::to_owned).or_else(|| state.source.clone());
@@ -313,7 +314,8 @@ impl Target {
 
     async fn replace_state(&mut self, table: &str, old: &CopyState, new: &CopyState) -> Result<()> {
         self.has_new_defects |= old.defect != new.defect || old.kept != new.kept;
-        let (name, json) = (row_name(table), serde_json::to_string(new).unwrap_or_default());
+        let name = row_name(table);
+        let json = serde_json::to_string(new).unwrap_or_default();
         let row = format!("target_table = {name} AND connector = {}", literal(&self.connector));
         if !new.needs_row() {
             let delete = format!("DELETE FROM {TABLES} WHERE {row}");

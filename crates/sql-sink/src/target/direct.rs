@@ -54,7 +54,8 @@ impl Target {
 
     /// Returns true if `highwater replicate` or the schema copy has created the table.
     pub(crate) async fn has_created(&mut self, binding: &Binding) -> Result<bool> {
-        let (row, connector) = (created_row(&binding.table.name), literal(&self.connector));
+        let row = created_row(&binding.table.name);
+        let connector = literal(&self.connector);
         let sql = format!(
             "SELECT 1 FROM {TABLES} WHERE target_table = {row} AND connector = {connector}"
         );

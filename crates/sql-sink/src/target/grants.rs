@@ -77,7 +77,8 @@ impl Grants {
 
     fn has(&self, privilege: &str, database: &str, table: &str) -> bool {
         let folded = |name: &str| if self.folds_case { name.to_lowercase() } else { name.into() };
-        let (mut is_global, mut is_revoked) = (false, false);
+        let mut is_global = false;
+        let mut is_revoked = false;
         for line in &self.lines {
             let Some((verb, schema, name)) = parse(line, privilege) else { continue };
             let is_covered = match (&schema, name) {
@@ -118,7 +119,8 @@ fn identifier(text: &str) -> Option<(Option<String>, &str)> {
         return Some((None, rest));
     }
     let quote = text.chars().next().filter(|first| matches!(first, '`' | '"'))?;
-    let (mut parts, mut rest) = (Vec::new(), text);
+    let mut parts = Vec::new();
+    let mut rest = text;
     // A quote inside a name is doubled.
     while let Some(inner) = rest.strip_prefix(quote) {
         let (part, tail) = inner.split_once(quote)?;
@@ -130,7 +132,8 @@ fn identifier(text: &str) -> Option<(Option<String>, &str)> {
 
 /// Returns true if a name matches the database of a grant, which can have the wildcards of LIKE.
 fn matches(pattern: &str, name: &str) -> bool {
-    let (mut wanted, mut given) = (pattern.chars(), name.chars());
+    let mut wanted = pattern.chars();
+    let mut given = name.chars();
     let is_same = match wanted.next() {
         None => return name.is_empty(),
         Some('%') => {

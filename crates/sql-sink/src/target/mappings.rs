@@ -49,7 +49,8 @@ impl Target {
         {
             return Ok(Vec::from_iter::<Option<Mapping>>(mapping));
         }
-        let (connector, start) = (literal(&self.connector), id.map_or(".".to_owned(), prefix));
+        let connector = literal(&self.connector);
+        let start = id.map_or(".".to_owned(), prefix);
         let sql = format!(
             "SELECT target_table, source_name FROM {TABLES} WHERE connector = {connector} AND target_table LIKE '{start}%'"
         );
@@ -74,9 +75,10 @@ impl Target {
 
     /// Stores a mapping, in the open transaction if there is one.
     pub(crate) async fn store_mapping(&mut self, mapping: &Mapping) -> Result<()> {
-        let (json, start) =
-            (serde_json::to_string(mapping).unwrap_or_default(), prefix(&mapping.id));
-        let (own, mut rest) = (format!("connector = {}", literal(&self.connector)), json.as_str());
+        let json = serde_json::to_string(mapping).unwrap_or_default();
+        let start = prefix(&mapping.id);
+        let own = format!("connector = {}", literal(&self.connector));
+        let mut rest = json.as_str();
         let mut names = Vec::new();
         while !rest.is_empty() {
             let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));

@@ -78,7 +78,8 @@ impl MySql {
             literal(owner)
         );
         let facts = connection.row(&sql).await.map_err(classified)?;
-        let (max_packet, folds_case) = (facts.number::<usize>(0), facts.text(1) != "0");
+        let max_packet = facts.number::<usize>(0);
+        let folds_case = facts.text(1) != "0";
         let mut grants = None;
         if Grants::are_needed(facts.text(2)) {
             let rows = connection.optional("SHOW GRANTS").await.map_err(classified)?;
@@ -114,7 +115,8 @@ impl MySql {
 
     /// Runs queries together, and returns the rows of each. Every query must have several columns.
     pub(super) async fn results(&mut self, queries: &[String]) -> Result<Vec<Rows>, ClientError> {
-        let (mut results, mut rows) = (Vec::new(), Rows::new());
+        let mut results = Vec::new();
+        let mut rows = Rows::new();
         if self.request_bytes == 0 {
             for sql in queries {
                 results.push(self.connection.rows(sql).await?);
@@ -244,7 +246,8 @@ pub(super) fn classified(error: ClientError) -> SinkError {
         ClientError::Broken(error) => return not_connected(error),
     };
     let what = |message| format!("the target reported error {number}: {message}");
-    let (cause, server_message) = (cause(number), message.clone());
+    let cause = cause(number);
+    let server_message = message.clone();
     let error = match number {
         _ if cause == Cause::OtherRow => return bad_record(OTHER_ROW).caused_by(cause),
         _ if cause == Cause::ForeignKey => foreign_key_error(what(message)),

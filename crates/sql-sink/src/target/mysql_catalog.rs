@@ -169,7 +169,8 @@ impl MySql {
         let comment = Some(fact(3)).filter(|comment| comment.starts_with(MARKER));
         // A part that is an expression has no column name.
         keys.retain(|key| key.iter().all(|column| !column.is_empty()));
-        let (has_triggers, by_keys) = (fact(2) == "1", self.key_coupling(name, foreign));
+        let has_triggers = fact(2) == "1";
+        let by_keys = self.key_coupling(name, foreign);
         let is_observed =
             has_triggers || fact(4) == "SYSTEM VERSIONED" || self.hides_triggers(name);
         let own_keys = foreign.iter().filter(|key| self.is_table(name, &key.schema, &key.child));

@@ -142,7 +142,8 @@ impl Postgres {
         const HOLDER: &str = "SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
             WHERE c.oid = to_regclass('highwater_offsets') AND has_table_privilege(c.oid, 'SELECT')";
         let Some(schemas) = &settings.schema else { return Ok(false) };
-        let (wanted, connector) = (schemas.names().into_iter().next(), &settings.connector);
+        let wanted = schemas.names().into_iter().next();
+        let connector = &settings.connector;
         let is_default = wanted == self.query("SELECT current_schema()").await?.concat().pop();
         if schemas.parameter == SchemaParameter::Schema
             && let Some(schema) = self.query(HOLDER).await?.concat().pop()
@@ -298,7 +299,8 @@ impl Postgres {
         statement: &Statement<'_>,
         prepared: Option<&tokio_postgres::Statement>,
     ) -> Result<u64, tokio_postgres::Error> {
-        let (client, Statement { sql, arrays, .. }) = (&self.session.client, statement);
+        let client = &self.session.client;
+        let Statement { sql, arrays, .. } = statement;
         if arrays.is_empty() {
             return match client.simple_query(sql).await?.last() {
                 Some(SimpleQueryMessage::CommandComplete(count)) => Ok(*count),
@@ -407,7 +409,8 @@ fn classified(error: &tokio_postgres::Error) -> SinkError {
     };
     let state = answer.code().code();
     let what = |message| format!("the target reported SQLSTATE {state}: {message}");
-    let (plain, hidden) = (what(answer.message().to_owned()), what(row_data(answer.message())));
+    let plain = what(answer.message().to_owned());
+    let hidden = what(row_data(answer.message()));
     let error = match (state, state.get(..2).unwrap_or_default()) {
         ("23503", _) => foreign_key_error(plain),
         (_, "23" | "21" | "44") | ("54000", _) => bad_record(plain),

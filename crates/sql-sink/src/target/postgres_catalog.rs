@@ -110,7 +110,8 @@ impl FoundTable {
             };
             return Err(stop(code::TABLE, what, remedy));
         }
-        let (columns, indexes) = (self.columns.unwrap_or_default(), self.keys.unwrap_or_default());
+        let columns = self.columns.unwrap_or_default();
+        let indexes = self.keys.unwrap_or_default();
         let exact = columns.iter().filter(|it| it.is_exact_text && !self.has_inexact_index);
         let reordering = Reordering {
             coupling: match self.coupling {
@@ -159,7 +160,9 @@ pub(super) fn listed(names: &[&TableName]) -> String {
 impl Postgres {
     /// Returns the definition of each table that exists, or the reason why it cannot be written.
     pub(super) async fn describe(&mut self, names: &[&TableName]) -> Result<Vec<Result<Table>>> {
-        let (wanted, keys, coupling) = (listed(names), KEYS.replace("{tree}", TREE), coupling());
+        let wanted = listed(names);
+        let keys = KEYS.replace("{tree}", TREE);
+        let coupling = coupling();
         let sql = format!(
             "SELECT to_json(found) FROM (SELECT place, relkind AS kind, relpersistence AS persistence,
                 {LINKED} AS is_linked, relhassubclass AS has_children, k.conname AS primary_name,

@@ -195,7 +195,8 @@ mod tests {
             (0, "", "binlog.000003", true, false),
             (0, "", "mysql-bin.000002", true, false),
         ] {
-            let (uuid, path) = ("own".to_owned(), "/data/binlog".to_owned());
+            let uuid = "own".to_owned();
+            let path = "/data/binlog".to_owned();
             let end = Some((2, 900));
             let log = BinaryLog { server_id: server_id.max(1), uuid, path, end, has_local_reader };
             let source = Provenance {

@@ -310,7 +310,8 @@ mod tests {
     /// Converts a value with the setting that the conversion error suggests. Returns that setting's
     /// value and the converted text.
     fn followed(engine: Engine, declared: &str, text: &str) -> (&'static str, String) {
-        let (declared, is_nullable) = (declared.trim_end_matches('!'), !declared.ends_with('!'));
+        let is_nullable = !declared.ends_with('!');
+        let declared = declared.trim_end_matches('!');
         let kind = ColumnType::parse(engine.into(), declared).kind;
         let column = Destination { engine, kind, declared, is_nullable, is_key: false };
         let Err(Unconverted { setting: Some(setting), .. }) =

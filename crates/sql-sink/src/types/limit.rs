@@ -30,7 +30,8 @@ impl Limit {
     /// an array type, returns the limit of its elements.
     pub(crate) fn of(engine: Engine, declared: &str) -> Option<Self> {
         let (name, sizes, _) = split_type(declared.trim_end_matches("[]"));
-        let (first, last) = (name.split(' ').next()?, name.rsplit(' ').next()?);
+        let first = name.split(' ').next()?;
+        let last = name.rsplit(' ').next()?;
         Some(match (engine, first, &sizes[..]) {
             (Engine::Postgres, "name", []) => Self::Bytes(63),
             (Engine::Postgres, "\"char\"", []) => Self::Bytes(1),
@@ -72,7 +73,9 @@ impl Limit {
 fn smallest_field(interval: &str) -> usize {
     let interval = interval.to_ascii_lowercase();
     let is_number = |letter: char| letter.is_ascii_digit() || matches!(letter, '.' | ':');
-    let (mut smallest, mut rest, time_start) = (0, interval.as_str(), interval.find('t'));
+    let mut smallest = 0;
+    let mut rest = interval.as_str();
+    let time_start = interval.find('t');
     while let Some(start) = rest.find(is_number) {
         let is_time = time_start.is_some_and(|at| at < interval.len() - rest.len() + start);
         let (number, tail) = rest[start..]

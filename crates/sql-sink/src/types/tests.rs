@@ -64,7 +64,8 @@ fn fitted(text: &str, source: T, target: T, engine: Engine) -> Option<String> {
 
 #[test]
 fn a_value_is_never_rounded_or_cut() {
-    let (any, zoned) = (T::Decimal(None), T::ZonedTimestamp(9));
+    let any = T::Decimal(None);
+    let zoned = T::ZonedTimestamp(9);
     for (text, source, target, expected) in [
         ("1.50", any, T::Decimal(Some((5, 1))), Some("1.50")),
         ("1.55", any, T::Decimal(Some((5, 1))), None),

@@ -130,7 +130,8 @@ impl Applier {
     }
 
     async fn bind_each(&mut self, batch: &mut [Entry], is_open: bool) -> Result<Option<usize>> {
-        let (mut last, mut covered) = (None::<(u64, Arc<Binding>)>, 0);
+        let mut last = None::<(u64, Arc<Binding>)>;
+        let mut covered = 0;
         let mut single_lookups = 0_u32;
         for at in 0..batch.len() {
             if at >= covered {
@@ -253,7 +254,8 @@ impl Applier {
         ranges.reverse();
         let mut failed_until = 0;
         while let Some(range) = ranges.pop() {
-            let (start, entries) = (range.start, &batch[range.clone()]);
+            let start = range.start;
+            let entries = &batch[range.clone()];
             self.is_ordered = start < failed_until;
             self.read_states(&batch[start..]).await.map_err(|error| (start, error))?;
             let outcome = self.attempt(entries).await;
@@ -400,7 +402,8 @@ impl Applier {
         self.target.note(shape, event).await?;
         let Some(binding) = entry.binding.as_deref() else { return Ok(()) };
         self.loads.remove(&binding.name);
-        let (running, sweeps) = (self.running_snapshot(binding).await?, self.settings.sweeps);
+        let running = self.running_snapshot(binding).await?;
+        let sweeps = self.settings.sweeps;
         if let Some(keys) = &running {
             if *action == Action::SnapshotEnd && sweeps {
                 self.sweep(entry, binding, keys, has_kept_rows).await?;
@@ -454,7 +457,8 @@ impl Applier {
                 .unwrap_or_default()
             )
         });
-        let (offset, from) = (entry.record.offset, &entry.record.from);
+        let offset = entry.record.offset;
+        let from = &entry.record.from;
         error.what = format!(
             "the record at offset {offset} of {from}{} cannot be written: {}",
             subject.unwrap_or_default(),
@@ -522,7 +526,8 @@ pub(super) fn convert_entry(settings: &Settings, entry: &mut Item) {
 }
 
 fn fit(settings: &Settings, binding: &Binding, action: &mut Action) -> Result<Conversions> {
-    let ((old, new), mut conversions) = (action.rows_mut(), Conversions::default());
+    let (old, new) = action.rows_mut();
+    let mut conversions = Conversions::default();
     for (row, is_old) in [(old, true), (new, false)] {
         let Some(row) = row else { continue };
         let converted = binding.fit(settings, row, is_old)?;

@@ -158,9 +158,11 @@ fn first_effects(
         || settings.key_mode == KeyMode::Kafka;
     let effect = |key: usize| {
         let columns = &first.cascades.keys[key].source.parent_columns;
-        let (mut parents, mut new) = (Vec::new(), None);
+        let mut parents = Vec::new();
+        let mut new = None;
         for entry in entries {
-            let (binding, change) = (entry.binding.as_deref()?, entry.parent_change.as_deref()?);
+            let binding = entry.binding.as_deref()?;
+            let change = entry.parent_change.as_deref()?;
             let old = referenced(settings, binding, &change.old, columns)?;
             // No child row refers to a NULL.
             parents.extend(old.into_iter().collect::<Option<KeyValues>>());
@@ -235,11 +237,13 @@ impl Applier {
     /// Finds the child rows that a group of parent row changes affects, at every cascade level, and
     /// plans the statements that change them.
     async fn plan_actions(&mut self, group: &[Entry], first: &ParentChange) -> Result<Plan> {
-        let (settings, cascades) = (Arc::clone(&self.settings), &*first.cascades);
+        let settings = Arc::clone(&self.settings);
+        let cascades = &*first.cascades;
         let mut plan = Plan::default();
         let mut effects = first_effects(&settings, group, first, &mut plan.failed);
         // Rows can refer to each other in a cycle.
-        let (mut seen, mut room) = (HashMap::<_, HashSet<_>>::new(), MAX_FOLLOWED_ROWS);
+        let mut seen = HashMap::<_, HashSet<_>>::new();
+        let mut room = MAX_FOLLOWED_ROWS;
         while let Some(mut effect) = effects.pop_front() {
             let seen = seen.entry((effect.key, effect.values.clone())).or_default();
             effect.parents.retain(|values| seen.insert(values.clone()));
@@ -383,7 +387,8 @@ fn is_parent(other: &ForeignKey, key: &ForeignKey) -> bool {
 /// that table.
 fn changed_parent<'a>(group: &'a [Entry], key: &ForeignKey) -> Option<ParentRows<'a>> {
     let first = group.first()?;
-    let (binding, change) = (first.binding.as_deref()?, first.parent_change.as_deref()?);
+    let binding = first.binding.as_deref()?;
+    let change = first.parent_change.as_deref()?;
     let column = |wanted| binding.column(binding.shape.index_of(wanted)?);
     let columns = key.source.parent_columns.iter().map(column).collect::<Option<_>>()?;
     let is_changed = change.cascades.table_id == key.source.parent_id;
@@ -418,8 +423,8 @@ fn next_effects(
     let Some(values) = &effect.values else {
         return Vec::from_iter(Effect::of(cascades, next, found, None));
     };
-    let (changed, referenced) =
-        (&cascades.keys[effect.key].source.columns, &cascades.keys[next].source.parent_columns);
+    let changed = &cascades.keys[effect.key].source.columns;
+    let referenced = &cascades.keys[next].source.parent_columns;
     let updated = |old: KeyValues| {
         let value = |(column, old): (&CascadeColumn, &String)| {
             let index = changed.iter().position(|changed| changed == column);

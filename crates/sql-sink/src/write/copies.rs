@@ -59,7 +59,8 @@ impl Applier {
             return Ok(stored);
         }
         mapping.locate(self.settings.engine(), before, &table);
-        let (settings, collation) = (&*self.settings, self.target.collation());
+        let settings = &*self.settings;
+        let collation = self.target.collation();
         Planner { settings, collation, shape: before, identity, table: &table, is_ddl: false }
             .match_columns(&mut mapping);
         mapping.generation.clone_from(&identity.generation);
@@ -180,7 +181,8 @@ impl Applier {
         subject: Subject<'_>,
         mut mapping: Mapping,
     ) -> Result<Mapping> {
-        let (shape, name) = (subject.shape, &subject.shape.table);
+        let shape = subject.shape;
+        let name = &subject.shape.table;
         let copy = self.find_copy(subject, &mut mapping).await?;
         let is_there = self.target.describe(name).await?.zip(copy.as_ref());
         let is_there = mapping.table == *name
@@ -265,7 +267,8 @@ impl Applier {
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
     ) -> Result<Option<Table>> {
-        let (name, table) = (&shape.table, self.target.describe(&shape.table).await?);
+        let name = &shape.table;
+        let table = self.target.describe(&shape.table).await?;
         let mut occupant = self.occupant(name, &identity.table_id);
         // The sink has written that table only before it had ids.
         if let Some(id) = identity.replaces.as_ref().filter(|id| !self.mappings.contains_key(*id))
@@ -289,7 +292,8 @@ impl Applier {
         }
         let is_shared = other.is_shared || self.is_written_by_another(shape).await?;
         let is_copy = |table: &Table| other.recognizes(table) != Some(false) && !is_shared;
-        let (aside, stays) = (other.aside_name(), table.clone().filter(|table| !is_copy(table)));
+        let aside = other.aside_name();
+        let stays = table.clone().filter(|table| !is_copy(table));
         if table.is_some() && stays.is_none() {
             self.rename_table(name, &aside).await?;
         }
@@ -405,7 +409,8 @@ impl Applier {
         if let Some(table) = found.as_ref().filter(|_| removes) {
             removes = self.may_truncate(&self.bare_binding(&shape, table)?).await?;
         }
-        let (mut had_rows, mut is_kept) = (false, found.is_some());
+        let mut had_rows = false;
+        let mut is_kept = found.is_some();
         if let Some(table) = found.as_ref().filter(|_| removes) {
             had_rows = !self
                 .target

@@ -36,7 +36,8 @@ impl Applier {
         if !settings.applies_defaults() || !matches!(step, Step::Extend(_)) {
             return Ok(false);
         }
-        let (engine, shape) = (settings.engine(), mapping.place(planner.shape, false));
+        let engine = settings.engine();
+        let shape = mapping.place(planner.shape, false);
         let default_of =
             |at: usize| identity.defaults.get_key_value(shape.columns[at].id.as_ref()?);
         let is_missing = |at: &usize| table.column(engine, &shape.columns[*at].name).is_none();
@@ -77,7 +78,8 @@ impl Applier {
         let engine = self.settings.engine();
         let clauses = match engine {
             Engine::Postgres => {
-                let (table, name) = (engine.qualified(&table.name), engine.quoted(&column.name));
+                let table = engine.qualified(&table.name);
+                let name = engine.quoted(&column.name);
                 vec![format!("{value}; ALTER TABLE {table} ALTER COLUMN {name} DROP DEFAULT")]
             }
             // For TEXT, BLOB and JSON, MySQL accepts only an expression.
@@ -113,7 +115,8 @@ impl Applier {
             planner.shape.column_by_id(id).is_some() && !identity.defaults.contains_key(id)
         });
         mapping.defaulted.extend(identity.defaults.keys().cloned());
-        let (engine, shape) = (settings.engine(), mapping.place(planner.shape, false));
+        let engine = settings.engine();
+        let shape = mapping.place(planner.shape, false);
         for (at, wanted) in shape.columns.iter().enumerate() {
             let default = wanted.id.as_ref().and_then(|id| identity.defaults.get_key_value(id));
             let column = table.column(engine, &wanted.name).filter(|column| !column.is_generated);
@@ -133,7 +136,8 @@ impl Applier {
                 Err(error) => {
                     let any_row = format!("SELECT 1 FROM {} LIMIT 1", table.rows(engine));
                     if !self.target.query(&any_row).await?.is_empty() {
-                        let (what, remedy) = (&error.what, &error.remedy);
+                        let what = &error.what;
+                        let remedy = &error.remedy;
                         tracing::warn!(table = %table.name, remedy, "a default was not applied: {what}");
                         mapping.unfilled.push(id.clone());
                     }

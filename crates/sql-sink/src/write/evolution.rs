@@ -200,7 +200,8 @@ impl Applier {
         mut mapping: Mapping,
     ) -> Result<Placement> {
         let Subject { shape, identity, action, mode } = subject;
-        let (settings, collation) = (Arc::clone(&self.settings), self.target.collation());
+        let settings = Arc::clone(&self.settings);
+        let collation = self.target.collation();
         let engine = settings.engine();
         let Some(mut table) = self.find_copy(subject, &mut mapping).await? else {
             (mapping.columns, mapping.marker, mapping.table) =
@@ -215,7 +216,8 @@ impl Applier {
         let is_passive = !is_new
             && !needs_column
             && (is_outdated || subject.is_mark() && mapping.generation == identity.generation);
-        let (applied, mut filled) = (mapping.clone(), Vec::new());
+        let applied = mapping.clone();
+        let mut filled = Vec::new();
         for _ in 0..MAX_STEPS {
             let lost = mapping.locate(engine, shape, &table);
             mapping.unfilled.extend(lost.into_iter().filter(|_| !is_passive));
@@ -330,7 +332,8 @@ impl Applier {
         mapping: &mut Mapping,
         error: SinkError,
     ) -> Result<()> {
-        let (sql, is_partition) = (step.sql(planner), planner.identity.partition.is_some());
+        let sql = step.sql(planner);
+        let is_partition = planner.identity.partition.is_some();
         let is_about_values = error.code == code::RECORD && self.settings.is_exact_copy();
         match step {
             // Partitions with keys of their own can have equal keys.
@@ -383,7 +386,8 @@ impl Applier {
         error: SinkError,
         sql: &str,
     ) -> SinkError {
-        let (error, table) = (self.not_altered(error, sql), planner.table);
+        let error = self.not_altered(error, sql);
+        let table = planner.table;
         let columns = match (step, &table.primary_key) {
             _ if error.retry == Retry::Backoff || !table.is_linked => return error,
             (Step::Retype { name, .. } | Step::Drop { name }, _) => std::slice::from_ref(name),
@@ -399,7 +403,8 @@ impl Applier {
     pub(super) async fn empty(&mut self, shape: &Shape, table: &Table) -> Result<u64> {
         let binding = self.bare_binding(shape, table)?;
         // PostgreSQL answers no query after the error.
-        let (columns, mut removals) = (table.keys.concat(), Vec::new());
+        let columns = table.keys.concat();
+        let mut removals = Vec::new();
         if table.is_linked && !columns.is_empty() {
             removals = self.target.foreign_key_removals(&table.name, &columns, false).await?;
         }
@@ -478,7 +483,8 @@ fn mapped(
         mapping.generation.clone_from(&identity.generation);
         mapping.has_own_rows |= identity.partition.is_none() && action.row().is_some();
     }
-    let (wanted, placed) = (Arc::clone(shape), mapping.place(shape, is_passive));
+    let wanted = Arc::clone(shape);
+    let placed = mapping.place(shape, is_passive);
     Placement::Mapped { wanted, placed, mapping: Box::new(mapping) }
 }
 

@@ -80,7 +80,8 @@ fn take_old_key(earlier: &mut [Entry], id: &str, shape: &Shape) -> Option<Row> {
     let mut near = earlier.iter_mut().rev().take(3).filter(|it| it.change.is_some());
     let delete = near.next().filter(is_part).filter(|it| it.problem.is_none())?;
     let old = delete.change.take_if(is_same)?;
-    let (row, mut key) = (old.action.row()?, vec![Cell::Missing; shape.columns.len()]);
+    let row = old.action.row()?;
+    let mut key = vec![Cell::Missing; shape.columns.len()];
     shape.key.iter().for_each(|at| key[*at] = row[*at].clone());
     Some(key)
 }

@@ -27,7 +27,9 @@ impl Applier {
     /// Reads the definitions and bookkeeping rows that are needed to find the tables of the first
     /// `entries`. Returns the number of entries that this covers.
     pub(super) async fn read_tables(&mut self, entries: &[Entry], is_open: bool) -> Result<usize> {
-        let (mut wanted, mut seen, mut covered) = (Wanted::default(), HashSet::new(), 0);
+        let mut wanted = Wanted::default();
+        let mut seen = HashSet::new();
+        let mut covered = 0;
         let mut last_bound = None;
         for entry in entries {
             covered += 1;

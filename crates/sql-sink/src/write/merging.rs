@@ -231,7 +231,8 @@ impl Applier {
         let root_id = identity.scoped(root_id);
         let Some(root) = self.mapping(&root_id).await? else { return Ok(()) };
         let Some(table) = self.target.describe(&root.table).await? else { return Ok(()) };
-        let (engine, keeps_case) = (self.settings.engine(), self.settings.keeps_case);
+        let engine = self.settings.engine();
+        let keeps_case = self.settings.keeps_case;
         let column = |name: &str| {
             let (id, column) =
                 root.column_named(&if keeps_case { name.to_owned() } else { name.to_lowercase() })?;
@@ -243,7 +244,8 @@ impl Applier {
             .iter_mut()
             .filter(|level| level.bound == Bound::Default)
             .for_each(|level| level.bound = Bound::Opaque);
-        let (name, membership) = (shape.table.clone(), Membership::Bounds);
+        let name = shape.table.clone();
+        let membership = Membership::Bounds;
         let partition =
             Partition { id: String::new(), root: root_id, name, source: None, levels, membership };
         self.remove_member(shape, &Member { partition, sequence: u64::MAX }).await.map(drop)

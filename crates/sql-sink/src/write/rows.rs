@@ -123,7 +123,8 @@ impl Applier {
     fn group<'a>(&self, changes: Changes<'_, 'a>) -> (Vec<Step<'a>>, bool) {
         let changes = || changes.iter().copied();
         let mut tables = BTreeMap::<_, Vec<_>>::new();
-        let (engine, checks) = (self.settings.engine(), self.settings.checks_foreign_keys);
+        let engine = self.settings.engine();
+        let checks = self.settings.checks_foreign_keys;
         // A table whose records have several shapes may have a key in only some of them.
         let keyless = changes().filter(|(binding, _)| binding.shape.key.is_empty());
         let keyless: BTreeSet<_> = keyless.map(|(binding, _)| &binding.table.name).collect();
@@ -132,7 +133,8 @@ impl Applier {
         }
         // MySQL cannot suspend triggers, but highwater replicate rejects a target that has any.
         let is_unlinked = !checks && (engine == Engine::Postgres || self.waiting.is_some());
-        let (mut netted, mut is_reordered) = (Vec::new(), false);
+        let mut netted = Vec::new();
+        let mut is_reordered = false;
         tables.retain(|_, changes| {
             let may_reorder = is_unlinked || changes.iter().all(|(it, _)| !it.table.is_linked);
             let Some(steps) = net_steps(engine, changes).filter(|_| may_reorder) else {
@@ -179,7 +181,9 @@ impl Applier {
             .filter_map(|(_, action)| action.row());
         let mut counts = Counts { rows: rows.count() as u64, ..Counts::default() };
         let is_cleanup = entries.first().is_some_and(|entry| is_cleanup(entry));
-        let (engine, mut plan, mut changed) = (self.settings.engine(), Plan::default(), Vec::new());
+        let engine = self.settings.engine();
+        let mut plan = Plan::default();
+        let mut changed = Vec::new();
         // A step that counts its rows first must see the results of all earlier steps.
         let parts: Vec<_> = steps.chunk_by(|_, next| !counts_copies(engine, next)).collect();
         let mut undo = vec![Statement::from(UNDO.to_owned()), RELEASE.to_owned().into()];
@@ -262,7 +266,8 @@ impl Applier {
 
     /// Builds the SQL statements for consecutive groups of row changes.
     async fn plan_steps<'a>(&mut self, entries: &[&Entry], steps: &[Step<'a>]) -> Result<Plan<'a>> {
-        let (engine, mut plan) = (self.settings.engine(), Plan::default());
+        let engine = self.settings.engine();
+        let mut plan = Plan::default();
         for step in steps {
             if counts_copies(engine, step) {
                 for changes in BulkChange::of(step) {
@@ -318,7 +323,8 @@ impl Applier {
             self.target.execute(SAVE).await?;
             return self.run_guarded(plan).await;
         }
-        let (count, may_displace) = (plan.statements.len(), plan.statements.iter().any(displaces));
+        let count = plan.statements.len();
+        let may_displace = plan.statements.iter().any(displaces);
         plan.statements.insert(0, SAVE.to_owned().into());
         let may_undo = may_displace || plan.must_find_rows;
         plan.statements.extend((!may_undo).then(|| RELEASE.to_owned().into()));

@@ -85,7 +85,8 @@ impl Applier {
         if let Some(binding) = self.tables.binding(change) {
             return Ok(Destination::Table(Arc::clone(binding)));
         }
-        let (engine, action) = (self.settings.engine(), &change.action);
+        let engine = self.settings.engine();
+        let action = &change.action;
         match &change.shape.identity {
             Some(identity) if identity.is_dropped => {}
             Some(identity) if self.follows_tables(identity) => {
@@ -105,7 +106,8 @@ impl Applier {
         };
         if let Some((mut mapping, identity)) = mapping.zip(wanted.identity.as_ref()) {
             if mapping.columns.len() != table.columns.len() {
-                let (settings, collation) = (&*self.settings, self.target.collation());
+                let settings = &*self.settings;
+                let collation = self.target.collation();
                 mapping.locate(engine, &wanted, &table);
                 Planner {
                     settings,
@@ -182,7 +184,8 @@ impl Applier {
     /// is safe to write, and false if that cannot be decided until a record with row data arrives.
     pub(super) async fn may_write(&mut self, shape: &Shape, action: &Action) -> Result<bool> {
         self.refuse_live_rows(shape).await?;
-        let (target, name) = (&mut self.target, &shape.table);
+        let target = &mut self.target;
+        let name = &shape.table;
         let Some(source) = shape.provenance.as_ref().filter(|_| self.settings.checks_source) else {
             return Ok(true);
         };
@@ -208,8 +211,10 @@ impl Applier {
         mapping: Option<&mut Mapping>,
         is_open: bool,
     ) -> Result<Option<Arc<Table>>> {
-        let (settings, name) = (Arc::clone(&self.settings), &shape.table);
-        let (engine, collation) = (settings.engine(), self.target.collation());
+        let settings = Arc::clone(&self.settings);
+        let name = &shape.table;
+        let engine = settings.engine();
+        let collation = self.target.collation();
         // A mapping comes from a new description of its table.
         let table = match self.tables.described.get(name).filter(|_| mapping.is_none()) {
             Some(table) => Some(Arc::clone(table)),
@@ -230,10 +235,8 @@ impl Applier {
             },
             None if !shape.is_complete || !creates_table(&settings, action) => return Ok(None),
             None if !settings.creates_tables => {
-                let (allow, ddl) = (
-                    remedy::Action::set("schema.evolution", "basic"),
-                    creation(engine, collation, shape, None).statement(engine),
-                );
+                let allow = remedy::Action::set("schema.evolution", "basic");
+                let ddl = creation(engine, collation, shape, None).statement(engine);
                 let remedy = format!("let the sink create it: {allow}; or run {ddl}");
                 return Err(stop(code::TABLE, format!("table {name} does not exist"), remedy));
             }
@@ -289,7 +292,8 @@ impl Applier {
 
     /// Records in the target that the sink writes a table.
     pub(super) async fn register(&mut self, shape: &Shape) -> Result<()> {
-        let (target, name) = (&mut self.target, &shape.table);
+        let target = &mut self.target;
+        let name = &shape.table;
         let provenance = shape.provenance.as_ref().filter(|_| self.settings.checks_source);
         match (&shape.source, provenance) {
             (Some(source), _) if self.settings.deletes_rows() => target.reserve(name, source).await,

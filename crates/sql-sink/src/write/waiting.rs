@@ -318,7 +318,8 @@ impl Applier {
         let Some(new) = action.row().filter(|_| !matches!(action, Action::Delete(_))) else {
             return Ok(false);
         };
-        let (id, has_key) = (RowId::of(binding, new), !binding.shape.key.is_empty());
+        let id = RowId::of(binding, new);
+        let has_key = !binding.shape.key.is_empty();
         let is_partial = binding.values(new, binding.written()).len() < binding.written().count();
         if waiting.bytes > MAX_BYTES || !has_key && (is_partial || binding.has_own_columns()) {
             return Ok(false);
@@ -376,7 +377,8 @@ impl Applier {
         else {
             return Ok(());
         };
-        let (old_id, new_id) = (RowId::of(binding, old), RowId::of(binding, after));
+        let old_id = RowId::of(binding, old);
+        let new_id = RowId::of(binding, after);
         if binding.shape.key.is_empty() || old_id == new_id || !waiting.rows.contains_key(&old_id) {
             return Ok(());
         }
@@ -455,7 +457,8 @@ impl Applier {
     pub(super) async fn settle(&mut self, batch: &[Entry]) -> Result<(), (usize, SinkError)> {
         let Some(waiting) = &mut self.waiting else { return Ok(()) };
         waiting.observe(batch);
-        let (started, is_past) = (Instant::now(), waiting.streamed_us > waiting.horizon_us);
+        let started = Instant::now();
+        let is_past = waiting.streamed_us > waiting.horizon_us;
         let is_due = waiting.is_changed || is_past || started >= waiting.next_retry;
         if !is_due || batch.last().is_some_and(|entry| !entry.is_boundary) {
             return Ok(());
@@ -485,7 +488,8 @@ impl Applier {
         tables: &mut HashMap<TableName, Option<Table>>,
     ) -> Result<()> {
         let Some(waiting) = &mut self.waiting else { return Ok(()) };
-        let (was_changed, partition) = (waiting.is_changed, waiting.partition.clone());
+        let was_changed = waiting.is_changed;
+        let partition = waiting.partition.clone();
         let Some(row) = waiting.take(id) else { return Ok(()) };
         if let Some(table_id) = &row.migrating
             && let Some(mapping) = self.mapping(table_id).await?

@@ -176,7 +176,8 @@ impl Writer {
         immediate: &[Violation],
         is_open: bool,
     ) -> Result<Option<Violation>> {
-        let (settings, may_wait) = (&self.applier.settings, self.applier.waiting.is_some());
+        let settings = &self.applier.settings;
+        let may_wait = self.applier.waiting.is_some();
         let is_checked = settings.engine() == Engine::Postgres && settings.checks_foreign_keys;
         let is_whole = !is_open && batch.last().is_none_or(|entry| entry.is_boundary);
         if !(is_checked && is_whole && (may_wait || settings.suspends_foreign_keys)) {
@@ -260,7 +261,9 @@ impl Destination for Writer {
         batch: &mut Vec<Entry>,
         round: &mut Round,
     ) -> Result<Written, ConnectorError> {
-        let (mut attempt, mut stopped, mut immediate) = (1, None, Vec::new());
+        let mut attempt = 1;
+        let mut stopped = None;
+        let mut immediate = Vec::new();
         loop {
             if !round.is_open() {
                 self.applier.begin().await?;

@@ -118,7 +118,8 @@ pub(crate) async fn compare(
         Some(anchor) => commits(connection, anchor.lsn, 1).await?.pop(),
         None => None,
     };
-    let (name, lsn) = (&database.name, offset.anchor.map_or(offset.lsn, |anchor| anchor.lsn));
+    let name = &database.name;
+    let lsn = offset.anchor.map_or(offset.lsn, |anchor| anchor.lsn);
     let difference = match bounds(connection).await? {
         Some((oldest, _)) if oldest > lsn => {
             return Ok(Some(oldest).filter(|oldest| *oldest > offset.first_unread()));

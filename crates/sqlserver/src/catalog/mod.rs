@@ -262,7 +262,8 @@ fn layout(
     last_ddl: Option<Lsn>,
 ) -> Option<Layout> {
     let stored: HashMap<_, _> = stored.iter().map(|row| (row.text(2), row)).collect();
-    let (mut columns, mut ids) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut ids = Vec::new();
     for row in captured {
         let source = source.iter().find(|column| column.int(1) == row.int(2));
         if source.is_some_and(|column| column.flag(9)) {
@@ -293,10 +294,8 @@ fn layout(
     let reversed = parts.iter().filter(|(_, is_descending)| {
         parts.first().is_some_and(|(_, first)| first != is_descending)
     });
-    let (key, reversed) = (
-        parts.iter().map(|(index, _)| *index).collect(),
-        reversed.map(|(index, _)| *index).collect(),
-    );
+    let key = parts.iter().map(|(index, _)| *index).collect();
+    let reversed = reversed.map(|(index, _)| *index).collect();
     let missing = source.iter().filter(|column| !column.flag(9) && !ids.contains(&column.int(1)));
     let missing = missing
         .filter_map(|row| Some(UncapturedColumn { id: row.int(1)?, name: row.text(2)? }))

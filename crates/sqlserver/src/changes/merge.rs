@@ -76,8 +76,8 @@ impl Merge {
     pub(crate) fn next(&mut self) -> Result<Option<Event>, (usize, RowKey)> {
         let head = if self.starved.is_empty() { self.heads.pop() } else { None };
         let Some(Reverse((first, table))) = head else { return Ok(None) };
-        let (queue, others) =
-            (&mut self.queues[table], self.heads.peek().map(|Reverse((key, _))| *key));
+        let queue = &mut self.queues[table];
+        let others = self.heads.peek().map(|Reverse((key, _))| *key);
         let row = queue.rows.pop_front();
         let second = queue.rows.front().map(|row| row.key).filter(|key| key.lsn == first.lsn);
         // A row of another table between the two would be lost by a restart after the second.
@@ -110,11 +110,13 @@ mod tests {
     /// All rows have the same `__$seqval`.
     fn events(tables: &[&[(i32, i32)]]) -> Result<String, i32> {
         let mut pages: Vec<_> = tables.iter().map(|table| table.iter()).collect();
-        let (mut merge, mut found) = (Merge::new(tables.len(), true), String::new());
+        let mut merge = Merge::new(tables.len(), true);
+        let mut found = String::new();
         loop {
             if let Some(table) = merge.starved() {
                 let row = pages[table].next().map(|&(command, operation)| {
-                    let (lsn, command) = (Lsn::ZERO, Some(command));
+                    let lsn = Lsn::ZERO;
+                    let command = Some(command);
                     let key = RowKey { lsn, command, seqval: lsn, instance: 0, operation };
                     ChangeRow { key, mask: Vec::new(), values: Vec::new() }
                 });

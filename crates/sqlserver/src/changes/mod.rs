@@ -110,9 +110,10 @@ impl SqlServer {
     /// Reads and delivers the next window of transactions. Returns true if more changes are
     /// waiting.
     async fn read_window(&mut self) -> Result<bool> {
-        let (anchor, first) = (self.context.offset.anchor, self.context.offset.first_unread());
-        let (from, most) =
-            (anchor.map_or(first, |anchor| anchor.lsn), self.settings.window_transactions + 1);
+        let anchor = self.context.offset.anchor;
+        let first = self.context.offset.first_unread();
+        let from = anchor.map_or(first, |anchor| anchor.lsn);
+        let most = self.settings.window_transactions + 1;
         let mut commits = history::commits(&mut self.session.connection, from, most).await?;
         if anchor.is_some() && commits.first() != anchor.as_ref() {
             self.check_history().await?;
@@ -144,7 +145,8 @@ impl SqlServer {
         // Debezium's consumers expect the two halves as they are stored.
         let Skipped { insert, update, delete, .. } = self.settings.source.skipped;
         let joins = !(self.settings.source.options.has_defaults || insert || update || delete);
-        let (mut merge, mut transaction) = (Merge::new(tables.len(), joins), None);
+        let mut merge = Merge::new(tables.len(), joins);
+        let mut transaction = None;
         loop {
             while let Some(index) = merge.starved() {
                 let budget = PAGE_BYTES / tables.len();
@@ -190,7 +192,8 @@ impl SqlServer {
 
     /// Returns the tables that have unread changes.
     async fn changed_tables(&mut self) -> Result<Vec<Arc<Table>>, Failure> {
-        let (all, mut changed) = (Vec::from_iter(self.tables.values().cloned()), Vec::new());
+        let all = Vec::from_iter(self.tables.values().cloned());
+        let mut changed = Vec::new();
         if all.len() < 2 {
             return Ok(all);
         }
@@ -271,7 +274,9 @@ impl SqlServer {
     }
 
     fn deliver(&mut self, table: &Table, event: &Event, open: &mut Transaction) -> Result<()> {
-        let (before, after, key) = (event.before.as_ref(), event.after.as_ref(), event.key);
+        let before = event.before.as_ref();
+        let after = event.after.as_ref();
+        let key = event.key;
         let earlier =
             open.change.filter(|(seqval, _)| *seqval == key.seqval).map_or(0, |(_, serial)| serial);
         let change =
@@ -315,10 +320,8 @@ impl SqlServer {
             time_us: open.utc_time,
             ..Origin::default()
         };
-        let (source, from) = (
-            SourceBlock { commit: key.lsn, change: open.change },
-            self.context.output.records.len(),
-        );
+        let source = SourceBlock { commit: key.lsn, change: open.change };
+        let from = self.context.output.records.len();
         let position = |is_last| -> Arc<dyn Position> {
             Arc::new(if is_last { next.clone() } else { self.context.offset.clone() })
         };
@@ -352,9 +355,11 @@ impl SqlServer {
 
 fn change_row(instance: i32, values: Values) -> Option<ChangeRow> {
     let fields = Fields(values);
-    let (lsn, command, seqval) = (fields.lsn(0)?, fields.int(1), fields.lsn(2)?);
-    let (key, mut values) =
-        (RowKey { lsn, command, seqval, instance, operation: fields.int(3)? }, fields.0);
+    let lsn = fields.lsn(0)?;
+    let command = fields.int(1);
+    let seqval = fields.lsn(2)?;
+    let key = RowKey { lsn, command, seqval, instance, operation: fields.int(3)? };
+    let mut values = fields.0;
     let mask = match values.drain(..values.len().min(5)).nth(4)? {
         ColumnData::Binary(Some(mask)) => mask.into_owned(),
         _ => Vec::new(),

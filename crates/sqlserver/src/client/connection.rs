@@ -150,7 +150,8 @@ fn values(row: tiberius::Row) -> Values {
     if !row.columns().iter().any(is_text) {
         return row.into_iter().collect();
     }
-    let (texts, mut values) = (Vec::from_iter(row.columns().iter().map(is_text)), Values::new());
+    let texts = Vec::from_iter(row.columns().iter().map(is_text));
+    let mut values = Values::new();
     for (value, is_text) in row.into_iter().zip(texts) {
         match (values.last_mut().filter(|_| is_text), value) {
             (Some(_), ColumnData::String(None)) => {}
@@ -202,7 +203,8 @@ impl Connection {
     }
 
     pub(crate) async fn try_open(login: &Login) -> Result<Self, LoginError> {
-        let (host, port) = (&login.host, login.port);
+        let host = &login.host;
+        let port = login.port;
         let opened = timeout(login.connect_timeout, log_in(login)).await.map_err(|_| {
             let seconds = login.connect_timeout.as_secs();
             transient(format!("SQL Server at {host}:{port} did not answer within {seconds} s"))
@@ -216,7 +218,8 @@ impl Connection {
     }
 
     pub(crate) async fn query(&mut self, query: Query) -> Result<Rows<'_>, Failure> {
-        let (Query { text, parameters }, limit) = (query, self.timeout);
+        let Query { text, parameters } = query;
+        let limit = self.timeout;
         let parameters: Vec<_> = parameters.iter().map(Parameter).collect();
         let parameters: Vec<&dyn ToSql> =
             parameters.iter().map(|value| value as &dyn ToSql).collect();
@@ -256,7 +259,10 @@ impl Connection {
         top: usize,
         budget: usize,
     ) -> Result<Page, Failure> {
-        let (mut stream, mut rows, mut bytes, mut count) = (self.query(query).await?, vec![], 0, 0);
+        let mut stream = self.query(query).await?;
+        let mut rows = vec![];
+        let mut bytes = 0;
+        let mut count = 0;
         while let Some(row) = stream.next().await? {
             count += 1;
             if bytes < budget {

@@ -347,7 +347,9 @@ pub(crate) fn chunk(
     condition: Option<&str>,
     rows: Option<usize>,
 ) -> Query {
-    let (mut equal, mut later, mut parameters) = (String::new(), Vec::new(), Vec::new());
+    let mut equal = String::new();
+    let mut later = Vec::new();
+    let mut parameters = Vec::new();
     let mut seek = None;
     for (SortColumn { name: column, sql_type, is_descending, .. }, text) in
         order.iter().zip(frontier)
@@ -385,7 +387,8 @@ pub(crate) fn keyed(
     columns: &[SortColumn<'_>],
     keys: &[Vec<String>],
 ) -> Query {
-    let (mut alternatives, mut parameters) = (Vec::new(), Vec::new());
+    let mut alternatives = Vec::new();
+    let mut parameters = Vec::new();
     for key in keys {
         let mut equals = Vec::new();
         for (column, text) in columns.iter().zip(key) {
@@ -464,7 +467,8 @@ pub(crate) mod remedy {
     }
 
     fn call(procedure: &str, TableName { schema, table }: &TableName) -> String {
-        let (schema, table) = (literal(schema), literal(table));
+        let schema = literal(schema);
+        let table = literal(table);
         format!("EXEC sys.{procedure} @source_schema = {schema}, @source_name = {table}")
     }
 

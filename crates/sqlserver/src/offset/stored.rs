@@ -103,8 +103,10 @@ impl StoredOffset for Offset {
         let change = text("change_lsn").map(str::parse).transpose()?;
         let change = change.map(|seqval| (seqval, count("event_serial_no").unwrap_or(0)));
         let after = || {
-            let (instance, operation) = (small("capture_instance")?, small("operation")?);
-            let (command, seqval) = (small("command_id"), change?.0);
+            let instance = small("capture_instance")?;
+            let operation = small("operation")?;
+            let command = small("command_id");
+            let seqval = change?.0;
             let key = RowKey { lsn, command, seqval, instance, operation };
             Some(Partial::After(key, count("event_index")?))
         };

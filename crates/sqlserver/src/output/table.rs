@@ -79,8 +79,9 @@ impl Table {
         position: &str,
     ) -> Result<Version> {
         let TableSource { name, instance, layout, .. } = *source;
-        let (id, qualified, at) =
-            (settings.table_id(instance.source), name.to_string(), (position, 0));
+        let id = settings.table_id(instance.source);
+        let qualified = name.to_string();
+        let at = (position, 0);
         let previous = history.by_id(&id);
         let present = present_columns(source, previous.as_deref());
         let is_present = |column: &Column| has_id(&present, &column.id.to_string());
@@ -173,7 +174,8 @@ impl Table {
     }
 
     pub(crate) fn image<'a>(&'a self, values: &'a [ColumnData<'static>]) -> Image<'a> {
-        let (layout, columns) = (&*self.layout, self.schema.columns());
+        let layout = &*self.layout;
+        let columns = self.schema.columns();
         Image {
             layout,
             columns,

@@ -104,7 +104,8 @@ pub(crate) async fn plan(
     if matches!(target, MoveTarget::Delete | MoveTarget::Snapshot) {
         return Ok(starting_over);
     }
-    let (mut session, mut base) = (Session::open(settings).await?, current);
+    let mut session = Session::open(settings).await?;
+    let mut base = current;
     let at = |lsn| Offset { lsn, ..Offset::default() }.offset();
     let wanted = match target {
         MoveTarget::Position(text) => at(text.parse().map_err(|_| {
@@ -155,7 +156,8 @@ pub(crate) async fn plan(
 
 /// Counts the change rows that a move to `to` skips.
 async fn skipped(session: &mut Session, from: &Offset, to: Lsn) -> Result<RecordCount> {
-    let (mut count, mut is_exact) = (0, from.partial.is_none());
+    let mut count = 0;
+    let mut is_exact = from.partial.is_none();
     if to < from.first_unread() {
         return Ok(RecordCount::Exact(0));
     }

@@ -32,8 +32,8 @@ impl Session {
             let what = format!("change data capture is not enabled in database {}", database.name);
             return Err(unprepared(code::CDC_DISABLED, what, database.script(sql)));
         }
-        let (clock, mut catalog) =
-            (Clock::read(&mut connection, settings).await?, Catalog::default());
+        let clock = Clock::read(&mut connection, settings).await?;
+        let mut catalog = Catalog::default();
         catalog
             .refresh(&mut connection, settings)
             .await

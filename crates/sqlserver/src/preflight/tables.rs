@@ -46,11 +46,13 @@ pub(crate) fn missing(
     let include = Some(&settings.tables.include).filter(|_| settings.version_base == 0);
     let unmatched =
         |names: &[String]| include.map(|patterns| patterns.unmatched(names)).unwrap_or_default();
-    let (Database { name, user, .. }, tracked) = (database, names(true));
+    let Database { name, user, .. } = database;
+    let tracked = names(true);
     if !tracked.is_empty() && unmatched(&tracked).is_empty() {
         return None;
     }
-    let (unknown, untracked) = (unmatched(&names(false)), untracked(settings, all));
+    let unknown = unmatched(&names(false));
+    let untracked = untracked(settings, all);
     if unknown.is_empty() && !untracked.is_empty() {
         let what = format!("change data capture is not enabled for {}", listed(&untracked));
         let sql = database.script(untracked.into_iter().map(remedy::enable_table));
@@ -162,7 +164,8 @@ fn computed_columns(settings: &Settings, catalog: &Catalog) -> Option<Finding> {
     });
     let names = names.collect::<Vec<_>>().join(", ");
     let what = format!("change tables have no values of these computed columns: {names}");
-    let (reason, remedy) = ("they are not delivered", "compute them in the destination");
+    let reason = "they are not delivered";
+    let remedy = "compute them in the destination";
     (!names.is_empty()).then(|| Finding::new(Severity::Note, NOT_CAPTURED, what, reason, remedy))
 }
 
@@ -209,7 +212,8 @@ pub(crate) fn warnings(
     let warning = |what: String, reason: &str, remedy: &str| {
         Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy)
     };
-    let (mut findings, untracked) = (Vec::new(), untracked(settings, all));
+    let mut findings = Vec::new();
+    let untracked = untracked(settings, all);
     if let Some(error) = missing(settings, database, all) {
         findings.push(Finding { severity: Severity::Warning, ..Finding::from_error(&error) });
     } else if !untracked.is_empty() {

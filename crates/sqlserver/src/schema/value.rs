@@ -63,8 +63,8 @@ pub(crate) fn text<'a>(
 
 fn temporal(value: &ColumnData<'_>, style: Style, out: &mut String) -> Option<()> {
     let (at, digits, offset) = civil(value)?;
-    let (has_date, has_time) =
-        (!matches!(value, ColumnData::Time(_)), !matches!(value, ColumnData::Date(_)));
+    let has_date = !matches!(value, ColumnData::Time(_));
+    let has_time = !matches!(value, ColumnData::Date(_));
     let mut push = |separator: &str, number: i64, width: u32| {
         out.push_str(separator);
         let digit = |place| char::from(b'0' + (number / 10_i64.pow(place) % 10) as u8);

@@ -86,8 +86,8 @@ impl Settings {
     pub(crate) fn new(config: &Config) -> Result<Self> {
         let (options, tables, zone) =
             checked(config).map_err(|problem| DIALECT.wrong_key(&problem))?;
-        let (mut source, database) =
-            (SourceSettings::new(config, options, &DIALECT)?, database(config));
+        let mut source = SourceSettings::new(config, options, &DIALECT)?;
+        let database = database(config);
         source.scope = scope(config, database);
         source.table_prefix = format!("{}.{database}", source.prefix);
         let size_or = |key: &str, if_zero| match config.int(key) {
@@ -161,7 +161,8 @@ impl Settings {
 
     pub(crate) fn is_signal_table(&self, table: &TableName) -> bool {
         self.source.options.signal_table.as_ref().is_some_and(|name| {
-            let (name, table) = (name.replace(['"', '[', ']'], ""), table.plain());
+            let name = name.replace(['"', '[', ']'], "");
+            let table = table.plain();
             name.eq_ignore_ascii_case(&table) || name.eq_ignore_ascii_case(&self.full_name(&table))
         })
     }
@@ -216,7 +217,8 @@ fn scope(config: &Config, database: &str) -> String {
 pub(crate) fn topics(config: &Config) -> Topics {
     let mut topics = shared::topics(config);
     if shared::is_per_table(config) {
-        let (common, prefix) = (std::mem::take(&mut topics.side), config.text("topic.prefix"));
+        let common = std::mem::take(&mut topics.side);
+        let prefix = config.text("topic.prefix");
         for database in databases(config) {
             topics.side.extend(common.iter().cloned().map(|mut topic| {
                 topic.name = topic.name.replacen(prefix, &scope(config, database), 1);
@@ -242,7 +244,8 @@ fn checked(config: &Config) -> Result<(Options, NameFilter, Option<TimeZone>), P
         return Err(Problem::new("database.hostname", what));
     }
     check_databases(config).map_err(|what| Problem::new("database.names", what))?;
-    let (options, tables) = (DIALECT.options(config)?, name_filter(config, "table")?);
+    let options = DIALECT.options(config)?;
+    let tables = name_filter(config, "table")?;
     let zone = config.given("database.server.timezone").map(TimeZone::get).transpose();
     let zone = zone.map_err(|_| {
         Problem::new("database.server.timezone", "must be an IANA time zone, such as Europe/Berlin")
@@ -276,7 +279,8 @@ fn check_databases(config: &Config) -> Result<(), String> {
 /// Checks that a user-supplied SQL condition cannot break out of the parentheses that enclose it in
 /// a query. Recognizes T-SQL's `[quoted]` names.
 pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
-    let (mut standard, mut end) = (String::new(), None);
+    let mut standard = String::new();
+    let mut end = None;
     let mut letters = condition.chars().peekable();
     while let Some(letter) = letters.next() {
         let is_in_name = end == Some(']');
@@ -333,7 +337,8 @@ fn login(config: &Config) -> Login {
     let mut driver = tiberius::Config::new();
     driver.application_name("Highwater");
     driver.database(database(config));
-    let (user, password) = (config.text("database.user"), config.text("database.password"));
+    let user = config.text("database.user");
+    let password = config.text("database.password");
     driver.authentication(AuthMethod::sql_server(user, password));
     driver.readonly(given("applicationIntent") == Some("ReadOnly"));
     // nvarchar can hold unpaired surrogates, which would otherwise break the connection.

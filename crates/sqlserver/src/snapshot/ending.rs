@@ -77,9 +77,12 @@ impl SqlServer {
     /// that they hold under its old name.
     pub(super) fn empty_departed(&mut self, name: &TableName, job: &Job<Cursor>) -> Result<()> {
         if !self.settings.source.is_per_table && job.reason.is_some() {
-            let (table, mut stamp) = (self.without_columns(name, 0)?, self.stamp(job, ""));
-            let (lsn, position) = (self.context.offset.lsn, self.context.position());
-            let (point, output) = (lsn.to_string(), &mut self.context.output);
+            let table = self.without_columns(name, 0)?;
+            let mut stamp = self.stamp(job, "");
+            let lsn = self.context.offset.lsn;
+            let position = self.context.position();
+            let point = lsn.to_string();
+            let output = &mut self.context.output;
             for op in
                 [Cleanup::BeginMark, Cleanup::EndMark].iter().filter_map(|mark| mark.op(&point))
             {
@@ -176,7 +179,8 @@ impl SqlServer {
         let Some(read) = read.filter(|read| commit_time <= read.until + TIME_ROUNDING) else {
             return;
         };
-        let (settings, earlier) = (&self.settings.source, &read.job.cursor);
+        let settings = &self.settings.source;
+        let earlier = &read.job.cursor;
         let cursor = Cursor {
             attempts: earlier.attempts + 1,
             has_old_keys: earlier.has_old_keys || settings.is_per_table,

@@ -161,7 +161,8 @@ impl SqlServer {
     }
 
     fn stamp(&self, job: &Job<Cursor>, order: &str) -> Stamp {
-        let (lsn, time_us) = (self.context.offset.lsn.sortable(), now_us());
+        let lsn = self.context.offset.lsn.sortable();
+        let time_us = now_us();
         Stamp {
             point: format!("{lsn}/{time_us:016x}/{}", job.cursor.tag(order)),
             index: 0,
@@ -192,7 +193,8 @@ impl SqlServer {
     /// Reads the next chunk of a table with a key, starting after the last key read.
     async fn read_keyed(&mut self, reader: &mut Connection, chunk: &mut Chunk) -> Result<ChunkEnd> {
         let table = Arc::clone(&chunk.table);
-        let (columns, order) = (table.layout.order(), table.order_text());
+        let columns = table.layout.order();
+        let order = table.order_text();
         let begun = self.reading(&table.name).filter(|reading| reading.order == order).cloned();
         let frontier = begun.as_ref().map_or(&[][..], |reading| &reading.frontier);
         let limit = table.page_rows(self.settings.source.chunk_rows, PAGE_BYTES);
@@ -222,7 +224,8 @@ impl SqlServer {
         if begun.is_none() {
             self.begin_table(chunk, order)?;
         }
-        let (before_chunk, mut buffer) = (Arc::new(self.context.offset.clone()), String::new());
+        let before_chunk = Arc::new(self.context.offset.clone());
+        let mut buffer = String::new();
         let first = begun.map_or(0, |reading| reading.rows) + 1;
         chunk.stamp.index = first;
         for (rows, (index, values)) in (first..).zip(page.rows.iter().enumerate()) {
@@ -266,7 +269,9 @@ impl SqlServer {
                 .map_err(too_slow)??;
         }
         // Each row is held until the next one shows that it is not the last.
-        let (position, mut count, mut held) = (self.context.position(), 0, None);
+        let position = self.context.position();
+        let mut count = 0;
+        let mut held = None;
         let end = loop {
             let values = match rows.next().await {
                 Ok(Some(values)) => values,
@@ -318,7 +323,8 @@ impl SqlServer {
     }
 
     fn begin_table(&mut self, chunk: &mut Chunk, order: String) -> Result<()> {
-        let (context, table) = (&mut self.context, chunk.table.name.clone());
+        let context = &mut self.context;
+        let table = chunk.table.name.clone();
         let cursor = &mut chunk.job.cursor;
         // On a trail, the new mark voids the rows of an earlier attempt.
         cursor.has_old_keys |= cursor.is_begun && self.settings.source.is_per_table;
@@ -344,11 +350,13 @@ impl SqlServer {
     /// Writes the record, if `cleanup` requires one, that tells consumers to discard a table's old
     /// rows. It is a snapshot marker or a truncate record.
     fn write_cleanup(&mut self, chunk: &mut Chunk, cleanup: Cleanup) -> Result<()> {
-        let (lsn, position) = (self.context.offset.lsn, self.context.position());
+        let lsn = self.context.offset.lsn;
+        let position = self.context.position();
         let point = lsn.to_string();
         let Some(op) = cleanup.op(&point) else { return Ok(()) };
         let mark = chunk.job.mark();
-        let (table, origin) = (&chunk.table.schema, chunk.stamp.origin(mark));
+        let table = &chunk.table.schema;
+        let origin = chunk.stamp.origin(mark);
         let output = &mut self.context.output;
         let first = output.records.len();
         output.change(table, op, origin, SourceBlock::at(lsn), |_| Arc::clone(&position))?;
@@ -372,10 +380,12 @@ impl SqlServer {
         last: Option<SnapshotMark>,
         position: Arc<dyn Position>,
     ) -> Result<()> {
-        let (context, Chunk { table, job, stamp, .. }) = (&mut self.context, &mut *chunk);
+        let context = &mut self.context;
+        let Chunk { table, job, stamp, .. } = &mut *chunk;
         let first = context.output.records.len();
         let origin = stamp.origin(context.jobs.row_mark(job, number, last));
-        let (op, source) = (Op::Read(table.image(values)), SourceBlock::at(context.offset.lsn));
+        let op = Op::Read(table.image(values));
+        let source = SourceBlock::at(context.offset.lsn);
         table.write(&mut context.output, op, origin, source, |_| Arc::clone(&position))?;
         chunk.address(&mut context.output.records[first..]);
         Ok(())
@@ -396,7 +406,8 @@ mod tests {
         let values = keys.map(|key| (key, "shop")).into_iter().chain(filter);
         let values = values.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let config = SqlServer::definition().parse(&values, &[]).unwrap();
-        let (settings, name) = (SqlServer::settings(&config).unwrap(), TableName::new("dbo", "k"));
+        let settings = SqlServer::settings(&config).unwrap();
+        let name = TableName::new("dbo", "k");
         let replaces = |job| with_configured_condition(&settings, &name, job).replaces();
         assert!(!replaces(Job { is_first: true, ..Job::default() }));
         assert!(replaces(Job { request: Some("1".to_owned()), ..Job::default() }));

@@ -51,7 +51,8 @@ impl SqlServer {
     /// Returns the reason that a table's snapshot job cannot proceed. The text is worded to follow
     /// "waiting" in a status message.
     pub(crate) fn obstacle(&self, name: &TableName) -> Option<&'static str> {
-        let (table, job) = (self.tables.get(name)?, self.context.jobs.job(name)?);
+        let table = self.tables.get(name)?;
+        let job = self.context.jobs.job(name)?;
         let own = &table.instance;
         let is_newer = |other: &Instance| other.source == own.source && other.created > own.created;
         // A snapshot that is requested after a second capture instance was added is meant to read its columns.

@@ -26,8 +26,8 @@ impl SqlServer {
         if waiting.is_empty() || !is_readable {
             return Ok(());
         }
-        let (generation, stored) =
-            (self.context.output.generation(), self.context.offset.lsn.sortable());
+        let generation = self.context.output.generation();
+        let stored = self.context.offset.lsn.sortable();
         let begun = self.context.offset.reading.as_ref().map(|reading| reading.table.clone());
         let mut newest = Vec::new();
         let mut take = |record: LoggedRecord| {
@@ -57,15 +57,16 @@ impl SqlServer {
         let Some(hw) = &record.hw else { return };
         let value = serde_json::from_slice::<Value>(record.value.as_deref().unwrap_or_default());
         let op = value.unwrap_or_default()["op"].take();
-        let (is_end, order) = (op == "snapshot_end", table.order_text());
+        let is_end = op == "snapshot_end";
+        let order = table.order_text();
         let frontier = match op == "snapshot_begin" || is_end {
             true => Some(Vec::new()),
             false => record.key.as_deref().and_then(|key| frontier(table, key)),
         };
         let Some(frontier) = frontier else { return };
         // A row's index is its number in the table.
-        let (began, rows) =
-            ((hw.position.clone(), hw.generation), hw.index.saturating_sub(is_end.into()));
+        let began = (hw.position.clone(), hw.generation);
+        let rows = hw.index.saturating_sub(is_end.into());
         let reading = Reading { table: table.name.clone(), began, order, frontier, rows };
         self.context.offset.reading = Some(Arc::new(reading));
         self.copy_progress_to_job();

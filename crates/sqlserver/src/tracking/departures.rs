@@ -28,7 +28,8 @@ impl SqlServer {
 
     /// Moves the state of renamed tables to their new names, so that they are not read again.
     pub(super) fn follow_renames(&mut self) {
-        let (context, catalog) = (&mut self.context, &self.session.catalog);
+        let context = &mut self.context;
+        let catalog = &self.session.catalog;
         let renamed = context.state.tables().iter().filter_map(|(old, state)| {
             let instance = catalog.instances.iter().find(|instance| state.capture.is(instance))?;
             let new = instance.table.as_ref().filter(|new| *new != old && catalog.has(new))?;
@@ -123,7 +124,8 @@ impl SqlServer {
     /// A dropped table is removed from the stored state before its drop is published, and the
     /// process may be killed between the two writes.
     pub(crate) async fn recover_drops(&mut self) -> Result<()> {
-        let (history, mut forgotten) = (&self.context.output.history, Vec::new());
+        let history = &self.context.output.history;
+        let mut forgotten = Vec::new();
         for description in history.current() {
             let Some(name) = TableName::parse(&description.table) else { continue };
             let newest = history.newest(&description.table);

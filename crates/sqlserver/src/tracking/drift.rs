@@ -98,7 +98,8 @@ impl<'a> Declared<'a> {
 fn keeps_values(from: &str, to: &str) -> bool {
     let integer_rank =
         |name| ["tinyint", "smallint", "int", "bigint"].iter().position(|n| *n == name);
-    let (old, new) = (Declared::parse(from), Declared::parse(to));
+    let old = Declared::parse(from);
+    let new = Declared::parse(to);
     match (old.name, new.name) {
         ("decimal" | "numeric", "decimal" | "numeric") => {
             new.scale >= old.scale

@@ -108,7 +108,8 @@ impl SqlServer {
 
     /// Returns the instance to read for each table.
     fn choices(&self) -> Result<Vec<(&TableName, &Instance, Continuity)>> {
-        let (mut choices, offset) = (Vec::new(), &self.context.offset);
+        let mut choices = Vec::new();
+        let offset = &self.context.offset;
         for (name, instances) in self.session.catalog.tables() {
             match choose(&instances, self.known(name), offset.first_unread()) {
                 Some((instance, Continuity::Cleaned)) if self.streams() => {
@@ -165,7 +166,8 @@ impl SqlServer {
                     Some(table) if is_own(table) => None,
                     _ => stored.iter().find(|(_, table)| is_own(table)).map(|(old, _)| old.clone()),
                 };
-                let (name, instance) = (name.clone(), instance.clone());
+                let name = name.clone();
+                let instance = instance.clone();
                 due.push(Choice { name, instance, continuity, former_name });
             }
         }
@@ -289,7 +291,8 @@ impl SqlServer {
     /// Returns the message of the gap record for a new table, if this start replaces a lost
     /// position or pipeline.
     fn first_gap(&self, name: &TableName) -> Option<String> {
-        let (settings, offset) = (&self.settings, &self.context.offset);
+        let settings = &self.settings;
+        let offset = &self.context.offset;
         let is_read = offset.is_first && settings.source.snapshot.reads_data();
         (self.notices.has_first_gaps && is_read && offset.state.is_none())
             .then(|| format!("a snapshot replaces the changes of {name} that were not read"))

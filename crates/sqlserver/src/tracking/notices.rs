@@ -102,7 +102,8 @@ impl SqlServer {
     /// For a `switch` to another capture instance, the position is the same after every restart.
     /// Other schema changes have no known LSN, so their position includes the current time.
     pub(super) fn notice_position(&mut self, switch: Option<&Instance>) -> String {
-        let (lsn, notices) = (self.context.offset.lsn.sortable(), &mut self.notices);
+        let lsn = self.context.offset.lsn.sortable();
+        let notices = &mut self.notices;
         let fixed = switch.map(|instance| format!("{lsn}+{:08x}", instance.id));
         notices.last_time = now_us().max(notices.last_time + 1);
         notices.last_position = fixed
@@ -226,9 +227,11 @@ impl SqlServer {
         let gap = notice.gap.as_deref().map(|what| Op::Gap { code: CHANGES_REPLACED, what });
         let ops: Vec<Op<'_, NoRow>> = ddl.into_iter().chain(gap).collect();
         let table = self.without_columns(&notice.name, notice.version)?;
-        let (context, count) = (&mut self.context, ops.len() as u64);
+        let context = &mut self.context;
+        let count = ops.len() as u64;
         let time = context.offset.anchor.map(|anchor| self.session.clock.utc(anchor.time));
-        let (source, restart) = (SourceBlock::at(context.offset.lsn), context.position());
+        let source = SourceBlock::at(context.offset.lsn);
+        let restart = context.position();
         for (index, op) in (0..).zip(ops) {
             let origin = Origin {
                 lane: Some(&self.settings.login.database),

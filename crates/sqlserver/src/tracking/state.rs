@@ -196,7 +196,8 @@ impl StateEntry<SqlServer> for Entry {
         let (EntryId::Table(name) | EntryId::Snapshots(name)) = id else {
             return Self::Header(state.header().clone());
         };
-        let (table, snapshots) = (state.tables().get(&name), jobs.tables().get(&name));
+        let table = state.tables().get(&name);
+        let snapshots = jobs.tables().get(&name);
         let TableJobs { jobs, last, baseline } = snapshots.cloned().unwrap_or_default();
         let read = table.and_then(|table| table.keyless_read.as_ref());
         let last = last.map(|Outcome { state, rows, request, reason, stale }| {
@@ -265,7 +266,8 @@ mod tests {
         let keyless = &state.tables()[&TableName::new("dbo", "k")];
         assert_eq!(keyless.capture.instance, 357_576_312);
         assert_eq!(keyless.keyless_read.as_ref().unwrap().until, 1_798_348_426_693_841);
-        let (reading, (table, job)) = (snapshot.reading.unwrap(), jobs.waiting().next().unwrap());
+        let reading = snapshot.reading.unwrap();
+        let (table, job) = jobs.waiting().next().unwrap();
         assert_eq!((table, job.is_first), (&reading.table, true));
         assert_eq!(reading.frontier, ["x", "2"]);
         assert!(reading.began.0.ends_with(&job.cursor.tag(&reading.order)));

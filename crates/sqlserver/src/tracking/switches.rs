@@ -65,7 +65,9 @@ impl SqlServer {
         let times: HashMap<_, _> =
             statements.iter().filter_map(|row| row.int(0).zip(row.time(1))).collect();
         let summary = |row: &Fields| {
-            let (table, checksum, filled) = (row.int(0)?, row.number(1)?, row.number(2)?);
+            let table = row.int(0)?;
+            let checksum = row.number(1)?;
+            let filled = row.number(2)?;
             let switched = times.get(&table).copied().unwrap_or(0);
             Some((table, Partitions { checksum, filled, switched }))
         };

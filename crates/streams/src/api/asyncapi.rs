@@ -17,7 +17,8 @@ pub(super) fn difference(mut before: Value, mut after: Value) -> Option<Value> {
     for (name, place) in EDITABLE {
         let take =
             |document: &mut Value| document.pointer_mut(place)?.as_object_mut()?.shift_remove(name);
-        let (old, new) = (take(&mut before), take(&mut after));
+        let old = take(&mut before);
+        let new = take(&mut after);
         if old != new {
             patch[name] = new.into();
         }

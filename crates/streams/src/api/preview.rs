@@ -72,7 +72,8 @@ async fn answer(
     resource: &Resource,
     sight: Option<Sight>,
 ) -> Result<StreamPreview, ApiError> {
-    let (log, source) = (&service.log, resource.source());
+    let log = &service.log;
+    let source = resource.source();
     let mut turn = service.previews.lock().await;
     validate_topic::check(log.as_ref(), resource).await?;
     let topic = log.topic(&source.topic).await?;
@@ -111,7 +112,8 @@ async fn newest(service: &Service, source: &TopicPartition) -> Result<Vec<ReadRe
     let mut scan =
         Scan::retained(log, source, log.start_offset(source).await?.max(end - OFFSETS)..end);
     let size = |record: &ReadRecord| record.value.as_ref().map_or(0, |value| value.len());
-    let (mut records, mut bytes) = (VecDeque::new(), 0);
+    let mut records = VecDeque::new();
+    let mut bytes = 0;
     while let Some(record) = scan.next().await? {
         bytes += size(&record);
         records.push_back(record);

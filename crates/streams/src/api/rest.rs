@@ -260,7 +260,8 @@ async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<St
         let late = late_columns(service, &resource).await;
         creation.late_columns = late.map(|late| late.ids(&resource.rules));
     }
-    let (stream, topic) = (Stream::new(name, resource, creation), &service.config.state_topic);
+    let stream = Stream::new(name, resource, creation);
+    let topic = &service.config.state_topic;
     store::store(service.log.as_ref(), topic, &stream).await.map_err(not_stored)?;
     service.registry.put(stream.clone());
     Ok(stream)

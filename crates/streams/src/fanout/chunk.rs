@@ -71,7 +71,8 @@ impl ReadState {
             }
             Err(interruption) => self.interrupted(interruption, &mut batch).await,
         };
-        let (bytes, next) = (batch.bytes(), read.map(|()| Arc::new(self)));
+        let bytes = batch.bytes();
+        let next = read.map(|()| Arc::new(self));
         Chunk { pieces: batch.into_pieces(), bytes, suppressed, next }
     }
 
@@ -82,7 +83,8 @@ impl ReadState {
         batch: &mut Batch,
         suppressed: &mut u64,
     ) -> Result<(), CloseReason> {
-        let (mut rest, mut last) = (records, None);
+        let mut rest = records;
+        let mut last = None;
         while let [record, behind @ ..] = rest {
             if last.is_some() && (record.offset >= end || batch.bytes() >= LONGEST) {
                 break;

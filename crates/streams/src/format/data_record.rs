@@ -75,7 +75,8 @@ pub(crate) struct DataRecord<'a> {
 impl DataRecord<'_> {
     /// Appends the record's JSON to `out`.
     pub(crate) fn write(&self, out: &mut Vec<u8>, pos: &str) {
-        let (mut record, mut omissions) = (ObjectWriter::begin(out), Omissions::default());
+        let mut record = ObjectWriter::begin(out);
+        let mut omissions = Omissions::default();
         self.write_meta(&mut record, pos);
         self.write_further_meta(&mut record);
         self.write_marks(&mut record, &mut omissions);
@@ -175,7 +176,8 @@ impl DataRecord<'_> {
         key: &[u8],
         omissions: &mut Omissions,
     ) {
-        let (columns, table) = (key_columns(key), self.change.qualified_table());
+        let columns = key_columns(key);
+        let table = self.change.qualified_table();
         if !self.is_redacted() && (columns.is_none() || !self.encoding.typed_values) {
             return match columns {
                 Some(columns) => record.raw(name, columns.get()),

@@ -82,8 +82,10 @@ fn ddl(stream: &str, encoding: &Encoding) -> Value {
 /// Returns the JSON Schema of a DDL record's `schema_change` member. Later releases may add actions
 /// and members to `schema_change`.
 fn schema_change() -> Value {
-    let (text, flag) = (json!({"type": "string"}), json!({"type": "boolean"}));
-    let (id, names) = (json!({"type": ["string", "null"]}), json!({"type": ["string", "array"]}));
+    let text = json!({"type": "string"});
+    let flag = json!({"type": "boolean"});
+    let id = json!({"type": ["string", "null"]});
+    let names = json!({"type": ["string", "array"]});
     let list = |required: &[&str], properties: Value| json!({"type": "array", "items": {"type": "object", "properties": properties, "required": required}});
     let parents = list(&["table"], json!({"table": text, "id": id, "bounds": {"type": "object"}}));
     let column =
@@ -148,7 +150,8 @@ fn row_members(encoding: &Encoding) -> Map<String, Value> {
 /// Returns the JSON Schema of each record type, keyed by name. The schemas do not describe the
 /// columns of any particular table.
 pub(crate) fn families(encoding: &Encoding) -> Map<String, Value> {
-    let (text, number) = (json!({"type": "string"}), json!({"type": "integer"}));
+    let text = json!({"type": "string"});
+    let number = json!({"type": "integer"});
     let name = |meta| encoding.meta_fields.name_or_default(meta);
     let own = |labels: &[&str], mut properties: Value| {
         properties[op_type(encoding)] = json!({"enum": labels});

@@ -97,8 +97,9 @@ pub(crate) async fn scan(
 ) -> Result<(DedupState, Transactions, Option<ReadRecord>), KafkaError> {
     let reach = i64::try_from(look_back).unwrap_or(i64::MAX);
     let from = edges.log_start.max(edges.last_stable.saturating_sub(reach));
-    let (mut dedup, mut transactions, mut last) =
-        (DedupState::default(), Transactions::default(), None);
+    let mut dedup = DedupState::default();
+    let mut transactions = Transactions::default();
+    let mut last = None;
     let mut scan = Scan::retained(log, &context.source, from..edges.last_stable);
     loop {
         let next = scan.next().await?;

@@ -45,7 +45,8 @@ pub(crate) enum Part {
 
 impl Held {
     pub(crate) fn part(&self, change: &ChangeEvent<'_>) -> Part {
-        let (mine, other) = (&self.hw, &change.hw);
+        let mine = &self.hw;
+        let other = &change.hw;
         let same = (mine.generation, &mine.lane, &mine.position, mine.index)
             == (other.generation, &other.lane, &other.position, other.index);
         match change.operation {

@@ -83,7 +83,8 @@ impl Processor {
         qos: QualityOfService,
         dedup: DedupState,
     ) -> Self {
-        let (sending, transactions) = (TransactionDelivery::AsTheyCome, Transactions::default());
+        let sending = TransactionDelivery::AsTheyCome;
+        let transactions = Transactions::default();
         Self {
             context: context.into(),
             qos,

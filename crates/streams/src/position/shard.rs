@@ -18,7 +18,8 @@ pub(crate) struct Shard {
 
 impl Shard {
     pub(super) fn new(index: u64, count: u64) -> Option<Self> {
-        let (index, count) = (index.try_into().ok()?, count.try_into().ok()?);
+        let index = index.try_into().ok()?;
+        let count = count.try_into().ok()?;
         (index < count && count <= MAX_SHARDS).then_some(Self { index, count })
     }
 

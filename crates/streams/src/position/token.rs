@@ -212,7 +212,8 @@ pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
     let mut body = Body(body);
     let offset = i64::try_from(body.varint()?).ok()?;
     let leader_epoch = u32::try_from(body.varint()?).ok()? as i32;
-    let (contract, fingerprint) = (ContractHash(body.array()?), Fingerprint(body.array()?));
+    let contract = ContractHash(body.array()?);
+    let fingerprint = Fingerprint(body.array()?);
     let [flags] = body.array()?;
     let [has_generation, has_grants, has_vacant, has_shard, has_snapshots, has_mark] =
         [1, 2, 4, 8, 16, 32].map(|bit| flags & bit != 0);

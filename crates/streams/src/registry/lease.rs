@@ -64,7 +64,8 @@ impl Leases {
 
     /// Takes over a consumer name. The connection that held the name before is closed.
     pub(crate) async fn claim(&self, log: &dyn Log, name: &str) -> Result<Lease, KafkaError> {
-        let (mut book, claim) = (self.book.lock().await, Uuid::new_v4());
+        let mut book = self.book.lock().await;
+        let claim = Uuid::new_v4();
         book.holders.retain(|_, holder| !holder.lease.is_closed());
         if let Some(at @ TopicPartition { topic, .. }) = &self.topic {
             if book.holders.is_empty() {

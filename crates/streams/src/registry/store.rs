@@ -131,7 +131,8 @@ fn unreadable(topic: &str, name: &str, record: &ReadRecord, detail: String) -> U
         detail,
         "cannot read a stored stream definition"
     );
-    let (stream, topic) = (name.to_owned(), topic.to_owned());
+    let stream = name.to_owned();
+    let topic = topic.to_owned();
     Unreadable { stream, topic, offset: record.offset, detail }
 }
 

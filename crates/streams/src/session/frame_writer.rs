@@ -41,7 +41,8 @@ struct Queue {
 
 impl FrameWriter {
     pub(crate) fn new(socket: impl AsyncWrite + Send + 'static) -> Self {
-        let (socket, unsent) = (Box::pin(socket), VecDeque::new());
+        let socket = Box::pin(socket);
+        let unsent = VecDeque::new();
         Self(Mutex::new(Queue {
             socket,
             unsent,
@@ -102,7 +103,8 @@ impl Queue {
             OpCode::Data(_) => self.has_message = true,
             OpCode::Control(_) => self.controls += 1,
         }
-        let (mut head, length) = (Vec::new(), parts.iter().map(|part| part.len() as u64).sum());
+        let mut head = Vec::new();
+        let length = parts.iter().map(|part| part.len() as u64).sum();
         // Writing into a vector cannot fail.
         let _ = FrameHeader { opcode, ..FrameHeader::default() }.format(length, &mut head);
         self.unsent.push_back(head.into());

@@ -84,7 +84,8 @@ pub(crate) fn record(
         "oldest": status.oldest,
         "capture": status.capture,
     });
-    let (context, next) = (reading.processor.context(), reading.cursor.next());
+    let context = reading.processor.context();
+    let next = reading.cursor.next();
     if let Some(pos) = reading.pos.as_ref().and_then(|pos| context.pos_up_to(pos, next)) {
         record[name(Meta::Pos)] = json!(pos);
     }

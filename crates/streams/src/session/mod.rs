@@ -99,10 +99,12 @@ impl Session {
     /// Builds the connection's initial read state.
     pub(crate) async fn reading(&self) -> Result<Arc<ReadState>, CloseReason> {
         let Self { service, context, start, request, .. } = self;
-        let (log, limits) = (&service.log, &service.config.limits);
+        let log = &service.log;
+        let limits = &service.config.limits;
         let buffer = u32::try_from(self.admission.stream.resource.buffer_size).unwrap_or(u32::MAX);
         let limits = Limits { fetch_bytes: limits.fetch_bytes.min(buffer), ..limits.clone() };
-        let (source, next) = (context.source.clone(), start.begin.offset);
+        let source = context.source.clone();
+        let next = start.begin.offset;
         let cursor =
             Cursor::new(log.clone(), source, context.topic_id, limits, next, start.last).await?;
         let processor =

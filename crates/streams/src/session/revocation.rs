@@ -33,7 +33,9 @@ pub(super) async fn lapse(
 }
 
 fn check(pass: &UserSession, stream: &Stream, had: Option<&Sight>) -> Result<(), CloseReason> {
-    let (who, name, has) = (pass.principal(), &stream.name, sight(pass, stream));
+    let who = pass.principal();
+    let name = &stream.name;
+    let has = sight(pass, stream);
     if !pass.holds() {
         let what = format!("the password, token or certificate of {who} is no longer valid");
         let remedy = "obtain new credentials, then reconnect with the last pos";

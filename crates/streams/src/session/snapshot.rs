@@ -116,7 +116,8 @@ impl Snapshots<'_> {
     /// Returns the duplicate-suppression state before `offset`.
     pub(super) async fn dedup_at(&self, offset: i64) -> Result<DedupState, ApiError> {
         let StreamContext { source, topic_id, .. } = self.context;
-        let (log, length) = (self.service.log.as_ref(), self.service.config.limits.look_back);
+        let log = self.service.log.as_ref();
+        let length = self.service.config.limits.look_back;
         Ok(self.stream.look_back.state_at(log, source, *topic_id, offset, length).await?)
     }
 

@@ -144,7 +144,8 @@ impl<'a> StartResolver<'a> {
     }
 
     async fn earliest(&mut self) -> Result<Start, ApiError> {
-        let (floor, edges) = (self.floor().await?, self.asked_edges().await?);
+        let floor = self.floor().await?;
+        let edges = self.asked_edges().await?;
         if edges.log_start < floor {
             return match self.snapshot().await {
                 // Without a snapshot, the stream's metadata reports an incomplete history.
@@ -165,7 +166,8 @@ impl<'a> StartResolver<'a> {
     async fn snapshot(&mut self) -> Result<Start, ApiError> {
         let snapshots = self.snapshots.ok_or_else(snapshot::unsupported)?;
         let found = snapshots.find().await?;
-        let (until, edges) = (found.filter.until(), self.asked_edges().await?);
+        let until = found.filter.until();
+        let edges = self.asked_edges().await?;
         if found.offset >= until {
             // The connection receives no table yet.
             let _place = self.scans.acquire().await.ok();
@@ -193,7 +195,8 @@ impl<'a> StartResolver<'a> {
     async fn at(&mut self, time: Timestamp, on_gone: OnGone) -> Result<Start, ApiError> {
         let floor = self.floor().await?;
         let _place = self.scans.acquire().await.ok();
-        let (edges, slack) = (self.asked_edges().await?, self.limits.lookup_slack);
+        let edges = self.asked_edges().await?;
+        let slack = self.limits.lookup_slack;
         let floor = floor.min(edges.last_stable);
         let found =
             time_lookup::by_time(self.log.as_ref(), &self.context.source, edges, time, slack).await;

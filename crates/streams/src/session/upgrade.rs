@@ -78,7 +78,9 @@ pub(crate) async fn open(
     let admission = service.registry.admit(stream, &request)?;
     let topic = topic(service, stream.resource.source()).await?;
     let sight = pass.as_ref().and_then(|pass| revocation::sight(pass, stream));
-    let (log, limits, resource) = (&service.log, &service.config.limits, &stream.resource);
+    let log = &service.log;
+    let limits = &service.config.limits;
+    let resource = &stream.resource;
     let aliases = TableAliases::new(
         log.clone(),
         service.schemas.clone(),

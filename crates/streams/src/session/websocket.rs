@@ -165,7 +165,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn client_that_reads_nothing_of_a_message_is_slow() {
-        let ((socket, _client), second) = (io::duplex(8), Duration::from_secs(1));
+        let (socket, _client) = io::duplex(8);
+        let second = Duration::from_secs(1);
         let writer = FrameWriter::new(socket);
         let sending = writer.send(vec![Bytes::from_static(&[b' '; 99])]);
         assert!(tokio::time::timeout(2 * second, sending).await.is_err());

@@ -30,11 +30,15 @@ pub(crate) async fn read_back(
 ) -> Result<Overlap, KafkaError> {
     let reach = look_back.saturating_add(4 * Overlap::CAPACITY as u64);
     let start = log.start_offset(source).await?.max(offset.saturating_sub_unsigned(reach));
-    let (mut overlap, mut end, mut older, mut later) = (Overlap::default(), offset, 0, None);
+    let mut overlap = Overlap::default();
+    let mut end = offset;
+    let mut older = 0;
+    let mut later = None;
     while end > start {
         let stride = start.max(end - STRIDE)..end;
         end = stride.start;
-        let (mut scan, mut headers) = (Scan::retained(log, source, stride), Vec::new());
+        let mut scan = Scan::retained(log, source, stride);
+        let mut headers = Vec::new();
         while let Some(record) = scan.next().await? {
             headers.extend(hw_header(&record.headers));
         }

@@ -25,7 +25,8 @@ pub(super) struct Ann {
 
 impl Ann {
     pub(super) fn new(grants: &[&str]) -> Self {
-        let (folder, (token, secret)) = (tempfile::tempdir().unwrap(), Token::mint("app").unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let (token, secret) = Token::mint("app").unwrap();
         let grants =
             ["read stream orders"].iter().chain(grants).map(|it| it.parse().unwrap()).collect();
         let user = User {

@@ -14,7 +14,8 @@ async fn newest_connection_fences_older_ones_across_servers() {
     let log = rows(0);
     drop(Server::with_stream(&log, json!({})).await);
     let shared = || Server::start(&log, StreamsConfig { is_shared: true, ..config() });
-    let (one, other) = (shared().await, shared().await);
+    let one = shared().await;
+    let other = shared().await;
     let mut bystander = one.connect("orders?consumer=audit").await;
     let mut older = Vec::new();
     for server in [&other, &one, &one] {

@@ -26,7 +26,8 @@ fn shorts(records: &[Value]) -> String {
 
 #[tokio::test]
 async fn a_gap_names_its_row_and_is_sent_once() {
-    let (log, alone) = (log(), gap(&Hw { count: Some(1), ..hw(1, 0) }));
+    let log = log();
+    let alone = gap(&Hw { count: Some(1), ..hw(1, 0) });
     for record in [gap(&snapshot(7)), alone.clone(), alone, row(2)] {
         log.append(TRAIL, record);
     }
@@ -130,7 +131,8 @@ async fn a_snapshot_between_transactions_is_sent_in_order_and_resumes_anywhere()
 
 #[tokio::test]
 async fn table_topic_delivers_a_lone_tombstone_and_a_truncate() {
-    let (log, topic) = (log(), "shop.public.orders");
+    let log = log();
+    let topic = "shop.public.orders";
     log.make(topic, 1);
     let tombstone =
         |index| ReadRecord { value: None, ..record(&Hw { part: 1, ..snapshot(index) }, "") };

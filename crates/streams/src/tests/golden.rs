@@ -25,7 +25,8 @@ fn encoding(json: Value) -> Encoding {
 }
 
 fn context(encoding: Encoding) -> StreamContext {
-    let (name, id) = ("shop".to_owned(), Uuid::nil());
+    let name = "shop".to_owned();
+    let id = Uuid::nil();
     StreamContext::new(
         "orders",
         &TopicDescription { name, id, partitions: 1, internal: false },

@@ -51,7 +51,8 @@ impl Source {
     /// Each event is appended to one ordered sequence of changes (lane). Lanes can therefore
     /// interleave differently when their events are repeated after a crash.
     fn step(&mut self, choice: u8) {
-        let (kind, how) = (choice % 8, u64::from(choice / 8));
+        let kind = choice % 8;
+        let how = u64::from(choice / 8);
         match kind {
             0 => self.go_back(how),
             1 if how.is_multiple_of(3) => {
@@ -130,13 +131,16 @@ impl Client {
         let context = log.context(Encoding::default());
         let trail = log.records(TRAIL);
         let log: Arc<dyn Log> = log.clone();
-        let (pos, seen, positions) = (None, Vec::new(), BTreeMap::new());
+        let pos = None;
+        let seen = Vec::new();
+        let positions = BTreeMap::new();
         Self { log, trail, context, qos, pos, seen, positions }
     }
 
     /// Connects, processes up to `most` records, and disconnects.
     async fn visit(&mut self, begin: Begin, most: usize) {
-        let (limits, scans) = (Limits::default(), Semaphore::new(1));
+        let limits = Limits::default();
+        let scans = Semaphore::new(1);
         let request =
             ConnectionRequest { begin, ..ConnectionRequest::parse(&[], self.qos).unwrap() };
         let mut resolver =
@@ -210,7 +214,8 @@ async fn check_now(choices: &[u8], lanes: usize) {
     let end = source.log.records(TRAIL).len() as i64;
     let context = Client::new(&source.log, QualityOfService::ExactlyOnce).context;
     let log: Arc<dyn Log> = source.log.clone();
-    let (limits, scans) = (Limits::default(), Semaphore::new(1));
+    let limits = Limits::default();
+    let scans = Semaphore::new(1);
     let mut resolver = StartResolver::new(&log, &context, &limits, &scans).await.unwrap();
     let request = ConnectionRequest {
         begin: Begin::Now,

@@ -65,7 +65,9 @@ impl Topic {
     }
 
     fn publish(&self) {
-        let (log_start, high_watermark, last_stable) = (self.log_start, self.end, self.end);
+        let log_start = self.log_start;
+        let high_watermark = self.end;
+        let last_stable = self.end;
         self.edges.send_replace(Watermarks { log_start, high_watermark, last_stable });
     }
 }
@@ -148,7 +150,8 @@ impl MemoryLog {
 
     /// Returns the `StreamContext` of a stream `orders` that reads the test topic.
     pub(crate) fn context(&self, encoding: Encoding) -> StreamContext {
-        let (name, id) = (TRAIL.to_owned(), self.topic_id(TRAIL));
+        let name = TRAIL.to_owned();
+        let id = self.topic_id(TRAIL);
         let topic = TopicDescription { name, id, partitions: 1, internal: false };
         StreamContext::new("orders", &topic, 0, encoding)
     }

@@ -44,8 +44,8 @@ impl Source {
         });
         let identity =
             TableIdentity { id: optional(id), parents: parents.collect(), ..Default::default() };
-        let (mut observed, mut row) =
-            (ObservedColumns { identity, ..Default::default() }, Map::new());
+        let mut observed = ObservedColumns { identity, ..Default::default() };
+        let mut row = Map::new();
         for (position, column) in columns.split(' ').enumerate() {
             let [id, name, value] = column.split([':', '=']).collect::<Vec<_>>()[..] else {
                 panic!()
@@ -174,7 +174,8 @@ async fn a_mask_follows_its_column_while_the_source_leaves_it_out() {
 
 #[tokio::test]
 async fn a_mask_follows_a_renamed_key_column_into_tombstones() {
-    let (log, topic) = (MemoryLog::new(), "shop.public.orders");
+    let log = MemoryLog::new();
+    let topic = "shop.public.orders";
     log.make(topic, 1);
     let rename_key = |version, name: &str| {
         let mut table = orders(version);

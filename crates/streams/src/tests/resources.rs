@@ -305,8 +305,10 @@ fn merge_patch_follows_rfc_7396() {
 async fn servers_on_one_log_share_streams_and_positions() {
     let log = super::sessions::rows(3);
     let shared = || crate::StreamsConfig { is_shared: true, ..config() };
-    let (one, other) = (Server::start(&log, shared()).await, Server::start(&log, shared()).await);
-    let (path, body) = ("/services/v2/stream/orders", json!({"source": {"trail": TRAIL}}));
+    let one = Server::start(&log, shared()).await;
+    let other = Server::start(&log, shared()).await;
+    let path = "/services/v2/stream/orders";
+    let body = json!({"source": {"trail": TRAIL}});
     assert_eq!(one.send("POST", path, &body).await.0, 201);
     assert_eq!(other.send("POST", path, &body).await.0, 409);
     let first = one.connect("orders").await.data().await;

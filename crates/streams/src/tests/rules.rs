@@ -38,7 +38,8 @@ fn shown(rules: &[(&str, Value)]) -> String {
 
 #[test]
 fn included_and_not_excluded_records_are_delivered() {
-    let (orders, others) = (json!({"objectNames": ["*.ORDERS"]}), json!({"objectNames": ["hr.*"]}));
+    let orders = json!({"objectNames": ["*.ORDERS"]});
+    let others = json!({"objectNames": ["hr.*"]});
     let types = |types: &[&str]| json!({"operationTypes": types});
     assert_eq!(shown(&[("include", others.clone())]), "");
     assert_eq!(shown(&[("exclude", types(&["DML"])), ("include", orders)]), "ddl");

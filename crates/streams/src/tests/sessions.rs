@@ -302,7 +302,8 @@ async fn only_a_single_record_makes_a_message_larger_than_the_buffer() {
     log.append(TRAIL, large(9_999, 300_000));
     let server = Server::with_stream(&log, json!({"bufferSize": 131_072})).await;
     let mut client = server.connect("orders").await;
-    let (mut sizes, mut data) = (Vec::new(), 0);
+    let mut sizes = Vec::new();
+    let mut data = 0;
     let reading = async {
         while data < ROWS {
             let message = client.socket.next().await.unwrap().unwrap();

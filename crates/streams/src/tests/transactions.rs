@@ -79,12 +79,15 @@ fn expected(shown: &[bool]) -> Vec<String> {
 /// Checks that a client receives correct transactions from two interleaved sequences of changes.
 /// Each sequence sometimes repeats earlier records, as after a source crash.
 async fn holds(transactions: &[Vec<bool>], turns: &[(usize, usize)]) {
-    let (log, mut lanes, mut next) = (log(), [Vec::new(), Vec::new()], [0_usize; 2]);
+    let log = log();
+    let mut lanes = [Vec::new(), Vec::new()];
+    let mut next = [0_usize; 2];
     for (number, shown) in transactions.iter().enumerate() {
         lanes[number % 2].extend(transaction(number % 2, number as u64, shown));
     }
     for (turn, (on, back)) in turns.iter().chain(&[(100, 0); 2]).enumerate() {
-        let (records, next) = (&lanes[turn % 2], &mut next[turn % 2]);
+        let records = &lanes[turn % 2];
+        let next = &mut next[turn % 2];
         let until = records.len().min(*next + on);
         append(&log, &records[*next..until]);
         *next = until.saturating_sub(*back);
@@ -116,7 +119,8 @@ proptest! {
 
 #[tokio::test]
 async fn whole_transaction_is_sent_only_once_its_end_is_in_the_log() {
-    let (log, records) = (log(), transaction(0, 2, &[true; 3]));
+    let log = log();
+    let records = transaction(0, 2, &[true; 3]);
     append(&log, &[row(1)]);
     append(&log, &records[..2]);
     let server = Server::with_stream(&log, json!({})).await;
@@ -134,7 +138,8 @@ async fn whole_transaction_is_sent_only_once_its_end_is_in_the_log() {
 
 #[tokio::test]
 async fn transaction_without_its_beginning_is_marked_headless() {
-    let (log, records) = (log(), transaction(0, 1, &[true, false, true, true]));
+    let log = log();
+    let records = transaction(0, 1, &[true, false, true, true]);
     append(&log, &records[..1]);
     let server = server(&log, LONG).await;
     let mut late = server.connect("orders?begin=now").await;
@@ -147,7 +152,8 @@ async fn transaction_without_its_beginning_is_marked_headless() {
 
 #[tokio::test]
 async fn transaction_without_its_end_is_marked_unfinished() {
-    let (log, records) = (log(), transaction(0, 1, &[true; 2]));
+    let log = log();
+    let records = transaction(0, 1, &[true; 2]);
     append(&log, &records[..1]);
     let impatient = server(&log, Duration::from_millis(20)).await;
     let mut client = impatient.connect("orders").await;
@@ -171,7 +177,8 @@ async fn transaction_without_its_end_is_marked_unfinished() {
 
 #[tokio::test]
 async fn late_filtered_end_sends_a_commit_and_no_earlier_position() {
-    let (log, records) = (log(), transaction(0, 1, &[true, false]));
+    let log = log();
+    let records = transaction(0, 1, &[true, false]);
     append(&log, &records[..1]);
     let server = server(&log, Duration::from_millis(20)).await;
     let mut client = server.connect("orders?transactions=whole&heartbeat=3600").await;
@@ -184,7 +191,8 @@ async fn late_filtered_end_sends_a_commit_and_no_earlier_position() {
 
 #[tokio::test]
 async fn a_transaction_whose_end_was_purged_has_no_commit() {
-    let (log, records) = (log(), transaction(0, 1, &[true; 2]));
+    let log = log();
+    let records = transaction(0, 1, &[true; 2]);
     append(&log, &records[..1]);
     let server = server(&log, Duration::from_millis(20)).await;
     let mut client = server.connect("orders?transactions=whole&onGone=next").await;
@@ -214,7 +222,9 @@ async fn transaction_cut_by_a_new_generation_does_not_block_heartbeat_pos() {
 
 #[tokio::test]
 async fn heartbeat_has_no_position_when_begun_inside_a_transaction() {
-    let (log, first, other) = (log(), transaction(0, 1, &[true]), transaction(1, 1, &[true]));
+    let log = log();
+    let first = transaction(0, 1, &[true]);
+    let other = transaction(1, 1, &[true]);
     append(&log, &[&first, &transaction(0, 2, &[true; 3])[..2], &first].concat());
     let server = server(&log, LONG).await;
     let mut client = server.connect("orders?begin=now&heartbeat=1").await;

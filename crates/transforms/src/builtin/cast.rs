@@ -43,7 +43,8 @@ enum Spec {
 
 pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let spec = spec(&some_list(config, SPEC)?).map_err(|what| wrong(SPEC, what))?;
-    let (replace_null, memo) = (config.flag(REPLACE_NULL), SchemaMemo::default());
+    let replace_null = config.flag(REPLACE_NULL);
+    let memo = SchemaMemo::default();
     Ok(Box::new(Cast { place, spec, replace_null, memo }))
 }
 

@@ -40,7 +40,8 @@ struct HeaderFrom {
 }
 
 pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
-    let (fields, headers) = (some_list(config, FIELDS)?, some_list(config, HEADERS)?);
+    let fields = some_list(config, FIELDS)?;
+    let headers = some_list(config, HEADERS)?;
     if fields.len() != headers.len() {
         return Err(wrong(HEADERS, format!("must have as many entries as {FIELDS}")));
     }
@@ -50,7 +51,8 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
         _ => return Err(wrong(OPERATION, "must be move or copy")),
     };
     let headers = headers.into_iter().map(Arc::from).collect();
-    let (replace_null, memo) = (config.flag(REPLACE_NULL), SchemaMemo::default());
+    let replace_null = config.flag(REPLACE_NULL);
+    let memo = SchemaMemo::default();
     Ok(Box::new(HeaderFrom { place, fields, headers, moves, replace_null, memo }))
 }
 

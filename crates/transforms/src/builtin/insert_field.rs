@@ -81,7 +81,8 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
     if fields.is_empty() {
         return Err(wrong(TOPIC, "or another field must be set"));
     }
-    let (replace_null, memo) = (config.flag(REPLACE_NULL), SchemaMemo::default());
+    let replace_null = config.flag(REPLACE_NULL);
+    let memo = SchemaMemo::default();
     Ok(Box::new(InsertField { place, fields, replace_null, memo }))
 }
 

@@ -47,7 +47,8 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
     if name.is_none() && version.is_none() {
         return Err(wrong(NAME, format!("or {VERSION} must be set")));
     }
-    let (replace_null, memo) = (config.flag(REPLACE_NULL), SchemaMemo::default());
+    let replace_null = config.flag(REPLACE_NULL);
+    let memo = SchemaMemo::default();
     Ok(Box::new(SetSchemaMetadata { place, name, version, replace_null, memo }))
 }
 

@@ -92,7 +92,8 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
             return Err(wrong(PRECISION, message));
         }
     };
-    let (field, replace_null) = (config.given(FIELD).map(str::to_owned), config.flag(REPLACE_NULL));
+    let field = config.given(FIELD).map(str::to_owned);
+    let replace_null = config.flag(REPLACE_NULL);
     let memo = SchemaMemo::default();
     Ok(Box::new(TimestampConverter { place, field, target, format, precision, replace_null, memo }))
 }

@@ -121,7 +121,8 @@ fn wrapped(members: &Document) -> Option<Bson> {
 /// Infers one optional schema that fits all `values`, such as the items of an array. For documents,
 /// the schema has every field that any of them has.
 fn schema_of(values: &[&Bson], name: &str) -> Result<Schema, DataError> {
-    let (mut scalars, mut items) = (Vec::new(), None::<Vec<&Bson>>);
+    let mut scalars = Vec::new();
+    let mut items = None::<Vec<&Bson>>;
     let mut fields = None::<indexmap::IndexMap<&str, Vec<&Bson>>>;
     for value in values {
         match value {
@@ -163,7 +164,8 @@ fn value_of(bson: &Bson, schema: &Schema) -> Result<Value, DataError> {
             Value::array(items.iter().map(|own| value_of(own, item)).collect::<Result<_, _>>()?)
         }
         (Bson::Document(members), Type::Struct(fields)) => {
-            let (mut row, mut is_set) = (new_struct(schema)?, std::collections::HashSet::new());
+            let mut row = new_struct(schema)?;
+            let mut is_set = std::collections::HashSet::new();
             for (name, member) in members {
                 let field = fields.get(name).filter(|_| is_set.insert(name)).ok_or_else(|| {
                     DataError::unfit(format!("two fields have the adjusted name {name:?}"))

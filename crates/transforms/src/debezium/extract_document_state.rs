@@ -82,7 +82,8 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
 
 impl Transform for ExtractNewDocumentState {
     fn apply(&self, mut record: Record) -> Applied {
-        let (event, is_tombstone) = (envelope(&record), record.value.value.is_null());
+        let event = envelope(&record);
+        let is_tombstone = record.value.value.is_null();
         if event.is_none() && !is_tombstone {
             return Ok(Some(record));
         }
@@ -99,8 +100,8 @@ impl Transform for ExtractNewDocumentState {
                 record.headers.push(Header { name: Arc::clone(&header.name), value });
             }
         }
-        let (is_delete, rewrites) =
-            (text(&event, OP)? == Some("d"), self.mode.starts_with("rewrite"));
+        let is_delete = text(&event, OP)? == Some("d");
+        let rewrites = self.mode.starts_with("rewrite");
         if is_delete && !rewrites {
             record.value = SchemaAndValue::default();
             return Ok((self.mode != "drop").then_some(record));
@@ -165,7 +166,8 @@ impl ExtractNewDocumentState {
             return Ok(state);
         }
         let row = struct_of(&state.value)?;
-        let (mut fields, mut values) = (fields_of(row.schema()).collect::<Vec<_>>(), Vec::new());
+        let mut fields = fields_of(row.schema()).collect::<Vec<_>>();
+        let mut values = Vec::new();
         for field in &self.fields {
             if let Some((schema, value)) = field.read(event)? {
                 fields.push((Arc::clone(&field.name), copy_schema(schema)));

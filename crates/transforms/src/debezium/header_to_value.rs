@@ -41,7 +41,8 @@ struct HeaderToValue {
 }
 
 pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
-    let (headers, fields) = (config.list(HEADERS), config.list(FIELDS));
+    let headers = config.list(HEADERS);
+    let fields = config.list(FIELDS);
     for (key, names) in [(HEADERS, &headers), (FIELDS, &fields)] {
         if names.is_empty() || names.iter().any(|name| name.contains(' ')) {
             return Err(wrong(key, "must contain at least one name, and no spaces in names"));

@@ -53,8 +53,10 @@ pub(super) fn murmur(value: &Value) -> Option<i32> {
 /// published algorithm gives other results.
 fn murmur_bytes(bytes: &[u8]) -> i32 {
     const SEED: u64 = 9001;
-    let (mut a, mut b) = (0x9368_e53c_2f6a_f274 ^ SEED, 0x586d_cd20_8f7c_d3fd ^ SEED);
-    let (mut c, mut d) = (0x87c3_7b91_1142_53d5_u64, 0x4cf5_ad43_2745_937f_u64);
+    let mut a = 0x9368_e53c_2f6a_f274 ^ SEED;
+    let mut b = 0x586d_cd20_8f7c_d3fd ^ SEED;
+    let mut c = 0x87c3_7b91_1142_53d5_u64;
+    let mut d = 0x4cf5_ad43_2745_937f_u64;
     for block in bytes.chunks(16) {
         // Bytes of an incomplete block are sign-extended.
         let widen = |byte: u8| match block.len() {

@@ -95,7 +95,8 @@ fn zone(name: &str) -> Option<TimeZone> {
 impl Transform for TimezoneConverter {
     fn apply(&self, mut record: Record) -> Applied {
         let Some(old) = envelope(&record) else { return Ok(Some(record)) };
-        let (topic, table) = (Some(&*record.topic), source_text(&old, "table"));
+        let topic = Some(&*record.topic);
+        let table = source_text(&old, "table");
         let rules = [
             (&self.topics, topic),
             (&self.tables, table),

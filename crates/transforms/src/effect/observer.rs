@@ -126,7 +126,8 @@ impl Observer {
         if self.fields.is_empty() {
             return (!self.changed.get()).then(|| record.clone());
         }
-        let (part, value) = (&self.place.of(record).value, &record.value.value);
+        let part = &self.place.of(record).value;
+        let value = &record.value.value;
         let is_event = is_change_event(value);
         self.has_events.note(|| is_event && self.place == RecordPart::Value);
         for field in &self.fields {

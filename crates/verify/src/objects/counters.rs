@@ -72,7 +72,8 @@ impl Counter {
     /// `original` in the source.
     fn replaces(&self, original: &Self, names: &TargetNames) -> bool {
         let feeds = |wanted: &CounterColumn| {
-            let (table, name) = (names.of(&wanted.table), wanted.name.to_lowercase());
+            let table = names.of(&wanted.table);
+            let name = wanted.name.to_lowercase();
             self.columns.iter().any(|own| own.table == table && own.name.to_lowercase() == name)
         };
         let has_name =
@@ -187,7 +188,8 @@ impl Database {
             let mut counter = Counter::new(name_at(row, 0), text(row, 2) == "SEQUENCE");
             if !counter.is_sequence {
                 let column = columns.iter().find(|column| column.get(..2) == row.get(..2))?;
-                let (table, name) = (counter.name.clone(), text(column, 2).to_owned());
+                let table = counter.name.clone();
+                let name = text(column, 2).to_owned();
                 counter.columns.push(CounterColumn { table, name, is_plain: true });
                 counter.next = Some(text(row, 3).parse().unwrap_or(1).max(1));
             }
@@ -226,7 +228,8 @@ impl Database {
     /// Returns the next counter value after all values already stored in the columns that use the
     /// counter. Returns `None` if those columns are empty.
     async fn after_rows(&mut self, counter: &Counter) -> Result<Option<i128>, Error> {
-        let (engine, mut values) = (self.engine, Vec::new());
+        let engine = self.engine;
+        let mut values = Vec::new();
         let function = if counter.increment > 0 { "MAX" } else { "MIN" };
         for CounterColumn { table, name, .. } in counter.columns.iter().filter(|it| it.is_plain) {
             let sql =
@@ -256,7 +259,8 @@ pub async fn counter_gaps(
     let feeds = |counter: &Counter, tables: &[TableName]| {
         counter.columns.iter().any(|column| tables.contains(&column.table))
     };
-    let (mut originals, mut gaps) = (source.counters(&tables).await?, Vec::new());
+    let mut originals = source.counters(&tables).await?;
+    let mut gaps = Vec::new();
     let mut counters = target.counters(&copies).await?;
     // Only a query of a MariaDB sequence shows its direction, which the matching needs.
     for counter in counters.iter_mut().filter(|counter| counter.bounds.is_none()) {
@@ -292,7 +296,8 @@ pub async fn counter_gaps(
         if let Some(wanted) = counter.furthest(wanted.into_iter().chain([next]))
             && wanted != next
         {
-            let (label, statement) = (counter.label(), counter.setting(target.engine, wanted));
+            let label = counter.label();
+            let statement = counter.setting(target.engine, wanted);
             gaps.push(CounterGap::Behind { label, object, next, wanted, statement });
         }
     }

@@ -67,7 +67,8 @@ impl Database {
         };
         let parse = |rows: &[Vec<String>]| {
             let first = &rows[0];
-            let (table, parent) = (name_at(first, 0), name_at(first, 3));
+            let table = name_at(first, 0);
+            let parent = name_at(first, 3);
             // A foreign key does not apply to the tables that inherit from its tables.
             let from = |name: &TableName, at| {
                 format!(
@@ -76,7 +77,8 @@ impl Database {
                     name.quoted(engine)
                 )
             };
-            let (mut columns, mut equalities) = (Vec::new(), Vec::new());
+            let mut columns = Vec::new();
+            let mut equalities = Vec::new();
             for row in rows {
                 let column = format!("c.{}", engine.quoted(text(row, 5)));
                 equalities.push(format!("p.{} = {column}", engine.quoted(text(row, 6))));
@@ -90,7 +92,8 @@ impl Database {
                 from(&parent, 9),
                 equalities.join(" AND ")
             );
-            let (name, is_validated) = (text(first, 2).to_owned(), text(first, 7) == "t");
+            let name = text(first, 2).to_owned();
+            let is_validated = text(first, 7) == "t";
             let referring =
                 rows.iter().map(|row| (text(row, 6).to_owned(), text(row, 5).to_owned()));
             let key = ForeignKey { name, table, parent, is_validated, violations };

@@ -45,7 +45,8 @@ impl Index {
 
 impl Database {
     async fn indexes(&mut self, table: &TableName) -> Result<Vec<Index>, Error> {
-        let (engine, name) = (self.engine, table.quoted(self.engine));
+        let engine = self.engine;
+        let name = table.quoted(self.engine);
         // The positions of the index name, the "not unique" flag, the column and the method.
         let (sql, [index, repeats, column, method]) = match engine {
             Engine::MySql => (format!("SHOW INDEX FROM {name}"), [2, 1, 4, 10]),
@@ -90,7 +91,8 @@ pub(super) async fn missing(
     target: &mut Database,
     reports: &[TableReport],
 ) -> Result<Vec<String>, Error> {
-    let (mut sentences, is_same_engine) = (Vec::new(), source.engine == target.engine);
+    let mut sentences = Vec::new();
+    let is_same_engine = source.engine == target.engine;
     for report in reports.iter().filter(|report| !report.is_missing && report.error.is_none()) {
         let existing = target.indexes(&report.target).await?;
         for index in source.indexes(&report.source).await? {

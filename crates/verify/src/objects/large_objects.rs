@@ -100,7 +100,8 @@ impl Database {
         );
         let rows = self.rows(&sql).await?;
         let parse = |row: &Vec<String>| {
-            let (oid, size) = (text(row, 0).parse().ok()?, text(row, 1).parse().ok()?);
+            let oid = text(row, 0).parse().ok()?;
+            let size = text(row, 1).parse().ok()?;
             Some(LargeObject { oid, size, digest: text(row, 2).to_owned() })
         };
         let objects: Option<Vec<_>> = rows.iter().map(parse).collect();

@@ -99,7 +99,8 @@ impl RowSides<'_> {
     }
 
     fn matched(&mut self, name: &TableName, layout: ReadLayout, copy: &Table) -> Pair {
-        let (mut columns, mut hidden) = (Vec::new(), BTreeSet::new());
+        let mut columns = Vec::new();
+        let mut hidden = BTreeSet::new();
         for ReadColumn { name: column, kind, .. } in layout.columns {
             let copy = copy.columns.iter().find(|it| it.name == column);
             let reason = match kind {
@@ -152,7 +153,8 @@ impl RowSides<'_> {
         rows: RowChoice<'_>,
         mut take: impl FnMut(HashedRow, &[usize]),
     ) -> Result<Option<Vec<String>>, Error> {
-        let ([source, target], options) = (&pair.sides, self.options);
+        let [source, target] = &pair.sides;
+        let options = self.options;
         let conversion = |at: usize| Conversion {
             source: source.columns[at].0.kind,
             target: &target.columns[at].0,

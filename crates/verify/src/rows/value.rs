@@ -224,7 +224,8 @@ mod tests {
 
     /// `declared` is a MySQL type, or after `pg ` a PostgreSQL one. A final `!` marks a key.
     fn expected(declared: &str, setting: &str, text: &str) -> String {
-        let (is_key, declared) = (declared.ends_with('!'), declared.trim_end_matches('!'));
+        let is_key = declared.ends_with('!');
+        let declared = declared.trim_end_matches('!');
         let target = match declared.strip_prefix("pg ") {
             Some(name) => Column::of_postgres("c", name, ""),
             None => Column::of_mysql("c", declared),
@@ -267,7 +268,8 @@ mod tests {
 
     #[test]
     fn a_rule_converts_as_the_sink_does_and_spares_keys() {
-        let (round, or_null) = ("long.decimals=round", "long.decimals=round_or_null");
+        let round = "long.decimals=round";
+        let or_null = "long.decimals=round_or_null";
         for (declared, setting, text, stored) in [
             ("decimal(4,2)", round, "-9.995", "-10"),
             ("decimal(4,2)", round, "10.0049", "10"),

@@ -71,7 +71,8 @@ pub async fn compare_copy(
     copy_options: &CopyOptions,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Vec<TableReport>, Error> {
-    let ([source, target], options) = (&mut databases, &copy_options.base);
+    let [source, target] = &mut databases;
+    let options = &copy_options.base;
     let names = target.target_names(source, options.table_format.as_deref()).await?;
     let names = names.folded(copy_options.folds_names);
     let subjects = partitions::subjects(target, &names, tables).await?;
@@ -79,7 +80,8 @@ pub async fn compare_copy(
         .iter()
         .map(|subject| TableReport::new(subject.name.clone(), names.of(&subject.name)))
         .collect();
-    let (began, open) = (Instant::now(), BTreeMap::new());
+    let began = Instant::now();
+    let open = BTreeMap::new();
     let mut run =
         Comparison { databases, options, copy_options, progress, began, subjects, reports, open };
     for at in 0..run.reports.len() {
@@ -191,7 +193,8 @@ impl<D: Sides> Comparison<'_, D> {
             if self.reports[at].is_abandoned {
                 break;
             }
-            let (rows, now) = (self.databases.look_up(at, pair, keys).await?, Instant::now());
+            let rows = self.databases.look_up(at, pair, keys).await?;
+            let now = Instant::now();
             let Some(table) = self.open.get_mut(&at) else { break };
             for (key, rows) in keys.iter().zip(rows).filter(|it| !table.reported.contains(it.0)) {
                 let mut suspect = table.suspects.remove(key).unwrap_or_default();
@@ -297,7 +300,8 @@ impl Comparison<'_, [Database; 2]> {
         let mut buckets =
             buckets.into_iter().filter(|it| sums[0].get(*it) != sums[1].get(*it)).peekable();
         while buckets.peek().is_some() && !self.reports[at].is_abandoned {
-            let (mut batch, mut rows) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut rows = 0;
             while let Some(bucket) = buckets.next_if(|_| rows < SCAN_ROWS) {
                 rows +=
                     sums.iter().filter_map(|it| it.get(bucket)).map(|it| count(it)).sum::<u64>();

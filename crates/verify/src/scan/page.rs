@@ -57,7 +57,8 @@ impl PageScan<'_> {
 
     /// Returns the keys that differ, and the page's last key unless the table has ended.
     async fn source_page(&mut self, cursor: &mut Cursor) -> Result<(Vec<Key>, Option<Key>), Error> {
-        let (table, mut last) = (self.table, cursor.after.clone());
+        let table = self.table;
+        let mut last = cursor.after.clone();
         // Each row of the source adds its hash, and each row of the target subtracts its own.
         let mut balances = BTreeMap::new();
         let rows = RowChoice::Page { after: &cursor.page, rows: cursor.rows() as usize };
@@ -107,7 +108,8 @@ impl PageScan<'_> {
 
     /// Returns the keys of the target's next range that the source lacks, and the range's end.
     async fn target_page(&mut self, cursor: &Cursor) -> Result<(Vec<Key>, Option<Key>), Error> {
-        let (table, after) = (self.table, cursor.after.as_ref());
+        let table = self.table;
+        let after = cursor.after.as_ref();
         let side = &table.pair.sides[1];
         let last = self.target.range_end(side, after, cursor.rows()).await?;
         let sql = side.keys(Selection::Range(after, last.as_ref()), NO_LIMIT);

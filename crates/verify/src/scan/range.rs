@@ -94,7 +94,8 @@ impl Cursor {
             }
             let after = self.after.clone();
             let range = Selection::Range(after.as_ref(), last.as_ref());
-            let (began, limit) = (Instant::now(), self.rows << (replans + 1));
+            let began = Instant::now();
+            let limit = self.rows << (replans + 1);
             let keep = |sum: &mut Vec<String>, row: Fields| *sum = texts(&row);
             let sums = both(databases, pair, |it| it.checksum(range, limit), keep).await?;
             self.adapt(began.elapsed(), limits);

@@ -20,7 +20,8 @@ impl<D: Sides> Comparison<'_, D> {
     /// Reads every row that has differed so far from both databases again, and forgets those that
     /// are now equal. Returns the result for each row.
     async fn recheck(&mut self) -> Result<Vec<Observation>, Error> {
-        let (mut observed, mut failures) = (Vec::new(), Vec::new());
+        let mut observed = Vec::new();
+        let mut failures = Vec::new();
         for (at, Open { pair, suspects, .. }) in &mut self.open {
             let keys: Vec<Key> = suspects.keys().cloned().collect();
             for keys in keys.chunks(D::batch_keys(pair)) {
@@ -54,8 +55,10 @@ impl<D: Sides> Comparison<'_, D> {
     ///
     /// It stops waiting once no row has become equal for the duration `Options::recheck`.
     pub(super) async fn settle(&mut self) -> Result<(), Error> {
-        let (window, began) = (self.options.recheck, Instant::now());
-        let (mut caught_up, mut pause) = (began, MIN_PAUSE);
+        let window = self.options.recheck;
+        let began = Instant::now();
+        let mut caught_up = began;
+        let mut pause = MIN_PAUSE;
         while let left @ 1.. = self.suspects().count() {
             (self.progress)(&format!("rechecking {left} keys that may only be lagging"));
             let round = Instant::now();
@@ -83,7 +86,8 @@ impl<D: Sides> Comparison<'_, D> {
     /// are reported as `Unsettled`, because any difference may be replication lag.
     fn conclude(&mut self, now: Instant, is_catching_up: bool) {
         for (at, Open { pair, suspects, reported }) in &mut self.open {
-            let (side, report) = (&pair.sides[0], &mut self.reports[*at]);
+            let side = &pair.sides[0];
+            let report = &mut self.reports[*at];
             let mut suspects: Vec<_> = suspects.drain().collect();
             suspects.sort_by_cached_key(|(key, _)| natural(key));
             for (key, suspect) in suspects {

@@ -78,7 +78,8 @@ impl Sides for Tables<'_> {
 
 impl Comparison<'_, Tables<'_>> {
     async fn scan(&mut self, at: usize) -> Result<(), Error> {
-        let (name, copy) = (self.reports[at].source.clone(), self.reports[at].target.clone());
+        let name = self.reports[at].source.clone();
+        let copy = self.reports[at].target.clone();
         let pair = loop {
             let pair = self.databases.sides.pair(&name, &copy).await?;
             if !self.waits_for_columns(at, pair.as_ref()).await {
@@ -89,8 +90,10 @@ impl Comparison<'_, Tables<'_>> {
             self.reports[at].is_missing = true;
             return Ok(());
         };
-        let (pair, mut spill) = (self.begin_scan(at, pair), Spill::new());
-        let (table, rows) = (RowMatch { name: &name, pair: &pair }, &mut self.reports[at].rows);
+        let pair = self.begin_scan(at, pair);
+        let mut spill = Spill::new();
+        let table = RowMatch { name: &name, pair: &pair };
+        let rows = &mut self.reports[at].rows;
         let progress = &mut *self.progress;
         let add = |row, _: &[usize]| {
             if rows.is_multiple_of(PROGRESS_ROWS) {

@@ -56,7 +56,8 @@ impl Spill {
             let Some(file) = part else { continue };
             let sides = read(file).map_err(|error| unusable(&error))?;
             for (side, found) in differing.iter_mut().enumerate() {
-                let (own, other) = (&sides[side].sums, &sides[1 - side].sums);
+                let own = &sides[side].sums;
+                let other = &sides[1 - side].sums;
                 let unmatched = own.iter().filter(|(key, sum)| other.get(*key) != Some(sum));
                 found.sums.extend(unmatched.map(|(key, sum)| (key.clone(), *sum)));
                 found.rows = found.sums.len() as u64;

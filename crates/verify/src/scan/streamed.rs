@@ -143,7 +143,8 @@ impl Comparison<'_, Streams<'_>> {
             self.reports[at].is_missing = true;
             return Ok(());
         };
-        let (pair, mut spill) = (self.begin_scan(at, pair), Spill::new());
+        let pair = self.begin_scan(at, pair);
+        let mut spill = Spill::new();
         self.spill_source(at, &pair, &mut spill).await?;
         (self.progress)(&format!("reading {} in the target", self.reports[at].target));
         self.databases.read_target(at, &pair, |row| spill.add(1, &row))?;
@@ -162,7 +163,8 @@ impl Comparison<'_, Streams<'_>> {
         pair: &Pair,
         spill: &mut Spill,
     ) -> Result<(), Error> {
-        let (side, report) = (&pair.sides[0], &mut self.reports[at]);
+        let side = &pair.sides[0];
+        let report = &mut self.reports[at];
         let size = self.options.chunk_rows;
         let mut after = None;
         loop {

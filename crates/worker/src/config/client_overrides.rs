@@ -163,7 +163,8 @@ fn unknown(client: Client, name: &str) -> String {
     let groups = groups.filter(may_be_set);
     let names = groups.flat_map(|group| group.names).copied();
     let honoured = honoured.filter(|(of, _)| *of == client).map(|(_, name)| name);
-    let (whose, prefix) = (client.title(), client.name());
+    let whose = client.title();
+    let prefix = client.name();
     match nearest(name, names.chain(honoured)) {
         Some(right) => {
             format!("is not a Kafka {whose} setting; did you mean {prefix}{OVERRIDE}{right}?")

@@ -27,7 +27,8 @@ pub(crate) const fn converter_key(role: Role) -> &'static str {
 /// Every sink accepts these keys, and so does every source that produces structured Kafka Connect
 /// records. They are accepted in addition to the connector's own keys and [`crate::worker_keys`].
 pub fn record_keys() -> Vec<ConfigKey> {
-    let (text, low) = (KeyType::String, Importance::Low);
+    let text = KeyType::String;
+    let low = Importance::Low;
     vec![
         ConfigKey::new(
             converter_key(Role::Key),
@@ -138,7 +139,8 @@ pub(crate) fn idle(properties: &Properties) -> Vec<(String, &'static str)> {
 }
 
 fn idle_of(role: Role, properties: &Properties) -> Vec<(String, &'static str)> {
-    let (key, options) = (converter_key(role), converter_options(role, properties));
+    let key = converter_key(role);
+    let options = converter_options(role, properties);
     let class = properties.get(key).map_or("", |class| class.trim());
     let (names, reason): (Vec<_>, _) = if class.is_empty() {
         let names = options.keys().map(String::as_str).filter(|name| *name != "plugin.version");
@@ -178,8 +180,8 @@ mod tests {
 
     #[test]
     fn options_of_a_different_or_unset_converter_have_no_effect() {
-        let (schemas, size) =
-            ("value.converter.schemas.enable", "value.converter.schemas.cache.size");
+        let schemas = "value.converter.schemas.enable";
+        let size = "value.converter.schemas.cache.size";
         assert_eq!(idle_keys(&[(schemas, "false")]), [schemas]);
         let of = |class| idle_keys(&[("value.converter", class), (schemas, "false"), (size, "7")]);
         assert_eq!((of("JsonConverter"), of("StringConverter")), (vec![], vec![size.to_owned()]));

@@ -118,7 +118,8 @@ pub(crate) fn with_defaults(
         }
     }
     for role in [Role::Key, Role::Value] {
-        let (key, default) = (converter_key(role), converters.of(role));
+        let key = converter_key(role);
+        let default = converters.of(role);
         if !is_set(&all, key) {
             // As in Kafka Connect, options count only with the connector's own converter.
             all.retain(|name, _| !name.starts_with(key));

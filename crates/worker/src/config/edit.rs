@@ -100,7 +100,8 @@ impl Difference {
     /// Compares masked values, so that the result never confirms a guess of a stored secret.
     pub(crate) fn of(plugin: Option<&Plugin>, stored: &Properties, patch: &Patch) -> Self {
         let wanted = patched(stored.clone(), patch);
-        let (before, after) = (masked(plugin, stored), masked(plugin, &wanted));
+        let before = masked(plugin, stored);
+        let after = masked(plugin, &wanted);
         let is_kept = |key: &str| match patch.get(key) {
             None => true,
             Some(Some(value)) if value == MASK && is_secret(plugin, key) => {

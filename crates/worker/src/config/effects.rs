@@ -102,7 +102,8 @@ impl Reconfiguration<'_> {
     pub(crate) fn exposure(self, tables: &[TableDescription]) -> Option<String> {
         let keys = Some(self.loosened_keys()).filter(|keys| !keys.is_empty())?.join(", ");
         let newest: BTreeMap<_, _> = tables.iter().map(|table| (&table.table, table)).collect();
-        let (before, after) = (ColumnRules::of(self.before), ColumnRules::of(self.after));
+        let before = ColumnRules::of(self.before);
+        let after = ColumnRules::of(self.after);
         let mut exposed = BTreeSet::new();
         for table in newest.values().filter(|table| !table.identity.is_dropped) {
             for column in &table.identity.hidden {
@@ -160,7 +161,8 @@ mod tests {
     #[test]
     fn only_a_looser_rule_is_an_exposure() {
         let exposes = |key, before, after| {
-            let (before, after) = (properties(&[(key, before)]), properties(&[(key, after)]));
+            let before = properties(&[(key, before)]);
+            let after = properties(&[(key, after)]);
             Reconfiguration { before: &before, after: &after }.exposure(&[]).is_some()
         };
         assert!(exposes("column.exclude.list", "s.t.a,s.t.b", "s.t.a"));

@@ -141,7 +141,8 @@ mod tests {
 
     #[test]
     fn decision_depends_on_stage_error_and_tolerance() {
-        let (none, all) = (tolerance(false, Some(SECOND)), tolerance(true, Some(SECOND)));
+        let none = tolerance(false, Some(SECOND));
+        let all = tolerance(true, Some(SECOND));
         let again = ToleranceDecision::Again(Duration::from_millis(300));
         for (stage, error, failing_for, with_none, with_all) in [
             (

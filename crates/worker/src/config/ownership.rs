@@ -159,7 +159,8 @@ mod tests {
     #[test]
     fn claims_are_compared_by_resource_not_by_key() {
         let claim = |key, what: &str| vec![Claim { key, what: what.to_owned() }];
-        let (x, y) = (claim("slot", "x at db"), claim("slot", "y at db"));
+        let x = claim("slot", "x at db");
+        let y = claim("slot", "y at db");
         let others = || [("a", x.as_slice()), ("b", y.as_slice())].into_iter();
         let found = claimed(&claim("other.slot", "y at db"), others()).unwrap();
         assert_eq!((found.0, found.1.key), ("b", "other.slot"));
@@ -200,7 +201,8 @@ mod tests {
 
     #[test]
     fn topic_conflict_names_the_owning_connector() {
-        let (shop, crm) = (topics("shop"), topics("crm"));
+        let shop = topics("shop");
+        let crm = topics("crm");
         let others = || [("a", &shop), ("b", &crm)].into_iter();
         assert_eq!(owner(&topics("crm"), others()), Some(("b", "crm".to_owned())));
         assert_eq!(owner(&topics("hr"), others()), None);

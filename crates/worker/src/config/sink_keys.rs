@@ -263,7 +263,8 @@ impl SinkSettings {
 /// Builds the subscription from `topics` or `topics.regex`. If both or neither are set, reports the
 /// problem under both keys, as Kafka Connect does.
 fn subscription(config: &Config) -> Result<Subscription, Vec<Problem>> {
-    let (names, pattern) = (config.list(TOPICS), config.text(TOPICS_REGEX));
+    let names = config.list(TOPICS);
+    let pattern = config.text(TOPICS_REGEX);
     let both = |ours: &str, theirs: &str| {
         Err(vec![Problem::new(TOPICS, ours), Problem::new(TOPICS_REGEX, theirs)])
     };

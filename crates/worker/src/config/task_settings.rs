@@ -163,7 +163,8 @@ mod tests {
 
     #[test]
     fn default_producer_settings_match_the_writers_defaults() {
-        let (own, writer) = (read(&[]).unwrap().sending, WriterSettings::new("127.0.0.1:9092"));
+        let own = read(&[]).unwrap().sending;
+        let writer = WriterSettings::new("127.0.0.1:9092");
         let rest = ProducerSettings::up_to(own.max_record_bytes);
         for sending in [own, rest] {
             assert_eq!(sending.buffer_bytes, writer.max_in_flight_bytes);

@@ -191,7 +191,8 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn group(&mut self, name: &str, inherited: &TopicSettings) -> Group {
         let settings = self.settings(name, inherited);
-        let (include, exclude) = (self.patterns(name, INCLUDE), self.patterns(name, EXCLUDE));
+        let include = self.patterns(name, INCLUDE);
+        let exclude = self.patterns(name, EXCLUDE);
         if !self.says(name, INCLUDE) {
             self.refuse(name, INCLUDE, "is required and has no default".to_owned());
         }

@@ -39,7 +39,8 @@ pub(crate) struct ProducerSettings {
 impl ProducerSettings {
     /// Returns the default settings with the given maximum record size.
     pub(crate) const fn up_to(max_record_bytes: usize) -> Self {
-        let (linger, delivery_timeout) = (Duration::from_millis(5), Duration::from_secs(120));
+        let linger = Duration::from_millis(5);
+        let delivery_timeout = Duration::from_secs(120);
         Self {
             max_record_bytes,
             buffer_bytes: 32 << 20,

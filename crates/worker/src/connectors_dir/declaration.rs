@@ -49,8 +49,10 @@ impl Declaration {
 
     fn of(entries: Vec<Entry>, unnamed: &str) -> Result<Self, String> {
         let is_wrapped = entries.iter().any(|it| it.path.len() > 1 && it.path[0] == "config");
-        let (mut properties, mut lines) = (BTreeMap::<String, String>::new(), BTreeMap::new());
-        let (mut ambiguities, mut target) = (Vec::new(), TargetState::Started);
+        let mut properties = BTreeMap::<String, String>::new();
+        let mut lines = BTreeMap::new();
+        let mut ambiguities = Vec::new();
+        let mut target = TargetState::Started;
         let mut outer_name = None;
         for Entry { line, path, value, lost_backslash } in entries {
             let is_outer = is_wrapped && (path.len() == 1 || path[0] != "config");

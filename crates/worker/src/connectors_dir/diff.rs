@@ -53,7 +53,8 @@ pub(crate) fn changes(
             _ => Change::Release(name.clone()),
         });
     let put = wanted.iter().filter_map(|(name, (file, declaration))| {
-        let (stored, mark) = (configs.properties(name), configs.mark(name));
+        let stored = configs.properties(name);
+        let mark = configs.mark(name);
         let made = mark.map_or(stored.is_none(), |mark| mark.made);
         let new = Mark { file: (*file).to_owned(), made };
         let same = stored.map(debezium::as_given).as_ref() == Some(&declaration.properties)

@@ -116,7 +116,8 @@ impl<'a> Visitor<'a> for Members<'a> {
 /// Lowercases JSON text outside string literals, so that `True` and `FALSE` parse as booleans.
 /// Numbers are unaffected, because `1E3` and `1e3` are equal.
 fn with_lower_case_booleans(text: &str) -> String {
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let convert = |char: char| {
         is_quoted ^= char == '"' && !is_escaped;
         is_escaped = char == '\\' && !is_escaped;
@@ -221,7 +222,8 @@ impl YamlReader {
 
     /// Reads the items of a sequence, up to its end.
     fn sequence(&mut self) -> Result<String, &'static str> {
-        let (mut items, mut depth) = (Vec::new(), 1_usize);
+        let mut items = Vec::new();
+        let mut depth = 1_usize;
         while depth > 0
             && let Some((event, _)) = self.events.next()
         {

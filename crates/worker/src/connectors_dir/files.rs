@@ -153,7 +153,8 @@ pub fn check_connector_files(
 ) -> io::Result<BTreeMap<String, String>> {
     // Scan twice, because a recently modified file is read only at the second scan.
     let look = FolderScan::at(folder, &FolderScan::at(folder, &FolderScan::default())?)?;
-    let (plugins, wanted) = (Plugins::new(plugins), look.wanted());
+    let plugins = Plugins::new(plugins);
+    let wanted = look.wanted();
     let refused = wanted.connectors.into_iter().filter_map(|(name, (file, declaration))| {
         let problems = Plan::of(name, &declaration.properties, &[], &plugins, worker).err()?;
         Some((file, listed(&problems)))

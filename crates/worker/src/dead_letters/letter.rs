@@ -58,7 +58,8 @@ pub(crate) struct Origin {
 
 impl Origin {
     pub(crate) fn of(LogRecord { from, offset, timestamp, .. }: &LogRecord) -> Self {
-        let (topic, partition) = (from.topic.to_string(), from.partition);
+        let topic = from.topic.to_string();
+        let partition = from.partition;
         Self { topic, partition, offset: *offset, timestamp: *timestamp }
     }
 }
@@ -100,7 +101,8 @@ impl StoredCause {
             offset: context("offset")?.parse().ok()?,
             timestamp: record.timestamp,
         };
-        let (code, what) = (context("exception.class.name")?, context("exception.message")?);
+        let code = context("exception.class.name")?;
+        let what = context("exception.message")?;
         Some(Self::new(context("connector.name")?, code, what, origin))
     }
 }
@@ -118,8 +120,8 @@ pub(crate) struct Letter {
 
 impl Letter {
     pub(crate) fn read(partition: i32, record: ReadRecord) -> Self {
-        let (id, cause) =
-            (LetterId { partition, offset: record.offset }, StoredCause::read(&record));
+        let id = LetterId { partition, offset: record.offset };
+        let cause = StoredCause::read(&record);
         Self { id, span_start: id.offset, is_resolved: false, cause, record }
     }
 

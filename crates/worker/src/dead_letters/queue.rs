@@ -55,7 +55,8 @@ impl<'a> Queue<'a> {
         let stored =
             all.iter().find(|stored| stored.partition == SourcePartition::of("topic", topic));
         let stored = stored.and_then(|stored| stored.offset.as_ref()?.text(FIELD));
-        let (mut resolved, mut partitions) = (Resolved::decode(stored, id), BTreeMap::new());
+        let mut resolved = Resolved::decode(stored, id);
+        let mut partitions = BTreeMap::new();
         let count = described.and_then(|topic| usize::try_from(topic.partitions).ok());
         for partition in (0..).take(count.unwrap_or(0)) {
             let start = cluster.reader.list_offset(topic, partition, OffsetSpec::Earliest).await?;
@@ -65,7 +66,8 @@ impl<'a> Queue<'a> {
             resolved.add(partition, 0..start);
             partitions.insert(partition, start..end);
         }
-        let (connector, topic) = (connector.to_owned(), topic.to_owned());
+        let connector = connector.to_owned();
+        let topic = topic.to_owned();
         Ok(Self { cluster, offsets, connector, topic, partitions, resolved })
     }
 
@@ -101,7 +103,8 @@ impl<'a> Queue<'a> {
             let fetched =
                 self.cluster.reader.fetch(&self.topic, partition, next, FETCH_BYTES).await?;
             for record in fetched.records {
-                let (offset, letter) = (record.offset, Letter::read(partition, record));
+                let offset = record.offset;
+                let letter = Letter::read(partition, record);
                 // A letter without a cause may belong to any connector that uses the topic.
                 let is_own =
                     letter.cause.as_ref().is_none_or(|cause| cause.connector == self.connector);

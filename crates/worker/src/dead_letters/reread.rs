@@ -157,7 +157,8 @@ pub(crate) fn state(accepted: &Value, report: &Value) -> ReadState {
     fn items(list: &Value) -> &[Value] {
         list.as_array().map_or(&[], Vec::as_slice)
     }
-    let (id, tables) = (&accepted["request"], items(&accepted["tables"]));
+    let id = &accepted["request"];
+    let tables = items(&accepted["tables"]);
     let entries = items(&report["tables"]).iter().filter(|entry| tables.contains(&entry["table"]));
     let is_open = |entry: &Value| entry["state"] == "waiting" || entry["state"] == "reading";
     let own: Vec<_> = entries.clone().filter(|entry| entry["request"] == *id).collect();

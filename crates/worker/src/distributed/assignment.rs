@@ -121,7 +121,8 @@ impl Balance {
             if most.0 < least.0 + 2 {
                 return;
             }
-            let (from, to) = (most.1.clone(), least.1.clone());
+            let from = most.1.clone();
+            let to = least.1.clone();
             let Some(works) = self.shares.get_mut(&from) else { return };
             let Some(work) = works.iter().rfind(|work| kind(work)).cloned() else { return };
             works.remove(&work);

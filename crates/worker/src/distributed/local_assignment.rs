@@ -188,7 +188,8 @@ mod tests {
         let works =
             [Work::Connector("a".into()), Work::Task("a".into(), 1), Work::Task("b".into(), 0)];
         let assignment = assignment(Vec::new(), works.into());
-        let (a, b) = (assignment.portion("a"), assignment.portion("b"));
+        let a = assignment.portion("a");
+        let b = assignment.portion("b");
         assert!(a.has_connector() && a.has_task(1) && !a.has_task(0));
         assert!(!b.has_connector() && b.has_task(0) && !b.is_empty());
         assert!(assignment.portion("c").is_empty());

@@ -141,7 +141,8 @@ fn joined(said: Vec<Finding>, asked: Vec<Finding>) -> Vec<Finding> {
 
 /// Reports why a connector or its tasks are not running, on this worker or another.
 fn of_status(herder: &Herder, name: &str, status: &ConnectorStatus) -> Vec<Finding> {
-    let (redactor, impact) = (redactor(herder, name), impact(herder, name));
+    let redactor = redactor(herder, name);
+    let impact = impact(herder, name);
     let remote = |part: &RemoteStatus| part.finding(&herder.config.group_id, &redactor, impact);
     of_parts(status, impact, remote)
 }

@@ -294,8 +294,8 @@ fn clock_off(appended: i64, heard: Option<i64>, now: i64) -> Option<i64> {
 }
 
 fn clock(off: i64, topic: &str) -> Finding {
-    let (seconds, side) =
-        (off.unsigned_abs() as f64 / 1e3, if off > 0 { "ahead of" } else { "behind" });
+    let seconds = off.unsigned_abs() as f64 / 1e3;
+    let side = if off > 0 { "ahead of" } else { "behind" };
     let what = format!(
         "the broker's clock is {seconds:.1} s {side} this machine's, measured on topic {topic}"
     );

@@ -193,8 +193,8 @@ impl Herder {
                 self.shared.journal.write(vec![record]).await.map_err(Refusal::Log)
             }
             ActionWrite::Offset { offset, reason } => {
-                let (partition, before) =
-                    (pipeline.partition.clone(), self.offset_of(pipeline).await?);
+                let partition = pipeline.partition.clone();
+                let before = self.offset_of(pipeline).await?;
                 let change = PartitionMove { partition, before, after: Some(offset) };
                 let plan = self.plan(&pipeline.name).map_err(Refusal::Invalid)?;
                 self.write_offsets(

@@ -157,7 +157,8 @@ impl Trail {
         source: &Source,
         tables: Vec<String>,
     ) -> Result<Vec<String>, ConnectorError> {
-        let (now, mut due) = (Instant::now(), Vec::new());
+        let now = Instant::now();
+        let mut due = Vec::new();
         for table in tables.into_iter().take(source.report.request_limit) {
             match self.attempts.get_mut(&table) {
                 Some(past) if source.asked_at < past.last + REQUEST_PAUSE => {}
@@ -242,7 +243,8 @@ impl Herder {
 
     /// Requests the repair that a sink needs because of the gap record at `offset`, once.
     pub(crate) async fn request_default(&self, sink: &str, topic: &str, offset: i64, table: &str) {
-        let (trail, request) = (self.trails.get(topic), (sink.to_owned(), offset));
+        let trail = self.trails.get(topic);
+        let request = (sink.to_owned(), offset);
         if !trail.lock().await.replaced_defaults.insert(request.clone()) {
             return;
         }

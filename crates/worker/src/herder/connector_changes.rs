@@ -157,7 +157,8 @@ impl Herder {
         let turn = self.turn().await?;
         // The slot is stored first, so that a crash cannot lose track of it.
         Box::pin(self.note_slot(name, &self.properties(name)?)).await;
-        let (bound, plan) = (self.end_bound(name), self.plan(name));
+        let bound = self.end_bound(name);
+        let plan = self.plan(name);
         let topic = &self.config.configs_topic;
         let mut records = config_records::delete(topic, name, self.configs().tasks(name));
         // Remove the mark, so that a later connector of the same name is not attributed to the

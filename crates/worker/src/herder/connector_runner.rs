@@ -318,7 +318,8 @@ impl ConnectorRunner {
         let is_source = plan.tasks.first().and_then(TaskPlan::source).is_some();
         let support = self.shared.worker.exactly_once;
         let passes = is_source && support.passes_fences() && self.portion.has_connector();
-        let (shared, name) = (Arc::clone(&self.shared), self.name.clone());
+        let shared = Arc::clone(&self.shared);
+        let name = self.name.clone();
         let fencing = async move {
             if passes {
                 while let Err(error) = shared.pass_fence(&name).await {

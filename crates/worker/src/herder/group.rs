@@ -206,7 +206,8 @@ async fn live(
     failed: First,
     mut asked: oneshot::Receiver<()>,
 ) -> Option<Member> {
-    let (mut was_in, mut failed) = (false, Some(failed));
+    let mut was_in = false;
+    let mut failed = Some(failed);
     loop {
         let mut member = enter(&herder, &sharing);
         let error = tokio::select! {
@@ -333,7 +334,8 @@ impl GroupProtocol for AssignmentProtocol {
         let leader = self.peer.clone();
         let workers: Vec<Peer> = claims.into_values().map(|claim| claim.worker).collect();
         let share = |(id, has): (String, BTreeSet<Work>)| {
-            let (leader, workers) = (leader.clone(), workers.clone());
+            let leader = leader.clone();
+            let workers = workers.clone();
             (id, protocol::encode(&Share { leader, workers, has }))
         };
         Ok(shares.into_iter().map(share).collect())

@@ -94,7 +94,9 @@ fn own_tasks(herder: &Herder) -> Value {
     let tasks = statuses.iter().flat_map(|(name, tasks)| {
         tasks.iter().map(move |(id, status)| (name.as_str(), *id, status))
     });
-    let (mut counts, mut failed, mut still) = (Map::new(), Vec::new(), Vec::new());
+    let mut counts = Map::new();
+    let mut failed = Vec::new();
+    let mut still = Vec::new();
     for (name, id, status) in tasks {
         let count = counts.get(status.state.name()).and_then(Value::as_u64).unwrap_or(0);
         counts.insert(status.state.name().to_owned(), json!(count + 1));
@@ -116,7 +118,8 @@ fn own_tasks(herder: &Herder) -> Value {
 /// Returns the tasks of existing connectors that are not assigned to this worker.
 fn remote(herder: &Herder) -> Vec<(String, u32, RemoteStatus)> {
     let configs = herder.configs();
-    let (assignment, book) = (herder.assignment(), herder.shared.statuses.borrow());
+    let assignment = herder.assignment();
+    let book = herder.shared.statuses.borrow();
     let tasks = book.iter().filter_map(|(part, said)| match part {
         Work::Task(name, id) if !assignment.has(part) => {
             configs.properties(name)?;
@@ -131,7 +134,9 @@ fn remote(herder: &Herder) -> Vec<(String, u32, RemoteStatus)> {
 /// Summarizes other workers' tasks: the count in each state, the failed tasks, and the tasks whose
 /// worker has left.
 fn others(tasks: &[(String, u32, RemoteStatus)]) -> Value {
-    let (mut counts, mut failed, mut gone) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let mut counts = BTreeMap::new();
+    let mut failed = Vec::new();
+    let mut gone = Vec::new();
     for (name, id, part) in tasks {
         let state = part.said.state;
         let task = || json!({ "connector": name, "task": id, "worker_id": part.said.worker_id, "what": part.activity() });
@@ -174,7 +179,8 @@ mod tests {
         ];
         let others = others(&tasks);
         assert_eq!(others["tasks"], json!({ "RUNNING": 1, "FAILED": 1 }));
-        let (failed, gone) = (&others["failed"][0], &others["gone"][0]);
+        let failed = &others["failed"][0];
+        let gone = &others["gone"][0];
         assert_eq!((&failed["task"], &failed["worker_id"]), (&json!(1), &json!("b:1")));
         assert_eq!((&gone["connector"], &gone["worker_id"]), (&json!("b"), &json!("b:1")));
     }

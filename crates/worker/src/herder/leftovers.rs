@@ -130,7 +130,8 @@ impl Herder {
     /// Stores the offsets that a deleted sink has left in trails.
     pub(super) async fn note_sink_offsets(&self, plan: &Plan) {
         let Some(sink) = plan.sink() else { return };
-        let (group, offsets) = (&sink.sink.consumer.group, &self.shared.offsets);
+        let group = &sink.sink.consumer.group;
+        let offsets = &self.shared.offsets;
         self.note(async {
             let mut records = Vec::new();
             for (at, offset) in self.shared.cluster.admin.group_offsets(group).await? {
@@ -177,7 +178,8 @@ impl Herder {
 
     /// Returns the stored slots that no connector uses, and updates their metric.
     async fn left_slots(&self) -> Result<Vec<LeftSlot>, KafkaError> {
-        let (mut slots, names) = (self.shared.offsets.left_slots().await?, self.names());
+        let mut slots = self.shared.offsets.left_slots().await?;
+        let names = self.names();
         slots.retain(|left| !names.iter().any(|name| self.uses(name, left)));
         counters::left_slots(slots.len());
         Ok(slots)
@@ -238,7 +240,8 @@ impl Herder {
         // The log's own check reports a log that is unavailable.
         let slots = self.left_slots().await.unwrap_or_default();
         let sightings = join_all(slots.iter().map(|left| Box::pin(self.look_for(left)))).await;
-        let (mut gone, mut findings) = (Vec::new(), Vec::new());
+        let mut gone = Vec::new();
+        let mut findings = Vec::new();
         for (left, sighting) in slots.into_iter().zip(sightings) {
             match sighting {
                 Sighting::Gone => gone.push(left),
@@ -289,7 +292,8 @@ impl Herder {
     }
 
     async fn release_slot(&self, left: &LeftSlot) -> Result<Option<String>, Refusal> {
-        let (name, offsets) = (&left.connector, &self.shared.offsets);
+        let name = &left.connector;
+        let offsets = &self.shared.offsets;
         let kept = |cause: &str| {
             let what =
                 format!("slot {} of deleted connector {name} was not dropped: {cause}", left.slot);

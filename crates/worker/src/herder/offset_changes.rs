@@ -183,7 +183,8 @@ impl Herder {
     ) -> Result<(), Refusal> {
         let mut records = self.history_record(&plan.name, changes.clone(), terms).await?;
         for PartitionMove { partition, after, .. } in &changes {
-            let (key, after) = (offset_store::key(&plan.name, partition), after.as_ref());
+            let key = offset_store::key(&plan.name, partition);
+            let after = after.as_ref();
             let topics = self.shared.offsets.edited(plan.settings.offsets_topic.as_deref(), after);
             let record = |topic| offset_store::edited_record(topic, &key, after, &terms.reason);
             records.extend(topics.into_iter().map(record));

@@ -64,8 +64,10 @@ impl Folder {
     /// Returns every file of the latest scan, with its text if it is a valid pipeline file. Returns
     /// `None` before the first scan.
     pub(crate) fn files(&self) -> Option<BTreeMap<PathBuf, Option<String>>> {
-        let (folder, state) = (self.path.as_ref()?, self.state.lock());
-        let (folder, look) = (std::path::absolute(folder).ok()?, state.look.as_ref()?);
+        let folder = self.path.as_ref()?;
+        let state = self.state.lock();
+        let folder = std::path::absolute(folder).ok()?;
+        let look = state.look.as_ref()?;
         let mut files: BTreeMap<_, _> =
             look.files.keys().map(|it| (folder.join(it), None)).collect();
         files.extend(
@@ -184,7 +186,8 @@ impl ReconcileLoop {
     /// Scans the folder. A scan that hangs is reported and awaited, so that blocked threads do not
     /// accumulate.
     async fn look(&self) -> Result<FolderScan, String> {
-        let (folder, before) = (self.folder.clone(), self.before.clone().unwrap_or_default());
+        let folder = self.folder.clone();
+        let before = self.before.clone().unwrap_or_default();
         let mut looking = tokio::task::spawn_blocking(move || FolderScan::at(&folder, &before));
         loop {
             match timeout(SCAN_TIMEOUT, &mut looking).await {

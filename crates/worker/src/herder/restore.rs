@@ -53,7 +53,8 @@ pub(crate) async fn restore(
         Some(_) => LocalAssignment::Out,
         None => LocalAssignment::Alone,
     });
-    let (topic, group) = (&config.configs_topic, &config.group_id);
+    let topic = &config.configs_topic;
+    let group = &config.group_id;
     let shared = Shared {
         offsets: OffsetTopics::open(&cluster, &config.offsets_topic).await?,
         journal: journal(&cluster),

@@ -102,7 +102,8 @@ impl Runners {
     /// Returns one entry for each connector that has a runner. An entry has the connector's name, a
     /// channel that reports what is running on this worker, and what is assigned to this worker.
     pub(crate) fn portions(&self) -> Vec<(String, watch::Receiver<Here>, Portion)> {
-        let (kept, assignment) = (self.kept.lock(), self.shared.assignment.borrow());
+        let kept = self.kept.lock();
+        let assignment = self.shared.assignment.borrow();
         let portion = |(name, handle): (&String, &Handle)| {
             (name.clone(), handle.watch_here(), assignment.portion(name))
         };
@@ -133,7 +134,8 @@ impl Runners {
 
     /// Returns the statuses of a connector's tasks, each with the condition that blocks it.
     fn tasks_of(&self, name: &str, handle: &Handle) -> TaskStatuses {
-        let (mut tasks, log_full) = (handle.tasks(), self.log_full.lock().clone());
+        let mut tasks = handle.tasks();
+        let log_full = self.log_full.lock().clone();
         for (id, status) in &mut tasks {
             let Some(meter) = self.shared.meters.of(name, *id) else { continue };
             let blocked = Blocked::of(status, &meter, log_full.as_ref(), Timestamp::now());

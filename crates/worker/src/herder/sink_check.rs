@@ -169,8 +169,10 @@ impl Herder {
         let rules = Rules::from_json(&given.rules).unwrap_or_default();
         let masks = Masks::from_json(&given.masks).unwrap_or_default();
         let topics = self.topics_read(sink).await?;
-        let (mut all_tables, mut catalog) = (Vec::new(), SourceCatalog::default());
-        let (mut warnings, mut encoded) = (Vec::new(), Review::default());
+        let mut all_tables = Vec::new();
+        let mut catalog = SourceCatalog::default();
+        let mut warnings = Vec::new();
+        let mut encoded = Review::default();
         for (name, source) in self.sources_writing(&topics) {
             let tables = self.table_versions(&source).await?;
             if rules.tests_columns() {

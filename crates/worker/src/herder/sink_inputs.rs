@@ -164,7 +164,8 @@ impl Herder {
     ) -> Result<TrailPosition, ConnectorError> {
         let plan = self.valid_plan(sink)?;
         let group = &plan.sink().ok_or_else(|| unplannable(sink, &[]))?.sink.consumer.group;
-        let (admin, offsets) = (&self.shared.cluster.admin, &self.shared.offsets);
+        let admin = &self.shared.cluster.admin;
+        let offsets = &self.shared.offsets;
         let committed = admin.group_offsets(group).await.map_err(|error| log_error(&error))?;
         let start = offsets.sink_start(group, trail).await.map_err(|error| log_error(&error))?;
         let moves = offsets.moves(sink).await.map_err(|error| log_error(&error))?;

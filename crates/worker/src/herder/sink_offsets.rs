@@ -60,7 +60,8 @@ impl Herder {
         });
         record.extend(Box::pin(copies).await.map_err(Refusal::Unread)?);
         let refused = |error| refusal(pipeline, error);
-        let (admin, group) = (&self.shared.cluster.admin, &pipeline.sink.consumer.group);
+        let admin = &self.shared.cluster.admin;
+        let group = &pipeline.sink.consumer.group;
         let removed: BTreeSet<_> = wishes
             .iter()
             .filter(|(_, offset)| offset.is_none())
@@ -90,7 +91,8 @@ impl Herder {
         terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
         self.check_group(pipeline).await?;
-        let (admin, group) = (&self.shared.cluster.admin, &pipeline.sink.consumer.group);
+        let admin = &self.shared.cluster.admin;
+        let group = &pipeline.sink.consumer.group;
         let offsets = admin.group_offsets(group).await.map_err(Refusal::Unread)?;
         let wishes = offsets.into_keys().map(|partition| (partition, None)).collect();
         self.ask_sink(pipeline, &wishes).await?;

@@ -104,7 +104,8 @@ impl Herder {
     pub(crate) async fn read_statuses(&self) -> Result<(), KafkaError> {
         let active_topics = &self.shared.active_topics;
         let mut each = |record: highwater_kafka::ReadRecord| {
-            let (key, value) = (record.key.as_deref(), record.value.as_deref());
+            let key = record.key.as_deref();
+            let value = record.value.as_deref();
             self.shared.statuses.send_modify(|book| status_store::apply(book, key, value));
             active_topics.apply(key, value.is_some());
             self.shared.audits.apply(key, value);

@@ -41,7 +41,8 @@ impl Herder {
     }
 
     async fn try_transforms(&self, sink: &SinkPipeline) -> Result<(), KafkaError> {
-        let (admin, reader) = (&self.shared.cluster.admin, &self.shared.cluster.reader);
+        let admin = &self.shared.cluster.admin;
+        let reader = &self.shared.cluster.reader;
         let mut partitions = sink.partitions(admin).await?;
         // Every topic gets a turn before the second partition of any.
         partitions.sort_by_key(|at| at.partition);

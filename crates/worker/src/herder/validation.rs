@@ -88,8 +88,8 @@ impl Herder {
             Box::pin(self.check_copy(sink, properties, stored.as_ref())).await?;
             Box::pin(self.check_whole_rows(sink, properties, stored.as_ref())).await?;
         }
-        let (was_chosen, is_chosen) =
-            (stored.as_ref().map(debezium::is_chosen), debezium::is_chosen(properties));
+        let was_chosen = stored.as_ref().map(debezium::is_chosen);
+        let is_chosen = debezium::is_chosen(properties);
         if was_chosen != Some(is_chosen) {
             self.check_format(&plan, was_chosen, is_chosen).await.map_err(|it| vec![it])?;
         }

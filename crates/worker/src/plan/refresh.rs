@@ -99,8 +99,10 @@ async fn renewed<T: Send + 'static>(
     if !given.values().any(|value| has_reference(value)) {
         return Ok(None);
     }
-    let (given, worker) = (given.clone(), worker.clone());
-    let (limit, checks) = (worker.source_timeout, worker.checks.clone());
+    let given = given.clone();
+    let worker = worker.clone();
+    let limit = worker.source_timeout;
+    let checks = worker.checks.clone();
     let work = move || {
         let looked = worker.secrets.resolve(&given).map_err(|problems| unavailable(&problems))?;
         // `plan` resolves the references again. If a file changed in between, the error names the

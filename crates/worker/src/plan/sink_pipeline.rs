@@ -71,7 +71,9 @@ impl SinkPipeline {
         connector
             .task(&config)
             .map_err(|error| vec![Problem::new("configuration:", redactor.text(&error.what))])?;
-        let (name, connector, given) = (name.to_owned(), Arc::clone(connector), given.clone());
+        let name = name.to_owned();
+        let connector = Arc::clone(connector);
+        let given = given.clone();
         Ok(Self { name, task, connector, config, settings, sink, conversion, given, redactor })
     }
 

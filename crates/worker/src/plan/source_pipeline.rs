@@ -222,8 +222,8 @@ pub(crate) fn parse(
         let conversion = match connector.form() {
             RecordForm::Encoded => None,
             RecordForm::Either => {
-                let (topics, all) =
-                    (connector.topics(&config), debezium::of_conversion(&properties));
+                let topics = connector.topics(&config);
+                let all = debezium::of_conversion(&properties);
                 let conversion = conversion(&all, (&topics, &skips), worker, &redactor)?;
                 let is_direct = RecordPath::of(&config) == RecordPath::Direct;
                 if !is_direct

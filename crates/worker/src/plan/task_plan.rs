@@ -186,8 +186,11 @@ pub(crate) async fn within_time(
     worker: &WorkerConfig,
 ) -> Result<Arc<Plan>, Vec<Problem>> {
     let limit = worker.source_timeout;
-    let (name, properties, stored) = (name.to_owned(), properties.clone(), stored.to_vec());
-    let (plugins, worker) = (plugins.clone(), worker.clone());
+    let name = name.to_owned();
+    let properties = properties.clone();
+    let stored = stored.to_vec();
+    let plugins = plugins.clone();
+    let worker = worker.clone();
     let checks = worker.checks.clone();
     let planned =
         checks.run(limit, move || Plan::of(&name, &properties, &stored, &plugins, &worker)).await;

@@ -60,7 +60,8 @@ pub(crate) fn of_config(
         return all;
     }
     for (role, kind) in CONVERTERS {
-        let (at, default) = (converter_key(role), &defaults.of(role).class);
+        let at = converter_key(role);
+        let default = &defaults.of(role).class;
         let place = ConverterKey { at, classes: kinds::classes(kind), default: default.clone() };
         all = all.into_iter().map(|key| place.refined(key, given)).collect();
         let options = place.keys(given);

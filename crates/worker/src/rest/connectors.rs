@@ -26,7 +26,8 @@ pub(crate) async fn list(
 ) -> Json<Value> {
     let names = herder.names();
     let expand = |what: &str| query.iter().any(|(key, value)| key == "expand" && value == what);
-    let (status, info) = (expand("status"), expand("info"));
+    let status = expand("status");
+    let info = expand("info");
     if !query.iter().any(|(key, _)| key == "expand") {
         return Json(json!(names));
     }

@@ -53,7 +53,8 @@ pub(crate) async fn list(
 ) -> Answer<DeadLetters> {
     let limit = checked_count(page.limit.unwrap_or(DEFAULT_LETTERS))?;
     let from = page.after.as_deref().map(letter_id).transpose()?.map(LetterId::next);
-    let (queue, mut letters) = (herder.dead_letter_queue(&name).await?, Vec::new());
+    let queue = herder.dead_letter_queue(&name).await?;
+    let mut letters = Vec::new();
     let mut add = |letter| {
         letters.push(listed(&letter));
         letters.len() <= limit

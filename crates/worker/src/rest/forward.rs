@@ -155,7 +155,8 @@ fn on_behalf(url: &str, tls: &ClientTls, parts: &Parts) -> Result<Option<HeaderV
     match caller {
         None => Ok(None),
         Some(name) => {
-            let (url, caller) = (url.to_owned(), name.to_owned());
+            let url = url.to_owned();
+            let caller = name.to_owned();
             Err(Refusal::CallerUnknownThere { url, caller })
         }
     }

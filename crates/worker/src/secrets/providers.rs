@@ -71,7 +71,8 @@ impl SecretProviders {
     pub(crate) fn resolve(&self, given: &Properties) -> Result<Resolved, Vec<Problem>> {
         let mut look =
             SecretResolver { providers: self, files: BTreeMap::new(), found: Vec::new() };
-        let (mut properties, mut problems) = (given.clone(), Vec::new());
+        let mut properties = given.clone();
+        let mut problems = Vec::new();
         for (key, value) in properties.iter_mut().filter(|(_, value)| has_reference(value)) {
             let resolved = if NAMES.contains(&key.as_str()) {
                 Err("cannot be a reference, because it names keys or a topic, which are displayed; specify \

@@ -45,7 +45,8 @@ pub(crate) enum Piece<'a> {
 /// remains text.
 pub(crate) fn pieces(value: &str) -> Vec<Piece<'_>> {
     let mut pieces = Vec::new();
-    let (mut rest, mut from) = (value, 0);
+    let mut rest = value;
+    let mut from = 0;
     while let Some(begin) = rest[from..].find("${").map(|at| from + at) {
         match reference(&rest[begin..]) {
             Some(reference) => {

@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn a_ticket_of_another_task_begins_a_new_barrier() {
-        let (barriers, other) = (Barriers::new(), Barriers::new());
+        let barriers = Barriers::new();
+        let other = Barriers::new();
         let own = barriers.request(None);
         barriers.answer(1, BarrierEnd::Unsupported);
         assert_eq!(barriers.request(Ticket::parse(&own.to_string())), own);

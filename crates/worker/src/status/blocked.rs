@@ -143,7 +143,8 @@ mod tests {
 
     #[test]
     fn a_task_is_blocked_once_its_loop_or_its_sink_has_stalled_for_long() {
-        let (meter, now) = (TaskMetrics::default(), Timestamp::now());
+        let meter = TaskMetrics::default();
+        let now = Timestamp::now();
         let what =
             |state| Blocked::of(&entered(state, None), &meter, None, now).map(|it| it.sentence());
         let ago = |seconds: i64| Some(now.as_millisecond() - seconds * 1_000);
@@ -164,7 +165,8 @@ mod tests {
 
     #[test]
     fn a_failing_target_is_reported_sooner_than_a_slow_one() {
-        let (meter, now) = (TaskMetrics::default(), Timestamp::now());
+        let meter = TaskMetrics::default();
+        let now = Timestamp::now();
         assert_eq!(unconfirmed_since(&meter, now), None);
         meter.target_wait.begin(now.as_millisecond() - 10_000);
         assert!(unconfirmed_since(&meter, now).is_some());

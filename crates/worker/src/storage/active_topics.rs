@@ -41,7 +41,8 @@ pub(crate) struct ActiveTopics {
 impl ActiveTopics {
     /// Creates an empty tracker, which [`Self::apply`] fills.
     pub(crate) fn new(cluster: &Cluster, config: &WorkerConfig) -> Self {
-        let (status_topic, tracking) = (config.status_topic.clone(), config.topic_tracking);
+        let status_topic = config.status_topic.clone();
+        let tracking = config.topic_tracking;
         let journal = Arc::new(journal(cluster));
         let created =
             CreatedTopics::new(status_topic.clone(), cluster.admin.clone(), Arc::clone(&journal));
@@ -84,7 +85,8 @@ impl ActiveTopics {
 
     /// Returns the handle with which one task reports its topics.
     pub(crate) fn of_task(self: &Arc<Self>, connector: &str, task: u32) -> UsedTopics {
-        let (all, connector) = (Arc::clone(self), connector.to_owned());
+        let all = Arc::clone(self);
+        let connector = connector.to_owned();
         UsedTopics { all, connector, task, resets: 0, told: HashSet::new() }
     }
 

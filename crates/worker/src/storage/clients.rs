@@ -218,8 +218,10 @@ mod tests {
 
     #[test]
     fn timed_out_transaction_is_retried_but_fenced_one_is_not() {
-        let (transactional_id, detail) = ("highwater-shop-0".to_owned(), "why".to_owned());
-        let (open_ms, timeout_ms) = (61_000, 60_000);
+        let transactional_id = "highwater-shop-0".to_owned();
+        let detail = "why".to_owned();
+        let open_ms = 61_000;
+        let timeout_ms = 60_000;
         let late = KafkaError::TransactionTimedOut {
             transactional_id: transactional_id.clone(),
             open_ms,

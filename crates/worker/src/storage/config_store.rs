@@ -224,7 +224,8 @@ fn change(key: &str, value: Option<&[u8]>) -> Option<Effect> {
         let restart = Restart { tasks: flag("include-tasks")?, only_failed: flag("only-failed")? };
         return Some(Effect::Restart(name.to_owned(), restart));
     }
-    let (name, level) = (key.strip_prefix(LOGGER)?, value.get("level")?.as_str()?);
+    let name = key.strip_prefix(LOGGER)?;
+    let level = value.get("level")?.as_str()?;
     Some(Effect::Level(name.to_owned(), level.to_owned()))
 }
 

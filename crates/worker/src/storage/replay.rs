@@ -102,7 +102,8 @@ async fn follow(
     from: i64,
     each: &mut (dyn FnMut(ReadRecord) + Send),
 ) -> Result<i64, KafkaError> {
-    let (mut next, mut goal) = (from, None);
+    let mut next = from;
+    let mut goal = None;
     let deadline = Instant::now() + HELD_TIMEOUT;
     loop {
         let fetched = reader.fetch(topic, partition, next, FETCH_BYTES).await?;

@@ -92,7 +92,8 @@ pub(crate) fn of_connector<'a>(
     book: &'a StoredStatuses,
     name: &str,
 ) -> impl Iterator<Item = (u32, &'a StoredStatus)> {
-    let (first, last) = (Work::Task(name.to_owned(), 0), Work::Task(name.to_owned(), u32::MAX));
+    let first = Work::Task(name.to_owned(), 0);
+    let last = Work::Task(name.to_owned(), u32::MAX);
     book.range(first..=last).filter_map(|(part, status)| match part {
         Work::Task(_, id) => Some((*id, status)),
         Work::Connector(_) => None,
@@ -146,7 +147,8 @@ mod tests {
         assert_eq!(book.keys().collect::<Vec<_>>(), parts[..4].iter().collect::<Vec<_>>());
         let of_b: Vec<_> = of_connector(&book, "b").collect();
         assert_eq!(of_b.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [1, 12]);
-        let (state, worker) = (of_b[0].1.state, of_b[0].1.worker_id.as_str());
+        let state = of_b[0].1.state;
+        let worker = of_b[0].1.worker_id.as_str();
         assert_eq!((state, worker, of_b[0].1.generation), (State::Paused, "w:1", 7));
     }
 }

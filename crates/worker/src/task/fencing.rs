@@ -44,7 +44,8 @@ impl Fences {
         configs: watch::Receiver<ConfigState>,
         assignment: watch::Receiver<LocalAssignment>,
     ) -> Self {
-        let (topic, group) = (topic.to_owned(), group.to_owned());
+        let topic = topic.to_owned();
+        let group = group.to_owned();
         Self { topic, group, configs, assignment, turns: Mutex::default() }
     }
 
@@ -137,7 +138,8 @@ mod tests {
 
     #[test]
     fn fencing_lock_is_per_connector() {
-        let (configs, assignment) = (watch::Sender::default(), watch::Sender::default());
+        let configs = watch::Sender::default();
+        let assignment = watch::Sender::default();
         let fences = Fences::new("c", "g", configs.subscribe(), assignment.subscribe());
         let turn = |connector: &str| fences.turn(connector).try_lock_owned();
         let first = turn("a").unwrap();

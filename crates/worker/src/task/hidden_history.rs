@@ -54,7 +54,8 @@ impl<'a> Trail<'a> {
         // In this order, every record before the end has its selection stored.
         let end = shared.cluster.reader.list_offset(topic, 0, OffsetSpec::Latest).await?;
         let stored = shared.offsets.trail_selection(topic).await?;
-        let (topic_id, end) = (described.id.to_string(), end.map_or(0, |listed| listed.offset));
+        let topic_id = described.id.to_string();
+        let end = end.map_or(0, |listed| listed.offset);
         let stored = stored.filter(|stored| stored.topic_id == topic_id);
         Ok(Some(Self { shared, topic, topic_id, end, stored }))
     }

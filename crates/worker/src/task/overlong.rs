@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn second_timeout_at_the_same_position_stops_the_task() {
-        let (mut overlong, by_source) = (Overlong::default(), delivery(Boundary::Connector));
+        let mut overlong = Overlong::default();
+        let by_source = delivery(Boundary::Connector);
         let mut judged = |error, lsn| overlong.judged(error, Some(&at(lsn)), &by_source);
         assert_eq!(judged(late(), 1).retry, Retry::Backoff);
         assert_eq!(judged(late(), 2).retry, Retry::Backoff, "it has moved");

@@ -120,7 +120,8 @@ async fn probe_lag(
     shared: Arc<Shared>,
     meter: Arc<TaskMetrics>,
 ) {
-    let (mut probe, mut pause) = (LagProbe::default(), lag_probe::INTERVAL);
+    let mut probe = LagProbe::default();
+    let mut pause = lag_probe::INTERVAL;
     loop {
         let wish = wishes.borrow_and_update().clone();
         let probing = async {
@@ -220,7 +221,8 @@ impl Runner {
         self.version = Some(plan.version());
         self.meter.is_sink.store(plan.source().is_none(), Ordering::Relaxed);
         self.enter_opening(plan).await;
-        let (before, began) = (self.reached(plan), Instant::now());
+        let before = self.reached(plan);
+        let began = Instant::now();
         let ended = self.until_ended(plan).await;
         self.meter.run_ended();
         let codes = self.trouble.as_ref().zip(ended.as_ref().err());
@@ -384,7 +386,8 @@ impl Runner {
     /// pausing the task does not change that state or hide the error. New secrets end it, if the
     /// failure `may_be_login`.
     async fn stay_failed(&mut self, plan: &TaskPlan, may_be_login: bool) {
-        let (secrets, shared) = (self.secrets.clone(), Arc::clone(&self.shared));
+        let secrets = self.secrets.clone();
+        let shared = Arc::clone(&self.shared);
         loop {
             let awaits_secrets = may_be_login && !self.paused;
             tokio::select! {

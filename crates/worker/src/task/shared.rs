@@ -173,7 +173,8 @@ impl Shared {
 
     /// Waits until a source's previous tasks are fenced.
     pub(crate) async fn pass_fence(self: &Arc<Self>, name: &str) -> Result<(), ConnectorError> {
-        let (shared, connector) = (Arc::clone(self), name.to_owned());
+        let shared = Arc::clone(self);
+        let connector = name.to_owned();
         // Spawned so that it completes even if the caller is cancelled. Otherwise one fencing's
         // record could let tasks start that an overlapping fencing then cuts off.
         let passing = async move {

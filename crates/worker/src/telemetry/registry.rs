@@ -291,7 +291,8 @@ mod tests {
     fn series_of_a_task_are_removed_with_it() {
         let meters = MeterRegistry::default();
         assert_eq!(meters.text(), "");
-        let (one, other) = (meters.begin("a", 0), meters.begin("a", 1));
+        let one = meters.begin("a", 0);
+        let other = meters.begin("a", 1);
         one.moved_on(3);
         other.is_sink.store(true, Ordering::Relaxed);
         other.lag_records.set(Some(7));

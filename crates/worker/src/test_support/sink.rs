@@ -197,7 +197,8 @@ impl Rig {
         let cluster = Cluster::new(&config);
         let topic = NewTopic { partitions, ..NewTopic::of_one(TOPIC) };
         cluster.admin.create_topic(&topic).await.unwrap();
-        let (shelves, broker) = (Shelves::default(), Some(broker));
+        let shelves = Shelves::default();
+        let broker = Some(broker);
         Self { cluster, shelves, bootstrap, config, broker, _dir: dir }
     }
 

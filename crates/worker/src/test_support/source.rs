@@ -93,7 +93,8 @@ impl Writer for MemoryWriter {
     async fn commit(&mut self) -> Result<(), KafkaError> {
         let mut memory = self.0.lock().unwrap();
         if memory.commits_fail {
-            let (transactional_id, detail) = ("t".to_owned(), "nobody answers".to_owned());
+            let transactional_id = "t".to_owned();
+            let detail = "nobody answers".to_owned();
             return Err(KafkaError::CommitUnknown { transactional_id, detail });
         }
         let commit = (memory.records.len(), memory.offsets.len());

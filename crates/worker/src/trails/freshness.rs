@@ -73,7 +73,8 @@ struct WatchedSink {
 
 /// Measures until the herder is dropped.
 pub(crate) async fn follow(herder: Weak<Herder>) {
-    let (mut sources, mut pause) = (BTreeMap::new(), PAUSE);
+    let mut sources = BTreeMap::new();
+    let mut pause = PAUSE;
     loop {
         sleep(pause).await;
         let Some(herder) = herder.upgrade() else { return };
@@ -86,7 +87,8 @@ pub(crate) async fn follow(herder: Weak<Herder>) {
 }
 
 async fn measure(herder: &Herder, sources: &mut BTreeMap<String, Watched>) -> FreshnessBook {
-    let (mut book, mut earlier) = (FreshnessBook::new(), std::mem::take(sources));
+    let mut book = FreshnessBook::new();
+    let mut earlier = std::mem::take(sources);
     let sinks = sinks(herder);
     for name in herder.names() {
         let (Ok(plan), Some((connector, mut tasks))) =
@@ -238,7 +240,8 @@ impl Watched {
         if task.state != State::Running {
             return None;
         }
-        let (now, asked) = (Timestamp::now(), task.barriers.waiting_since());
+        let now = Timestamp::now();
+        let asked = task.barriers.waiting_since();
         let last = task.barriers.last_answer().map_or(task.since, |answer| answer.ended);
         if asked.is_none() && now.duration_since(last) >= interval {
             task.barriers.request(None);
@@ -338,7 +341,8 @@ impl Watched {
         bounds: &Bounds,
         sink: &SinkPipeline,
     ) -> Result<WatchedSink, KafkaError> {
-        let (shared, name) = (&herder.shared, feed.name().unwrap_or_default());
+        let shared = &herder.shared;
+        let name = feed.name().unwrap_or_default();
         let earlier = self.sinks.get(&sink.name);
         let mut confirmed = shared.cluster.admin.group_offsets(&sink.sink.consumer.group).await?;
         let read = bounds.keys().filter(|at| reads(sink, &at.topic));

@@ -90,7 +90,8 @@ async fn apply_defaults(herder: &Herder, trail: &str) -> bool {
 }
 
 async fn has_stream(herder: &Herder, trail: &str) -> bool {
-    let (slot, began) = (&herder.shared.stream_check, Instant::now());
+    let slot = &herder.shared.stream_check;
+    let began = Instant::now();
     while slot.get().is_none() && began.elapsed() < STREAMS_WAIT {
         sleep(STREAMS_WAIT / 100).await;
     }
@@ -103,7 +104,8 @@ async fn has_other_group(
     trail: &str,
     own_groups: &BTreeSet<String>,
 ) -> Result<bool, KafkaError> {
-    let (shared, partition) = (&herder.shared, TopicPartition::new(trail, 0));
+    let shared = &herder.shared;
+    let partition = TopicPartition::new(trail, 0);
     let admin = &shared.cluster.admin;
     for group in Box::pin(admin.groups()).await?.difference(own_groups) {
         if let Some(offset) = Box::pin(admin.group_offsets(group)).await?.get(&partition)
@@ -121,7 +123,8 @@ async fn has_other_group(
 
 /// Returns the next offset of each sink that is reading the trail on this server, by sink name.
 fn positions(herder: &Herder, trail: &str) -> BTreeMap<String, i64> {
-    let (partition, mut positions) = (TopicPartition::new(trail, 0), BTreeMap::new());
+    let partition = TopicPartition::new(trail, 0);
+    let mut positions = BTreeMap::new();
     for sink in sinks(herder).iter().filter(|sink| reads(sink, trail)) {
         if !herder.status(&sink.name).is_ok_and(|status| status.state() == State::Running) {
             continue;

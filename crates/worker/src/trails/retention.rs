@@ -30,7 +30,8 @@ impl Worker {
     /// The offsets of a sink cannot be read.
     pub async fn trail_readers(&self) -> Result<Vec<TrailReaders>, ConnectorError> {
         let herder = &*self.herder;
-        let (mut trails, mut invalid) = (Vec::new(), Vec::new());
+        let mut trails = Vec::new();
+        let mut invalid = Vec::new();
         for name in herder.names() {
             let Ok(properties) = herder.properties(&name) else { continue };
             let plan = herder.plan(&name).ok();

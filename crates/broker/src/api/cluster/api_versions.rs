@@ -84,8 +84,8 @@ mod tests {
         let (found, after) = rest.split_once(END).unwrap();
         let mut table = "| key | API | versions |\n|---|---|---|\n".to_owned();
         for &api in ApiKey::ALL {
-            let (first, last) =
-                (api.advertised().start().to_owned(), api.advertised().end().to_owned());
+            let first = api.advertised().start().to_owned();
+            let last = api.advertised().end().to_owned();
             table.push_str(&format!("| {} | {api:?} | {first} to {last} |\n", api as i16));
         }
         if std::env::var_os("HIGHWATER_WRITE_DOCS").is_some() {

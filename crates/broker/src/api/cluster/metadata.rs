@@ -85,7 +85,8 @@ async fn found(
 
 /// Auto-creates a topic, or returns it if a concurrent request created it first.
 async fn created(node: &Arc<Node>, name: &str) -> Result<TopicInfo, ErrorCode> {
-    let (node, name) = (Arc::clone(node), name.to_owned());
+    let node = Arc::clone(node);
+    let name = name.to_owned();
     blocking(move || match creation::auto_create(&node, &name) {
         Err(ApiError { code: ErrorCode::TOPIC_ALREADY_EXISTS, .. }) => {
             node.log.topic(&name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)

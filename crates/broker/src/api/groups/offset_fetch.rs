@@ -21,7 +21,8 @@ pub(crate) fn answer(
         let groups = request.groups.into_iter().map(|group| groups.fetch(group, require_stable));
         return OffsetFetchResponse { groups: groups.collect(), ..Default::default() };
     }
-    let (group_id, topics) = (request.group_id, request.topics);
+    let group_id = request.group_id;
+    let topics = request.topics;
     let asked = OffsetFetchRequestGroup { group_id, topics, ..Default::default() };
     let found = groups.fetch(asked.clone(), require_stable);
     let error_code = found.error_code;

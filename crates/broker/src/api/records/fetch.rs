@@ -151,7 +151,8 @@ impl Query {
     fn find(&mut self) -> usize {
         let before = self.bytes();
         let mut taken = before;
-        let (visible, most) = (self.visible, self.most);
+        let visible = self.visible;
+        let most = self.most;
         for fetch in self.topics.iter_mut().flat_map(|(_, fetches)| fetches) {
             let terms =
                 FetchBudget { visible, room: most.saturating_sub(taken), first: taken == 0 };

@@ -46,7 +46,8 @@ pub(super) async fn add_partitions(
 ) -> Result<(), ErrorCode> {
     let id = request.transactional_id.as_ref().filter(|_| version >= ADDS_SINCE);
     let Some(id) = id else { return Ok(()) };
-    let (mut first, mut partitions) = (None, BTreeSet::new());
+    let mut first = None;
+    let mut partitions = BTreeSet::new();
     for topic in request.topic_data.iter().filter(|topic| check_not_internal(&topic.name).is_ok()) {
         for data in &topic.partition_data {
             let Some(batches) = &data.records else { continue };

@@ -89,7 +89,8 @@ fn made(
     validate_only: bool,
 ) -> Result<CreatableTopicResult, ApiError> {
     let plan = creation::plan(node, asked)?;
-    let (partitions, configs) = (plan.partitions, configs(&plan.config));
+    let partitions = plan.partitions;
+    let configs = configs(&plan.config);
     // Kafka returns a topic id even for a validate-only request.
     let topic_id = if validate_only { Uuid::new_v4() } else { plan.carry_out(node)?.id };
     Ok(CreatableTopicResult {

@@ -12,7 +12,8 @@ use crate::api_error::ApiError;
 use crate::node::Node;
 
 pub(crate) async fn answer(node: &Arc<Node>, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-    let (coordinator, node) = (node.coordinator.clone(), Arc::clone(node));
+    let coordinator = node.coordinator.clone();
+    let node = Arc::clone(node);
     let by_name = |name| DeleteTopicState { name: Some(name), ..Default::default() };
     let states = request.topic_names.into_iter().map(by_name).chain(request.topics);
     let states: Vec<_> = states.collect();

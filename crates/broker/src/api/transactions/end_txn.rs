@@ -17,7 +17,8 @@ pub(crate) async fn answer(node: &Node, version: i16, request: EndTxnRequest) ->
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let result =
         if request.committed { TransactionResult::Commit } else { TransactionResult::Abort };
-    let (transactions, id) = (node.coordinator.transactions(), &request.transactional_id);
+    let transactions = node.coordinator.transactions();
+    let id = &request.transactional_id;
     if version >= BUMPS_SINCE {
         return match transactions.end_and_bump(id, producer, result).await {
             Ok(next) => EndTxnResponse {

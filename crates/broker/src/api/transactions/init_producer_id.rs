@@ -34,7 +34,8 @@ pub(crate) async fn answer(
 
 async fn init(node: &Node, request: InitProducerIdRequest) -> Result<Producer, ErrorCode> {
     let resumes = resumed(request.producer_id, request.producer_epoch)?;
-    let (id, timeout_ms) = (request.transactional_id, request.transaction_timeout_ms);
+    let id = request.transactional_id;
+    let timeout_ms = request.transaction_timeout_ms;
     node.coordinator.transactions().init_producer_id(id, timeout_ms, resumes).await
 }
 

@@ -109,7 +109,8 @@ impl<'a> Codec<'a> {
             }
             Step::ForEachValue(steps) => (0..self.length(4)?).try_for_each(|_| self.run(steps))?,
             Step::Array(steps) => {
-                let (start, outer) = (self.out.len(), std::mem::take(&mut self.entries));
+                let start = self.out.len();
+                let outer = std::mem::take(&mut self.entries);
                 self.run(steps)?;
                 let entries = self.out.split_off(start);
                 self.put_length(self.entries, 4)?;

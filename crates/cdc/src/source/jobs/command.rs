@@ -92,7 +92,8 @@ impl<N: Name> Command<N> {
                 Ok(Kind::Snapshot(requested.collect()))
             }
             Ok(Request::Baseline { tables: names }) if !settings.is_per_table => {
-                let (names, mut captured) = (BTreeSet::from_iter(names), tables.captured());
+                let names = BTreeSet::from_iter(names);
+                let mut captured = tables.captured();
                 captured.retain(|name| names.contains(&name.to_string()));
                 Ok(Kind::Baseline(captured))
             }

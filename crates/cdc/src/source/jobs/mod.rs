@@ -268,7 +268,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     /// requested the snapshot.
     pub fn notify_progress(&mut self, name: &N) {
         let Some(job) = self.job(name).filter(|job| job.request.is_some()) else { return };
-        let (request, tables) = (job.request.clone(), self.collections(job));
+        let request = job.request.clone();
+        let tables = self.collections(job);
         let data =
             [("data_collections", &*tables), ("current_collection_in_progress", &name.plain())];
         self.notify(request.as_deref(), "IN_PROGRESS", &data);

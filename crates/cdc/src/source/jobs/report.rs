@@ -39,7 +39,8 @@ impl<C: Cursor> TableJobs<C> {
         let table = name.to_string();
         if let Some(job) = self.jobs.iter().find(|job| !job.is_baseline()) {
             let state = if job.cursor.has_begun() { "reading" } else { "waiting" };
-            let (reason, request) = (job.reason.clone(), job.request.clone());
+            let reason = job.reason.clone();
+            let request = job.request.clone();
             return Some(TableReport {
                 table,
                 state,

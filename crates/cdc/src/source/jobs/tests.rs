@@ -67,7 +67,8 @@ fn a_replaced_snapshot_leaves_the_table_stale_if_its_successor_is_cancelled() {
 
 #[test]
 fn a_first_snapshot_is_not_replaced_paused_or_cancelled() {
-    let (mut jobs, first) = (Jobs::new(&settings(&[])), Job { is_first: true, ..Job::default() });
+    let mut jobs = Jobs::new(&settings(&[]));
+    let first = Job { is_first: true, ..Job::default() };
     jobs.queue(&table(), first.clone());
     send(&mut jobs, WHOLE);
     send(&mut jobs, STOP);
@@ -94,9 +95,10 @@ fn a_request_that_cannot_run_is_reported_as_failed() {
 fn only_a_whole_read_removes_rows_and_only_if_deletes_are_delivered() {
     use Cleanup::{BeginMark, EndMark, Nothing, Tombstones, Truncate};
     let again = TableRead { is_partial: false, is_repeat: true, has_key: true };
-    let (first, partial) =
-        (TableRead { is_repeat: false, ..again }, TableRead { is_partial: true, ..again });
-    let (topics, archive) = (("topic.routing", "table"), ("skipped.operations", "d"));
+    let first = TableRead { is_repeat: false, ..again };
+    let partial = TableRead { is_partial: true, ..again };
+    let topics = ("topic.routing", "table");
+    let archive = ("skipped.operations", "d");
     for (pairs, read, expected) in [
         (&[][..], again, [BeginMark, EndMark]),
         (&[], partial, [Nothing, Nothing]),

@@ -209,7 +209,8 @@ impl<S: DatabaseSource> SourceConnector for DatabaseConnector<S> {
             return Ok(None);
         }
         let own = self.settings(config)?;
-        let (settings, mut records) = (own.as_ref(), StoredRecords::<S::Entry>::default());
+        let settings = own.as_ref();
+        let mut records = StoredRecords::<S::Entry>::default();
         topics.read(&state_topic(&settings.scope), &mut |record| records.add(&record)).await?;
         // A running task deletes superseded records, so the offset may no longer find its own.
         let newest = Self::state_mark(offset).map(|mark| Mark { sequence: u64::MAX, ..mark });

@@ -101,7 +101,8 @@ impl<S: DatabaseSource> Context<S> {
     /// # Errors
     /// When a topic cannot be read, or the state topic lacks records that the offset depends on.
     pub async fn resume(&mut self, offset: S::Offset) -> Result<()> {
-        let (topic, mark) = (state_topic(&self.shared().scope), offset.state());
+        let topic = state_topic(&self.shared().scope);
+        let mark = offset.state();
         (self.sent, self.offset) = (offset.clone(), offset);
         let mut records = StoredRecords::<S::Entry>::default();
         self.store.read_back(&topic, 0, &mut |record| records.add(&record)).await?;
@@ -314,7 +315,8 @@ impl<S: DatabaseSource> Context<S> {
         let (sender, mut found) = mpsc::channel(4);
         let search = Search::new(table, &self.output.topics, began, self.output.generation());
         let _search = Background::spawn(search.run(Arc::clone(&self.store), sender));
-        let (position, dialect) = (self.position(), self.shared().dialect);
+        let position = self.position();
+        let dialect = self.shared().dialect;
         let ended = || Err(dialect.transient("the search for vanished keys ended early"));
         while let Some(keys) = found.recv().await.unwrap_or_else(ended)? {
             for key in keys {
@@ -336,7 +338,8 @@ impl<S: DatabaseSource> Context<S> {
         if !self.shared().options.has_row_keys() {
             return Ok(());
         }
-        let (generation, delivered) = (self.output.generation(), &mut self.output.delivered);
+        let generation = self.output.generation();
+        let delivered = &mut self.output.delivered;
         let mut take = |record: LoggedRecord| {
             let hw = record.hw.filter(|hw| hw.generation == generation && *hw.position >= *point);
             let Some(hw) = hw else { return ControlFlow::Break(()) };

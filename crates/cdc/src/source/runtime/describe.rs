@@ -58,14 +58,16 @@ impl<S: DatabaseSource> Context<S> {
     /// # Errors
     /// When the table's topic name is invalid or belongs to another table.
     pub fn describe(&mut self, name: &S::Name, table: CatalogTable<'_>) -> Result<Described> {
-        let (qualified, plain) = (name.to_string(), name.plain());
+        let qualified = name.to_string();
+        let plain = name.plain();
         let Followed { rules, hidden, warnings, revealed } = self.follow_rules(name, &table);
         let CatalogTable { names, identity, since, columns } = table;
         let primary_key = || (0..columns.len()).filter(|index| columns[*index].is_key).collect();
         let key: Vec<usize> = rules
             .key(&plain, columns.iter().map(|column| column.name.as_str()))
             .unwrap_or_else(primary_key);
-        let (mut schemas, mut listed) = (Vec::new(), Vec::new());
+        let mut schemas = Vec::new();
+        let mut listed = Vec::new();
         for (index, column) in columns.into_iter().enumerate() {
             let mut schema =
                 ColumnSchema::new(&column.name, column.logical_type, column.is_nullable);
@@ -97,7 +99,8 @@ impl<S: DatabaseSource> Context<S> {
             self.output.description(&resolved.description, self.position());
         }
         let key = if key.is_empty() { Key::None } else { Key::Columns(key) };
-        let (topic, version) = (self.output.topic(name)?, resolved.description.version);
+        let topic = self.output.topic(name)?;
+        let version = resolved.description.version;
         Ok(Described {
             schema: TableSchema::new(names, topic, version, schemas, key),
             change: resolved.change.filter(|_| !self.shared().is_per_table),

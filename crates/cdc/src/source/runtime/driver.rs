@@ -49,7 +49,9 @@ pub(super) async fn run<S: DatabaseSource>(mut source: S) {
 async fn work<S: DatabaseSource>(source: &mut S) -> Result<()> {
     // A restart can continue a snapshot only if its job is stored.
     source.context().checkpoint().await?;
-    let (mut wait, mut barrier, mut passed) = (Duration::ZERO, None, 0);
+    let mut wait = Duration::ZERO;
+    let mut barrier = None;
+    let mut passed = 0;
     while !is_complete(source.context()) {
         source.read_changes(wait).await?;
         wait = TICK;
@@ -208,7 +210,8 @@ fn next_signals<S: DatabaseSource>(context: &Context<S>) -> impl Iterator<Item =
 }
 
 async fn signal_ends<S: DatabaseSource>(context: &mut Context<S>) -> Result<Vec<i64>> {
-    let (topics, mut ends) = (next_signals(context).collect::<Vec<_>>(), Vec::new());
+    let topics = next_signals(context).collect::<Vec<_>>();
+    let mut ends = Vec::new();
     for (topic, next) in topics {
         ends.push(topic_end(context.store.as_ref(), &topic, next).await?);
     }

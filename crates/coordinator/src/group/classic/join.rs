@@ -28,7 +28,8 @@ pub(crate) struct Join {
 
 impl Group {
     pub(crate) fn join(&mut self, join: Join, step: &mut Step<'_>) {
-        let (request, ticket) = (&join.request, join.ticket);
+        let request = &join.request;
+        let ticket = join.ticket;
         if self.state == GroupState::Dead {
             step.effects.refuse_join(
                 ticket,
@@ -170,7 +171,8 @@ impl Group {
         self.renew(&id, step.now);
         match self.state {
             GroupState::Stable if self.protocol == self.choose_protocol() => {
-                let (member_id, skips_assignment) = (id, join.skips_assignment);
+                let member_id = id;
+                let skips_assignment = join.skips_assignment;
                 let purpose = Purpose::Replaced { member_id, former_leader, skips_assignment };
                 self.subscribed = self.subscriptions();
                 step.effects.stores.push(Store { value: self.to_stored(None), purpose });

@@ -513,7 +513,8 @@ fn each_state_answers_as_kafka_does() {
 fn each_state_answers_protocol_version_2_as_kafka_does() {
     use TransactionResult::{Abort, Commit};
     use TransactionState as State;
-    let (fenced, invalid) = (Err(ErrorCode::PRODUCER_FENCED), Err(ErrorCode::INVALID_TXN_STATE));
+    let fenced = Err(ErrorCode::PRODUCER_FENCED);
+    let invalid = Err(ErrorCode::INVALID_TXN_STATE);
     for (state, expected) in [
         (State::Empty, [fenced, Ok(true), fenced, invalid]),
         (State::Ongoing, [fenced, Ok(true), fenced, Ok(true)]),

@@ -36,7 +36,8 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
         false => (translated(&theirs, arguments)?, Vec::new()),
     };
     let renamed = config.get("name").filter(|_| is_oracle).map(output::plain);
-    let (name, config) = (renamed.as_ref().unwrap_or(&arguments.name), Value::from(config));
+    let name = renamed.as_ref().unwrap_or(&arguments.name);
+    let config = Value::from(config);
     let own_path = format!("/connectors/{}", segment(name));
     check_new(api, name).await?;
     check_resumable(&theirs, &offsets, arguments.no_offset)?;

@@ -122,7 +122,9 @@ pub(crate) fn stale_summary(tables: impl Iterator<Item = String>) -> Option<Stri
 fn task(task: &Value) -> Vec<Fact> {
     let part = |key: &str| output::plain(&task[key]);
     let since = task["highwater"]["since"].as_str().map(|since| format!(" since {since}"));
-    let (state, worker, since) = (part("state"), part("worker_id"), since.unwrap_or_default());
+    let state = part("state");
+    let worker = part("worker_id");
+    let since = since.unwrap_or_default();
     let says = said(task).unwrap_or_else(|| "-".to_owned());
     let stands = format!("{state} on {worker}{since}: {says}");
     [fact(&format!("task {}", part("id")), stands)].into_iter().chain(error(task)).collect()

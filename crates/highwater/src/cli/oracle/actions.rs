@@ -79,7 +79,8 @@ impl ActionRequest<'_> {
 }
 
 fn moved(answer: &Value) -> Facts {
-    let (from, to) = (plain(&answer["from_scn"]), plain(&answer["to_scn"]));
+    let from = plain(&answer["from_scn"]);
+    let to = plain(&answer["to_scn"]);
     let mut facts = vec![("moved", format!("from SCN {from} to SCN {to}"))];
     facts.extend(items(&answer["forgotten"]).iter().map(|xid| ("forgotten", plain(xid))));
     let means = items(&answer["means"]).iter().enumerate();
@@ -88,8 +89,11 @@ fn moved(answer: &Value) -> Facts {
 }
 
 fn signalled(answer: &Value) -> Facts {
-    let (signal, ops) = (&answer["signal"], plain(&answer["answered_in"]));
-    let (kind, id, topic) = (plain(&signal["type"]), plain(&signal["id"]), plain(&answer["topic"]));
+    let signal = &answer["signal"];
+    let ops = plain(&answer["answered_in"]);
+    let kind = plain(&signal["type"]);
+    let id = plain(&signal["id"]);
+    let topic = plain(&answer["topic"]);
     let mut facts = vec![("signal", format!("{kind}, written to {topic} with id {id}"))];
     facts.extend(items(&signal["data"]["tables"]).iter().map(|table| ("table", plain(table))));
     facts.push((

@@ -26,7 +26,8 @@ fn decode(
     quoting: Quoting,
     mut answer: impl FnMut(String) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let (mut line, mut number) = (Vec::new(), 0u64);
+    let mut line = Vec::new();
+    let mut number = 0u64;
     loop {
         line.clear();
         number += 1;

@@ -13,7 +13,8 @@ use super::args::Cli;
 use super::args::oracle::{JournalCommand, OracleCommand};
 
 pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), CommandError> {
-    let (api, output) = (|| Api::of(cli), cli.output);
+    let api = || Api::of(cli);
+    let output = cli.output;
     match command {
         OracleCommand::SetupSql(asked) => setup::script(output, asked),
         OracleCommand::Check { file } => setup::check(output, file),

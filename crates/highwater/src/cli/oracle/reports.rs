@@ -37,7 +37,8 @@ pub(crate) async fn redo_profile(
 }
 
 fn profile_text(report: &Value) -> String {
-    let (rows, logs) = (plain(&report["rows"]), items(&report["logs"]).len());
+    let rows = plain(&report["rows"]);
+    let logs = items(&report["logs"]).len();
     let cut = if report["complete"] == true { "" } else { ", ended by the time limit" };
     let facts = [
         ("sample", format!("{rows} rows of {logs} archived logs{cut}")),
@@ -58,7 +59,8 @@ fn failure(error: &Value, kept: &str) -> Result<(), CommandError> {
 }
 
 fn transactions_text(report: &Value) -> String {
-    let (total, listed) = (plain(&report["total"]), items(&report["transactions"]).len());
+    let total = plain(&report["total"]);
+    let listed = items(&report["transactions"]).len();
     let facts = [
         ("resume SCN", plain(&report["resume_scn"])),
         ("buffer", buffer(&report["buffer"])),
@@ -80,7 +82,8 @@ fn buffer(facts: &Value) -> String {
 }
 
 fn journal_text(report: &Value) -> String {
-    let (records, bytes) = (plain(&report["records"]), plain(&report["bytes"]));
+    let records = plain(&report["records"]);
+    let bytes = plain(&report["bytes"]);
     let mut facts = vec![
         ("topic", format!("{}: {records} records, {bytes} bytes", plain(&report["topic"]))),
         ("next start", start(report)),
@@ -103,7 +106,8 @@ fn start(report: &Value) -> String {
 }
 
 fn missing(transaction: &Value) -> String {
-    let (xid, first) = (plain(&transaction["xid"]), plain(&transaction["first_scn"]));
+    let xid = plain(&transaction["xid"]);
+    let first = plain(&transaction["first_scn"]);
     format!(
         "{xid}, first changed at SCN {first}: unless it has just ended, its commit stops the task (CDC-4002)"
     )

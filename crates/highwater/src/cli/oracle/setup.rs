@@ -60,8 +60,8 @@ pub(crate) fn check(output: Output, file: &Path) -> Result<(), CommandError> {
 }
 
 fn findings(settings: &Settings) -> Vec<Finding> {
-    let (driver, of) =
-        (Driver::default(), |error| Finding::from_error(&ConnectorError::from(error)));
+    let driver = Driver::default();
+    let of = |error| Finding::from_error(&ConnectorError::from(error));
     let mut findings = match driver.examine(settings, None, CHECK_TIMEOUT) {
         Ok(findings) => findings,
         Err(error) => return vec![of(OracleError::from(MiningError::from(error)))],

@@ -52,7 +52,8 @@ pub(crate) async fn run(
             && !is_detached
             && wait_for_automatic(api, &name, error).await
         {
-            let (source, webhook) = (source(arguments)?, webhook(arguments));
+            let source = source(arguments)?;
+            let webhook = webhook(arguments);
             started =
                 Box::pin(start(Capture::new(&registry.kinds, &terminal, &source, webhook)?)).await;
         }

@@ -34,7 +34,8 @@ pub(crate) async fn run(
     options.statement_timeout = arguments.statement_timeout;
     let terminal = Terminal(cli.output);
     let log = CutoverLog::new(&terminal);
-    let (kinds, urls) = (&registry.kinds, [&*arguments.urls.source, &arguments.urls.target]);
+    let kinds = &registry.kinds;
+    let urls = [&*arguments.urls.source, &arguments.urls.target];
     Box::pin(refuse_unproven_source(kinds, &terminal, urls, arguments.name.as_deref())).await?;
     let cutover = Cutover::new(kinds, &log, urls, options)?;
     let mut is_done = false;

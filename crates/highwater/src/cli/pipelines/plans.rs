@@ -63,7 +63,8 @@ pub(super) async fn confirmed<T: Serialize>(
             }
         }
     };
-    let (mut plan, mut printed) = (send(request).await?, Vec::new());
+    let mut plan = send(request).await?;
+    let mut printed = Vec::new();
     loop {
         terminal.print(&text(&plan))?;
         print_notes(&plan, &printed);

@@ -79,7 +79,8 @@ async fn follow(
     let is_live = format == Output::Text
         && std::io::stdout().is_terminal()
         && std::io::stderr().is_terminal();
-    let (mut last_line, mut printed) = (String::new(), Instant::now());
+    let mut last_line = String::new();
+    let mut printed = Instant::now();
     let mut had_estimate = false;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;

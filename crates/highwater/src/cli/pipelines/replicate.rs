@@ -40,7 +40,8 @@ pub(crate) async fn run(
     let mut unused = Some(replication);
     let mut attempt = async |api: &Api, is_foreground| -> Result<(), CommandError> {
         let takes_over = arguments.recover && !recover::exists(api, &name).await?;
-        let (mut source, mut options) = (source(arguments)?, options(arguments)?);
+        let mut source = source(arguments)?;
+        let mut options = options(arguments)?;
         if takes_over {
             recovery::take_over_source(&registry.kinds, &mut source)?;
             options.overwrite = true;

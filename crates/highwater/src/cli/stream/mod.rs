@@ -30,7 +30,8 @@ pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), Comman
         StreamCommand::Delete { name } => delete(&api, name).await,
         StreamCommand::Plan { name, objective } => plan::run(&api, name, objective).await,
         StreamCommand::Tail { name, begin, shard, count, checkpoint } => {
-            let (shard, checkpoint) = (shard.as_deref(), checkpoint.as_deref());
+            let shard = shard.as_deref();
+            let checkpoint = checkpoint.as_deref();
             let part = tail::Part { shard, shows_table: None };
             return tail::run(&api, cli.output, name, begin, part, *count, checkpoint).await;
         }
@@ -106,7 +107,8 @@ fn held(edges: &TrailOffsets) -> String {
 }
 
 async fn create(api: &Api, given: &StreamAttributes) -> Result<Report, CommandError> {
-    let (name, body) = (&given.name, Value::from(attributes(given)?));
+    let name = &given.name;
+    let body = Value::from(attributes(given)?);
     if body.get("source").is_none() {
         return Err(CommandError::usage("the stream has no source")
             .remedy("add --trail TRAIL, or --topic TOPIC --partition N"));

@@ -70,7 +70,8 @@ impl Plan {
 
     fn text(&self, trail: &Retention, objective: &Objective) -> String {
         let Objective { offline, response, margin, .. } = *objective;
-        let (rate, daily) = (trail.records_per_second, size(trail.bytes_per_second * 86_400.0));
+        let rate = trail.records_per_second;
+        let daily = size(trail.bytes_per_second * 86_400.0);
         let catching_up = match trail.drain_per_second {
             Some(drain) => {
                 format!("{} at {drain:.0} records per second", time(self.catch_up_seconds))

@@ -204,7 +204,8 @@ impl Tail<'_> {
     /// been printed.
     fn print(&mut self, message: &str) -> Result<bool, CommandError> {
         let records: Vec<&RawValue> = serde_json::from_str(message).map_err(malformed)?;
-        let (mut last, mut ending) = (None, None);
+        let mut last = None;
+        let mut ending = None;
         for record in records {
             self.print_record(record)?;
             let Some(record) = whole(record, &mut self.chunks).map_err(malformed)? else {
@@ -337,7 +338,8 @@ mod tests {
     }
 
     fn tail(api: &Api) -> Tail<'_> {
-        let (path, begin) = (String::new(), "now".to_owned());
+        let path = String::new();
+        let begin = "now".to_owned();
         Tail {
             api,
             path,

@@ -65,7 +65,8 @@ impl Lines {
     /// Formats a row's key and changed values.
     fn change(&self, record: &Value) -> String {
         let image = |name: &str| record.get(name).and_then(Value::as_object);
-        let (before, after) = (image("before"), image("after"));
+        let before = image("before");
+        let after = image("after");
         let keys = self.keys.get(record["qual_table"].as_str().unwrap_or_default());
         let is_key = |name: &str| keys.is_some_and(|keys| keys.iter().any(|key| key == name));
         let mut words = Vec::new();
@@ -90,7 +91,8 @@ impl Lines {
 }
 
 fn metadata(record: &Value) -> String {
-    let (source, begin) = (&record["source"], &record["begin"]);
+    let source = &record["source"];
+    let begin = &record["begin"];
     let partition = source.get("partition").map(|p| format!(" partition {p}")).unwrap_or_default();
     let warning = match begin["history"] == "incomplete" {
         _ if begin["hidden_values"] == true => {

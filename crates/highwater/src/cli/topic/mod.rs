@@ -92,8 +92,10 @@ async fn kept(cluster: &Cluster, topic: &TopicDescription) -> Option<i64> {
     let mut kept = 0_i64;
     for partition in 0..topic.partitions {
         let edge = |spec| cluster.reader.list_offset(&topic.name, partition, spec);
-        let (start, end) = (edge(OffsetSpec::Earliest).await, edge(OffsetSpec::Latest).await);
-        let (start, end) = (start.ok().flatten()?, end.ok().flatten()?);
+        let start = edge(OffsetSpec::Earliest).await;
+        let end = edge(OffsetSpec::Latest).await;
+        let start = start.ok().flatten()?;
+        let end = end.ok().flatten()?;
         kept = kept.saturating_add(end.offset - start.offset);
     }
     Some(kept)
@@ -112,7 +114,8 @@ fn listed(topic: &TopicDescription, kept: Option<i64>, bytes: Option<u64>) -> Va
 
 fn row(topic: &TopicDescription, kept: Option<i64>, bytes: Option<u64>) -> Vec<String> {
     let known = |number: Option<String>| number.unwrap_or_else(|| "unknown".to_owned());
-    let (bytes, kept) = (bytes.map(|bytes| bytes.to_string()), kept.map(|kept| kept.to_string()));
+    let bytes = bytes.map(|bytes| bytes.to_string());
+    let kept = kept.map(|kept| kept.to_string());
     vec![topic.name.clone(), topic.partitions.to_string(), known(bytes), known(kept)]
 }
 

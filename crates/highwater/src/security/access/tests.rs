@@ -73,7 +73,8 @@ fn basic(pair: &str) -> String {
 #[tokio::test]
 async fn password_token_and_certificate_authenticate_and_roles_apply() {
     let Bench { http, token, _folder } = bench();
-    let (ann, ops) = (basic("ann:s3cret of ann"), format!("Bearer {token}"));
+    let ann = basic("ann:s3cret of ann");
+    let ops = format!("Bearer {token}");
     let get = |header: Option<&str>| request(Method::GET, "/connectors", header);
     let pause = |header: Option<&str>| request(Method::PUT, "/connectors/c/pause", header);
     assert_eq!(admit(&http, &get(Some(&ann))).await, Ok(()));

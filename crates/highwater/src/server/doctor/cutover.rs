@@ -18,7 +18,8 @@ pub(super) async fn correct(findings: &mut [Finding], worker: &Worker, kinds: &K
     for name in worker.summaries().into_iter().map(|summary| summary.name) {
         let is_own = |it: &Finding| it.code == NOT_RUNNING && it.clone().of(&name) == *it;
         let Some(at) = findings.iter().position(is_own) else { continue };
-        let (worker, kinds) = (worker.clone(), kinds.clone());
+        let worker = worker.clone();
+        let kinds = kinds.clone();
         checks.spawn_blocking(move || is_cut_over(&worker, &kinds, &name)?.then_some(at));
     }
     while let Some(checked) = checks.join_next().await {

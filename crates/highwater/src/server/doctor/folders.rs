@@ -63,7 +63,8 @@ mod tests {
         let at = |name: &str| dir.path().join(name);
         let path = |name: &str| at(name).display().to_string();
         let warned = |connectors: &str, allowed: &str| {
-            let (connectors, allowed) = (path(connectors), path(allowed));
+            let connectors = path(connectors);
+            let allowed = path(allowed);
             let text =
                 format!("worker.connectors_dir = '{connectors}'\n{ALLOWED_PATHS} = '{allowed}'");
             std::fs::write(at("highwater.toml"), text).unwrap();

@@ -144,7 +144,8 @@ fn of_listener(flag: &str, address: SocketAddr) -> Option<Finding> {
 }
 
 fn of_opening(opening: &Opening) -> Option<Finding> {
-    let (unclean, all) = (opening.unclean(), opening.partitions());
+    let unclean = opening.unclean();
+    let all = opening.partitions();
     (unclean > 0).then(|| {
         let (severity, impact) = after_unclean(&opening.cut(), opening.offline());
         Finding::new(
@@ -188,7 +189,8 @@ fn after_unclean(cut: &[String], offline: usize) -> (Severity, String) {
 fn of_limit(held: u64, limit: Option<u64>, free: u64) -> Option<Finding> {
     const MIB: u64 = 1 << 20;
     let limit = limit?;
-    let (held_mib, limit_mib) = (held / MIB, limit / MIB);
+    let held_mib = held / MIB;
+    let limit_mib = limit / MIB;
     let what =
         format!("the log uses {held_mib} of the {limit_mib} MiB that log.total_max_bytes allows");
     let finding = if held >= limit / 10 * 9 {
@@ -247,7 +249,8 @@ fn of_holds(topic: &TopicInfo) -> Vec<Finding> {
     let broken = topic.config.holds.iter().filter(|hold| hold.broken_ms.is_some());
     broken
         .map(|hold| {
-            let (topic, hold) = (&topic.name, &hold.name);
+            let topic = &topic.name;
+            let hold = &hold.name;
             Finding::new(
                 Severity::Error,
                 "HOLD_BROKEN",

@@ -30,8 +30,8 @@ pub(super) async fn issue_ticket(
     let request = serde_json::from_slice::<TicketRequest>(&body).ok();
     let Some(TicketRequest { stream, .. }) = request.filter(|it| it.stream.len() <= MAX_NAME_BYTES)
     else {
-        let (what, remedy) =
-            ("the request body does not specify a stream", r#"send {"stream": "NAME"}"#);
+        let what = "the request body does not specify a stream";
+        let remedy = r#"send {"stream": "NAME"}"#;
         return http_error(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy);
     };
     if !pass.allows(Operation::Read, Resource::Stream(&stream)) {

@@ -169,7 +169,8 @@ async fn speak(
         if let Some(certificate) = &certificate {
             request.extensions_mut().insert(certificate.clone());
         }
-        let (answer, release) = (inner.call(request), release.clone());
+        let answer = inner.call(request);
+        let release = release.clone();
         async move {
             let answer = answer.await;
             if answer

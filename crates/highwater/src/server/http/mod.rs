@@ -144,7 +144,8 @@ pub(crate) fn router(
         .layer(guard.clone());
     let Some(ConsoleSetup { kinds, is_secure }) = console else { return api };
     let authenticate: Authenticate = Box::new(move |request| {
-        let (access, asking) = (Arc::clone(&access), AccessRequest::of(request));
+        let access = Arc::clone(&access);
+        let asking = AccessRequest::of(request);
         Box::pin(async move { access.who(&asking).await.map_err(|denial| denial.what()) })
     });
     let Some(console) = Console::new(api.clone(), authenticate, &kinds, is_secure) else {
@@ -204,11 +205,13 @@ impl Guard {
     /// Logs a rejected request. Each kind of rejection is logged at most once a second, so that a
     /// client cannot flood the log.
     fn log_refusal(&self, refusal: Refusal, request: &Request<Body>) {
-        let (mut logged, now) = (self.logged.lock(), Instant::now());
+        let mut logged = self.logged.lock();
+        let now = Instant::now();
         if logged.get(refusal.code()).is_none_or(|at| now - *at >= Duration::from_secs(1)) {
             logged.insert(refusal.code(), now);
             let [host, origin] = ["host", "origin"].map(|name| request.headers().get(name));
-            let (code, path) = (refusal.code(), request.uri().path());
+            let code = refusal.code();
+            let path = request.uri().path();
             tracing::warn!(code, path, ?host, ?origin, "request rejected");
         }
     }

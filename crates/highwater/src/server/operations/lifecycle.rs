@@ -121,7 +121,8 @@ impl Operator for Logged {
 
 /// Runs recoveries while this server is the leader.
 pub(super) async fn supervise_recoveries(caller: &Caller) -> std::convert::Infallible {
-    let (api, platform) = (LocalApi { caller, operator: &Logged }, LocalPlatform::new(caller));
+    let api = LocalApi { caller, operator: &Logged };
+    let platform = LocalPlatform::new(caller);
     let Operations { kinds, host, worker, .. } = &*caller.operations;
     let has_work = || {
         let connectors = worker.summaries();
@@ -195,7 +196,8 @@ async fn perform_and<T: Send + 'static>(
 ) -> Result<T, CommandError> {
     let operations = Arc::clone(&caller.operations);
     let run = async move || {
-        let (notes, platform) = (Notes::default(), LocalPlatform::new(&caller));
+        let notes = Notes::default();
+        let platform = LocalPlatform::new(&caller);
         let api = LocalApi { caller: &caller, operator: &notes };
         let Operations { kinds, host, .. } = &*caller.operations;
         let log = LocalInspector::new(&caller.operations);

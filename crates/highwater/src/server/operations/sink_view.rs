@@ -140,7 +140,8 @@ impl AuditServer for SinkView<'_> {
         let inputs = inputs(self.worker, self.sink).await?;
         let pipeline = pipeline_of(&self.api.caller.operations.kinds, self.sink, &inputs)
             .map_err(|error| Hindrance::Obstacle(error.what))?;
-        let (name, trail) = (pipeline.names().source, setting(&inputs.settings.resolved, "topics"));
+        let name = pipeline.names().source;
+        let trail = setting(&inputs.settings.resolved, "topics");
         let position = self.worker.trail_position(self.sink, name, trail).await.map_err(failed)?;
         let source = self.worker.current_settings(name).await.map_err(failed)?;
         let sink = self.worker.current_settings(self.sink).await.map_err(failed)?;

@@ -227,8 +227,8 @@ async fn compare(
         CommandError::unchanged(Exit::Failed, error.code, error.what).remedy(error.remedy)
     };
     let current = async |name| worker.current_settings(name).await.map_err(failed);
-    let (source, sink) =
-        (current(pipeline.names().source).await?, current(pipeline.names().sink).await?);
+    let source = current(pipeline.names().source).await?;
+    let sink = current(pipeline.names().sink).await?;
     let redact = |text: &str| source.redact(&sink.redact(text));
     let recheck = job.recheck_seconds.map(Duration::from_secs);
     let api = LocalApi { caller, operator: job };
@@ -355,7 +355,8 @@ async fn launch(
         CommandError::unchanged(Exit::Failed, BUSY, what)
             .remedy("wait for that comparison; or cancel it in the console, or with DELETE on its verify route")
     })?;
-    let (running, ending) = (Arc::clone(&job), Arc::clone(&job));
+    let running = Arc::clone(&job);
+    let ending = Arc::clone(&job);
     let work = async move || {
         let steps = async {
             if let Some(plan) = plan {
@@ -402,7 +403,8 @@ mod tests {
 
     #[test]
     fn a_cancelled_comparison_is_never_equal() {
-        let (cancelled, finished) = (job(), job());
+        let cancelled = job();
+        let finished = job();
         cancelled.cancel();
         assert_eq!(json!(cancelled.response())["state"], "cancelling");
         for job in [&cancelled, &finished] {
@@ -416,7 +418,8 @@ mod tests {
 
     #[test]
     fn comparisons_are_limited_for_each_sink_and_in_all() {
-        let (jobs, first) = (Jobs::default(), job());
+        let jobs = Jobs::default();
+        let first = job();
         jobs.add("a", &first, |_| true).unwrap();
         assert!(jobs.add("a", &job(), |_| true).is_err());
         jobs.add("b", &job(), |_| true).unwrap();

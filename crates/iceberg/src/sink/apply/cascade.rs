@@ -54,7 +54,8 @@ fn referenced<'a>(keys: &'a [Cascade], table_id: &str) -> Vec<&'a str> {
 }
 
 fn columns_of_layout(layout: &Layout) -> Columns<'_> {
-    let (identity, columns) = (&layout.description.identity, &layout.description.columns);
+    let identity = &layout.description.identity;
+    let columns = &layout.description.columns;
     let ids = referenced(&identity.cascades, identity.id.as_deref().unwrap_or_default());
     let found = ids.into_iter().filter_map(|id| {
         let at = columns.iter().position(|column| column.id.as_deref() == Some(id))?;
@@ -97,15 +98,16 @@ impl ParentRow {
 
 impl Mirror {
     fn column_with_id(&self, id: &str) -> Option<(usize, Type)> {
-        let (field, fields) = (self.checkpoint.mapping.field_of(id)?, &self.writer.schema().fields);
+        let field = self.checkpoint.mapping.field_of(id)?;
+        let fields = &self.writer.schema().fields;
         fields.iter().position(|own| own.id == field).map(|at| (at, fields[at].kind.clone()))
     }
 
     /// Returns the position of each column of `key` in the parent's rows and in this table's.
     fn link(&self, key: &Cascade, parent: &Columns<'_>) -> Option<Vec<(usize, usize)>> {
         let pairs = key.parent_columns.iter().zip(&key.columns).map(|(theirs, own)| {
-            let ((from, their_kind), (to, kind)) =
-                (parent.get(theirs.id.as_str())?, self.column_with_id(&own.id)?);
+            let (from, their_kind) = parent.get(theirs.id.as_str())?;
+            let (to, kind) = self.column_with_id(&own.id)?;
             (their_kind.widens_to(&kind) || kind.widens_to(their_kind)).then_some((*from, to))
         });
         pairs

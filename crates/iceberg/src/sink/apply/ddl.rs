@@ -65,7 +65,8 @@ impl Applier {
                 self.remove(change, &ddl)
             };
         }
-        let (dialect, mirror) = (change.dialect(), self.lake.mirrors.get(change.table));
+        let dialect = change.dialect();
+        let mirror = self.lake.mirrors.get(change.table);
         let has_row_id = dialect == Some(Dialect::Oracle)
             && mirror.is_some_and(|mirror| {
                 mirror.checkpoint.mapping.columns.iter().any(|it| it.name == ROW_ID)
@@ -103,7 +104,8 @@ impl Applier {
             }
             std::thread::sleep(DESCRIPTION_PAUSE);
         }
-        let (mut description, mut known) = (ddl.description(), self.newest_descriptions()?);
+        let mut description = ddl.description();
+        let mut known = self.newest_descriptions()?;
         if let Some(earlier) = ddl.table_id.as_ref().and_then(|id| known.remove(id)) {
             description.identity.hidden = earlier.identity.hidden;
         }

@@ -170,7 +170,8 @@ impl Applier {
     }
 
     fn request_barrier(&self, covers: i64) -> Pending {
-        let (context, trail) = (Arc::clone(&self.context), self.trail());
+        let context = Arc::clone(&self.context);
+        let trail = self.trail();
         let (answer, answers) = mpsc::channel();
         // Without a source on this cluster, only the records themselves show what is missing.
         let mut unknown = SourceBarrier::default();

@@ -46,7 +46,8 @@ impl Applier {
         if let Err(error) = mirror.settle(entry, offset - 1) {
             return self.lake.stop_table(table, error).map(|()| None);
         }
-        let (checkpoint, writer) = (&mirror.checkpoint, &mirror.writer);
+        let checkpoint = &mirror.checkpoint;
+        let writer = &mirror.writer;
         // For consumers that know only names, a source may already have emptied the table.
         let is_complete = writer.has_rows()
             && checkpoint.next_offset <= offset
@@ -133,7 +134,8 @@ impl Applier {
 
     /// Returns true if a change is the first sign that its table has another name.
     pub(super) fn has_moved_unannounced(&self, change: Change<'_>, layout: &Layout) -> bool {
-        let (id, tables) = (&layout.description.identity.id, &self.lake.state.ledger.tables);
+        let id = &layout.description.identity.id;
+        let tables = &self.lake.state.ledger.tables;
         id.is_some()
             && change.event.operation != Operation::SnapshotRow
             && tables.get(change.table).is_none_or(|own| own.is_removed || own.table_id != *id)

@@ -8,7 +8,9 @@ use super::*;
 fn evolved(is_history: bool, versions: &[&str]) -> String {
     let mut choices = Choices::default();
     choices.decimals.insert("s.t.price".to_owned(), Type::Decimal { precision: 9, scale: 2 });
-    let (mut fields, mut mapping, mut effect) = (Vec::new(), Mapping::default(), "");
+    let mut fields = Vec::new();
+    let mut mapping = Mapping::default();
+    let mut effect = "";
     for version in versions {
         let mut description = TableDescription { table: "s.t".to_owned(), ..Default::default() };
         choices.default_decimal =

@@ -51,7 +51,8 @@ impl Lake {
         let failures = Mutex::new(Vec::new());
         let next = || queue.lock().next();
         let span = tracing::Span::current();
-        let (catalog, settings) = (&*self.catalog, &*self.settings);
+        let catalog = &*self.catalog;
+        let settings = &*self.settings;
         let serve = || {
             let _entered = span.enter();
             while let Some((mirror, entry)) = next() {

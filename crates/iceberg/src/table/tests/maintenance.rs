@@ -259,7 +259,8 @@ fn obstacles_after_deletes(lake: &Arc<Lake>) -> [Option<String>; 2] {
 fn erasure_reports_other_engines_files_but_not_a_sibling_tables() {
     let lake = Lake::with_key(&[1]);
     let own = lake.table().metadata.location;
-    let (shared, sibling) = (format!("{own}2"), uuid::Uuid::nil());
+    let shared = format!("{own}2");
+    let sibling = uuid::Uuid::nil();
     lake.edit_metadata(|it| it["properties"]["write.data.path"] = shared.clone().into());
     for path in
         [format!("{shared}/hw-1-{sibling}.parquet"), format!("{own}/metadata/{sibling}-m1.avro")]
@@ -282,7 +283,8 @@ fn erasure_reports_a_subfolder_that_cannot_be_listed() {
     let data = lake.table().metadata.path("data");
     let data = std::path::Path::new(data.trim_start_matches("file://"));
     // Permissions do not stop root, but a path beyond PATH_MAX does.
-    let (nested, parent) = (data.join("nested"), data.join("parent"));
+    let nested = data.join("nested");
+    let parent = data.join("parent");
     std::fs::create_dir_all(&nested).unwrap();
     for _ in 0..20 {
         std::fs::create_dir(&parent).unwrap();

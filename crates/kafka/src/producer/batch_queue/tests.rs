@@ -116,7 +116,8 @@ struct World {
 impl World {
     /// Creates a world in which batches of more than `most` records are too large.
     fn new(most: i32) -> Self {
-        let (queue, broker) = (queue(), Broker { most, ..Broker::default() });
+        let queue = queue();
+        let broker = Broker { most, ..Broker::default() };
         Self { queue, broker, wire: VecDeque::new(), pushed: 0, stored: Vec::new() }
     }
 

@@ -81,8 +81,9 @@ impl Archive {
         cluster_id: String,
         data_dir: PathBuf,
     ) -> Self {
-        let (copying, progress, state) =
-            (Mutex::default(), CopyProgress::default(), Mutex::default());
+        let copying = Mutex::default();
+        let progress = CopyProgress::default();
+        let state = Mutex::default();
         Self { fs, config, cluster_id, data_dir, copying, progress, state }
     }
 
@@ -210,14 +211,17 @@ impl Archive {
     }
 
     fn claim(&self) -> Result<(), CopyError> {
-        let (fs, dir) = (self.fs.as_ref(), &self.config.dir);
-        let (path, begun) = (dir.join(FILE), self.data_dir.join(BEGUN));
+        let fs = self.fs.as_ref();
+        let dir = &self.config.dir;
+        let path = dir.join(FILE);
+        let begun = self.data_dir.join(BEGUN);
         let ours = &self.cluster_id;
         if let Some(Owner { cluster_id }) = manifest::read(fs, &path)? {
             if cluster_id == *ours {
                 return Ok(());
             }
-            let (found, ours) = (cluster_id, ours.clone());
+            let found = cluster_id;
+            let ours = ours.clone();
             return Err(CopyError::OtherCluster { path: dir.clone(), found, ours });
         }
         let name = dir.to_string_lossy().into_owned();

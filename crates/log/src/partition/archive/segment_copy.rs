@@ -98,7 +98,8 @@ impl SegmentRange {
         let parts = [last.crc.to_be_bytes(), last.partition_leader_epoch.to_be_bytes()];
         text[..8].copy_from_slice(&parts.concat());
         text[8..].copy_from_slice(&bytes.to_be_bytes());
-        let (segment, next_offset) = (Arc::clone(segment), last.next_offset());
+        let segment = Arc::clone(segment);
+        let next_offset = last.next_offset();
         Ok(Some(Self {
             segment,
             bytes,

@@ -41,7 +41,8 @@ pub(crate) fn load(
     let known = if snapshots.contains(&from) { read_snapshot(place, from)? } else { None };
     let mut producers = known.unwrap_or_default();
     for (number, segment) in segments.iter().enumerate() {
-        let (base, end) = (segment.base_offset, segment.segment_end().next_offset);
+        let base = segment.base_offset;
+        let end = segment.segment_end().next_offset;
         if base > from && !snapshots.contains(&base) {
             place.put_snapshot(&producers, base)?;
         }

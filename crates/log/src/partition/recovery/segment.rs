@@ -121,7 +121,8 @@ pub(crate) fn rebuild(
         if batches_cut {
             let aside = file_name::path(dir, base_offset, FileKind::Cut);
             keep_aside(fs, &path, file.as_ref(), *position, &aside)?;
-            let (bytes, offset) = (len - position, found.segment_end.next_offset);
+            let bytes = len - position;
+            let offset = found.segment_end.next_offset;
             warn!(path = %path.display(), position, bytes, offset, reason, kept = %aside.display(), "truncated a corrupt batch after the recovery point and the valid batches that followed it; a copy was saved");
         } else {
             warn!(path = %path.display(), position, len, reason, "truncated an incomplete write at the end of a segment");

@@ -42,7 +42,8 @@ impl Parser<'_> {
         if self.eat("MATCH") {
             self.lexer.next();
         }
-        let (mut on_delete, mut on_update) = (KeyAction::None, KeyAction::None);
+        let mut on_delete = KeyAction::None;
+        let mut on_update = KeyAction::None;
         while self.eat("ON") {
             let event = if self.eat("DELETE") { &mut on_delete } else { &mut on_update };
             self.eat("UPDATE");

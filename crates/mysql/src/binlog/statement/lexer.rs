@@ -80,7 +80,8 @@ impl Lexer<'_> {
     }
 
     fn quoted(&mut self, quote: char, has_escapes: bool) -> String {
-        let (mut letters, mut text) = (self.rest.chars(), String::new());
+        let mut letters = self.rest.chars();
+        let mut text = String::new();
         while let Some(letter) = letters.next() {
             if letter == quote && !letters.as_str().starts_with(quote) {
                 break;

@@ -28,7 +28,8 @@ impl Parser<'_> {
             return Some(());
         }
         loop {
-            let (mut qualifier, mut column) = (None, self.identifier()?);
+            let mut qualifier = None;
+            let mut column = self.identifier()?;
             while self.eat(".") {
                 qualifier = Some(std::mem::replace(&mut column, self.identifier()?));
             }
@@ -94,7 +95,8 @@ impl Parser<'_> {
     /// Reads a list of joined tables, up to one of the keywords in `end`. Derived tables are
     /// skipped, because they cannot be written.
     fn references(&mut self, end: &str) -> Vec<Reference> {
-        let (mut found, mut expects_table) = (Vec::new(), true);
+        let mut found = Vec::new();
+        let mut expects_table = true;
         while self.lexer.clone().next().is_some() && !self.is_next(end) {
             if self.eat("(") {
                 if !expects_table || self.is_next("SELECT WITH VALUES TABLE") {

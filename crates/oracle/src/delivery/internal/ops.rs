@@ -121,7 +121,8 @@ impl OpsEvent {
             self.details.iter().filter(|(name, _)| !["sql", "message", "action"].contains(name));
         let details: Vec<_> =
             details.map(|(name, text)| format!(" {name}={:?}", cut(text))).collect();
-        let (kind, details) = (self.kind.text(), details.concat());
+        let kind = self.kind.text();
+        let details = details.concat();
         let is_skipped = self.details.iter().any(|(name, _)| *name == "skipped");
         match self.kind {
             K::SnapshotChunkDone | K::DdlSeen => tracing::debug!(server, "{kind}:{details}"),

@@ -63,7 +63,8 @@ pub(super) fn tables_at_risk(
     changes: impl Iterator<Item = Result<Change, OracleError>>,
     layouts: &Layouts,
 ) -> Result<Tables, OracleError> {
-    let (mut inserted, mut at_risk) = (Tables::new(), Tables::new());
+    let mut inserted = Tables::new();
+    let mut at_risk = Tables::new();
     for change in changes {
         let change = change?;
         match change.verb {
@@ -141,7 +142,8 @@ fn of_change(
         let segment = object_number(row_id).unwrap_or_default() as u32;
         Location { hash: NonZeroU64::MIN | hasher.finish(), segment }
     });
-    let (old_row, new_row): (&[_], &[_]) = (&[&before], &[&after, &before]);
+    let old_row: &[_] = &[&before];
+    let new_row: &[_] = &[&after, &before];
     let values = (values_hash(version, old_row), values_hash(version, new_row));
     let used = |effect, image| {
         let (before, after) = values;

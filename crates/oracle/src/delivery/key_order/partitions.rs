@@ -129,7 +129,8 @@ fn decode(bytes: &mut &[u8]) -> io::Result<KeyUse> {
     let index = bytes.try_get_u32()?;
     let number = bytes.try_get_u8()?;
     let effect = Effect::ALL.into_iter().find(|effect| *effect as u8 == number);
-    let (hash, segment) = (bytes.try_get_u64()?, bytes.try_get_u32()?);
+    let hash = bytes.try_get_u64()?;
+    let segment = bytes.try_get_u32()?;
     Ok(KeyUse {
         key,
         index,

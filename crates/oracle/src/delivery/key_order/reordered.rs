@@ -48,7 +48,8 @@ impl Reordered {
         }
         let row = read_row(&change.sql, self.quoting).map_err(|error| damaged(PLACE, error))?;
         let half = half_of(row, part);
-        let (verb, sql) = (half.verb, half.to_sql().into());
+        let verb = half.verb;
+        let sql = half.to_sql().into();
         Ok(Change { verb, sql, ..change })
     }
 

@@ -119,7 +119,9 @@ fn row_by_row(uses: &[KeyUse], guess: impl Fn(&KeyUse) -> bool) -> Option<Vec<Ke
         uses: Vec<KeyUse>,
         is_first: bool,
     }
-    let (mut first, mut left, mut open) = (None, Vec::new(), Vec::<Stay>::new());
+    let mut first = None;
+    let mut left = Vec::new();
+    let mut open = Vec::<Stay>::new();
     let mut has_first = false;
     for used in uses {
         let is_arrival = matches!(used.effect, Effect::Insert | Effect::MoveIn);

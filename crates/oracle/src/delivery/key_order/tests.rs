@@ -119,8 +119,9 @@ fn a_swap_reports_both_halves_of_the_split_update() {
 
 #[test]
 fn an_insert_waits_for_the_delete_of_another_row_but_not_for_its_own() {
-    let (insert, own, other) =
-        (change(5, None, Some(0)), change(5, Some(0), None), change(0, Some(0), None));
+    let insert = change(5, None, Some(0));
+    let own = change(5, Some(0), None);
+    let other = change(0, Some(0), None);
     assert_eq!(ordered(&[insert.clone(), other.clone()]).0, [other, insert.clone()]);
     for row_id in [&*insert.row_id, PLACEHOLDER] {
         let changes = [Change { row_id: row_id.into(), ..insert.clone() }, own.clone()];
@@ -147,7 +148,8 @@ fn is_proven(changes: &[Change]) -> bool {
 
 #[test]
 fn a_row_that_moves_to_another_partition_is_deleted_last() {
-    let (insert, delete) = (change(5, None, Some(5)), elsewhere(change(5, Some(5), None)));
+    let insert = change(5, None, Some(5));
+    let delete = elsewhere(change(5, Some(5), None));
     for update in [moved(5, 5, 5), elsewhere(moved(5, 5, 5))] {
         let changes = [insert.clone(), update, delete.clone()];
         assert_eq!(ordered(&changes).0, changes);
@@ -157,7 +159,8 @@ fn a_row_that_moves_to_another_partition_is_deleted_last() {
 
 #[test]
 fn a_shift_across_partitions_is_proven_only_by_different_values() {
-    let (first, other) = (moved(0, 0, 1), elsewhere(moved(1, 1, 2)));
+    let first = moved(0, 0, 1);
+    let other = elsewhere(moved(1, 1, 2));
     assert!(is_proven(&[first.clone(), other.clone()]));
     assert_eq!(ordered(&[first.clone(), other.clone()]).0, [other, first.clone()]);
     assert!(!is_proven(&[first, elsewhere(moved(0, 1, 2))]));

@@ -58,7 +58,8 @@ fn each_type_has_debeziums_format() {
     let older = "TO_TIMESTAMP('-0044-03-15 12:00:00.5')";
     let zoned = "TO_TIMESTAMP_TZ('2024-05-06 07:08:09.5 -02:00')";
     let local = "TO_TIMESTAMP_TZ('2024-05-06 07:08:09')";
-    let (months, days) = ("TO_YMINTERVAL('-01-02')", "TO_DSINTERVAL('-01 00:00:01.5')");
+    let months = "TO_YMINTERVAL('-01-02')";
+    let days = "TO_DSINTERVAL('-01 00:00:01.5')";
     for (modes, declared, literal, kind, expected) in [
         (&[][..], "NUMBER,2,0", "'-99'", "int8", json!(-99)),
         (&[], "NUMBER,7,-2", "'100'", "int32", json!(100)),
@@ -103,10 +104,12 @@ fn each_type_has_debeziums_format() {
 
 #[test]
 fn each_type_has_osos_format_under_its_class() {
-    let (iso, double) = ([("cdc.temporal.mode", "iso_string")], [("cdc.decimal.mode", "double")]);
+    let iso = [("cdc.temporal.mode", "iso_string")];
+    let double = [("cdc.decimal.mode", "double")];
     let date = "TO_DATE('1970-01-02 00:00:01', 'YYYY-MM-DD HH24:MI:SS')";
     let zoned = "TO_TIMESTAMP_TZ('2024-05-06 07:08:09.5 -02:00')";
-    let (months, days) = ("TO_YMINTERVAL('-01-02')", "TO_DSINTERVAL('-01 00:00:01.5')");
+    let months = "TO_YMINTERVAL('-01-02')";
+    let days = "TO_DSINTERVAL('-01 00:00:01.5')";
     for (modes, declared, literal, expected) in [
         (&[][..], "NUMBER,2,0", "'-99'", json!(-99)),
         (&[], "NUMBER,10,2", "'2.5'", json!("APo=")),
@@ -182,7 +185,8 @@ fn a_mask_may_name_the_pdb_and_outranks_truncation() {
 #[test]
 fn truncate_is_skipped_on_request() {
     for (skipped, count) in [("t", 0), ("none", 1)] {
-        let (layouts, mut out) = (sample::layouts(vec![sample::version(&["ID"])]), Vec::new());
+        let layouts = sample::layouts(vec![sample::version(&["ID"])]);
+        let mut out = Vec::new();
         let ddl = DdlEvent {
             is_inferred: false,
             change: None,

@@ -36,7 +36,8 @@ type Seen = (u64, u32, String, Option<Bytes>, Option<OtherKey>, i64, bool);
 fn seen(record: &SourceRecord) -> Seen {
     let hw = record.hw.as_ref().unwrap();
     let op = value(record)["op"].as_str().unwrap_or("-").to_owned();
-    let (key, other_key) = (record.key.clone(), record.other_key.clone());
+    let key = record.key.clone();
+    let other_key = record.other_key.clone();
     (hw.index, hw.part, op, key, other_key, safe(record), record.boundary)
 }
 
@@ -44,7 +45,8 @@ fn seen(record: &SourceRecord) -> Seen {
 #[test]
 fn per_table_key_change_is_three_records_covered_by_one_position() {
     let records = records(per_table(), sample::version(&["ID", "NAME"]), history());
-    let (new, old) = (|| Some(OtherKey::New(key(2))), || Some(OtherKey::Old(key(1))));
+    let new = || Some(OtherKey::New(key(2)));
+    let old = || Some(OtherKey::Old(key(1)));
     let op = |op: &str| op.to_owned();
     let expected: [Seen; 7] = [
         (0, 0, op("c"), Some(key(1)), None, 1, false),

@@ -11,7 +11,8 @@ fn snapshot(output: Output) -> Vec<SourceRecord> {
     let columns = sample::version(&["ID", "NAME"]).columns;
     let values = vec![ColumnValue::Text("7".into()), ColumnValue::Null];
     let row = SnapshotRow { columns: &columns, values, row_id: None, mark: SnapshotMark::First };
-    let (position, mut out) = (positions()(0), Vec::new());
+    let position = positions()(0);
+    let mut out = Vec::new();
     let mut delivery = Delivery::new(output, &[]);
     let edges = [(SnapshotEdge::Begin, 0), (SnapshotEdge::End, 2)];
     let edge = |(edge, index), delivery: &mut Delivery, out: &mut Vec<SourceRecord>| {

@@ -154,7 +154,8 @@ impl<O: RecordOutput> Engine<O> {
     /// Names the columns that were added in skipped redo, where they may have had a name that a rule
     /// hides. Nothing can show such a name.
     fn warn_of_unseen_columns(&mut self, layout: &TableLayout, last_ddl: LastDdl) {
-        let (table, layouts) = (&layout.name, &self.layouts);
+        let table = &layout.name;
+        let layouts = &self.layouts;
         let known = layouts.known_columns(table);
         let is_missed = match layouts.current(table) {
             Some(current) => layouts.skipped.may_hide(last_ddl, current.from),

@@ -136,10 +136,13 @@ impl<O: RecordOutput> Engine<O> {
         let Some(version) = self.layouts.current(table).filter(|_| is_wanted) else {
             return Ok(());
         };
-        let (version, name, position) = (version.number, Arc::new(table.clone()), self.safe());
+        let version = version.number;
+        let name = Arc::new(table.clone());
+        let position = self.safe();
         let marked =
             SnapshotTable { table: &name, version, point: row.at.scn, time_us: row.time_us };
-        let (layouts, out) = (&self.layouts, &mut self.records);
+        let layouts = &self.layouts;
+        let out = &mut self.records;
         // Objects are looked up by their present names, so the query may have lacked this one.
         if !self.miner.objects().holds(row.object) {
             let what = format!("the last changes of {table} before its name ended were not read");

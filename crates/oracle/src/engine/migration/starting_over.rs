@@ -23,7 +23,8 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
         // The gaps carry the mark themselves, so only a position after all of them clears it.
-        let (point, position) = (self.progress.resume_scn(), self.safe());
+        let point = self.progress.resume_scn();
+        let position = self.safe();
         self.progress.base().is_starting_over = false;
         // A sink reports a table with a gap as incomplete until a whole snapshot of it.
         if self.settings.snapshot.mode != SnapshotMode::Initial {
@@ -68,7 +69,8 @@ impl<O: RecordOutput> Engine<O> {
     /// Stores that a table was dropped, so that a table which later has its name gets a new id,
     /// even if the statement that creates it is never mined.
     pub(in crate::engine) fn store_end(&mut self, last: &LayoutVersion, ddl: Option<RedoPoint>) {
-        let (ended, position) = (self.layouts.end(last, ddl), self.safe());
+        let ended = self.layouts.end(last, ddl);
+        let position = self.safe();
         let name = (&Arc::new(ended.table.clone()), ended.number);
         self.delivery.describe(name, &self.layouts, &position, &mut self.records);
     }
@@ -86,10 +88,12 @@ impl<O: RecordOutput> Engine<O> {
         };
         (last.identity.is_dropped, last.identity.is_displaced) = (true, is_displaced);
         let Some(change) = SchemaChange::between(None, &last) else { return Ok(()) };
-        let (table, position) = (&Arc::new(version.table.clone()), self.safe());
+        let table = &Arc::new(version.table.clone());
+        let position = self.safe();
         let time_us = now_ms().saturating_mul(1_000);
         let marked = SnapshotTable { table, version: version.number, point, time_us };
-        let (layouts, out) = (&self.layouts, &mut self.records);
+        let layouts = &self.layouts;
+        let out = &mut self.records;
         if !is_displaced {
             let what = format!("the last changes of {table} before its name ended were not read");
             self.delivery.gap((&marked, CHANGES_REPLACED, &what), 0, layouts, &position, out)?;

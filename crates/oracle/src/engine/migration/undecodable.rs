@@ -218,7 +218,8 @@ fn mentions(sql: &str, column: &str) -> bool {
     // Every second part is inside a literal.
     sql.split('\'').step_by(2).any(|part| {
         part.match_indices(column).any(|(at, _)| {
-            let (before, after) = (&part[..at], &part[at + column.len()..]);
+            let before = &part[..at];
+            let after = &part[at + column.len()..];
             let rest = after.strip_prefix('"').map(str::trim_start);
             before.ends_with('"') && rest.is_some_and(|it| it.starts_with(['=', 'I', 'i']))
         })

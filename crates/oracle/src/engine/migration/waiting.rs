@@ -30,7 +30,8 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn obstacle(&self, layout: &TableLayout) -> Option<String> {
-        let (migrations, table) = (&self.migrations, &layout.name);
+        let migrations = &self.migrations;
+        let table = &layout.name;
         let defect = self.defect(table, &layout.columns, layout.logging);
         let defect = defect.map(|it| format!("{}; {}", it.what, it.remedy));
         if migrations.rereads {
@@ -50,7 +51,8 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn key_defect(&self, layout: &TableLayout) -> Option<String> {
-        let (table, error) = (&layout.name, self.layouts.keyed(layout.clone()).err()?);
+        let table = &layout.name;
+        let error = self.layouts.keyed(layout.clone()).err()?;
         Some(match self.settings.keys.lacks_key(layout) {
             true => format!(
                 "it has no key; name one in cdc.key.columns ({table}:COLUMN), or {}",

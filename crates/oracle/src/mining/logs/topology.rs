@@ -143,7 +143,9 @@ pub fn check_role(database: &Database, capture: CaptureMode) -> Result<(), Oracl
              READ ONLY"
         }
     };
-    let (name, role, mode) = (&database.name, &database.role, &database.open_mode);
+    let name = &database.name;
+    let role = &database.role;
+    let mode = &database.open_mode;
     Err(refuse(format!("database {name} has role {role:?} and open mode {mode:?}"), remedy))
 }
 

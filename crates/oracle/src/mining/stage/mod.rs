@@ -183,7 +183,8 @@ impl Frames {
         let mut head = [0; HEAD];
         self.fill(&mut head)?;
         let [a, b, c, d, e, f, g, h] = head;
-        let (length, sum) = (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes([e, f, g, h]));
+        let length = u32::from_le_bytes([a, b, c, d]);
+        let sum = u32::from_le_bytes([e, f, g, h]);
         if u64::from(length) > self.bytes {
             return Err(format!(
                 "a frame has a length of {length} bytes, but only {} remain",

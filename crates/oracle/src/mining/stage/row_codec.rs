@@ -148,7 +148,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn point(&mut self) -> Option<RedoPoint> {
-        let (thread, scn) = (RedoThread(self.u32()?), Scn(self.u64()?));
+        let thread = RedoThread(self.u32()?);
+        let scn = Scn(self.u64()?);
         let address = match self.byte()? {
             0 => None,
             _ => Some(RedoAddress {

@@ -132,7 +132,8 @@ fn without_open_transactions_mining_begins_now() {
 #[test]
 fn mining_starts_at_oldest_open_transaction_and_keeps_other_commits() {
     let mut fake = Fake::new(1);
-    let (open, other) = (transaction(1), transaction(2));
+    let open = transaction(1);
+    let other = transaction(2);
     fake.write(1, Operation::Insert, other);
     let start = fake.write(1, Operation::Start, open).at.scn;
     fake.write(1, Operation::Insert, open);

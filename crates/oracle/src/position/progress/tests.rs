@@ -65,7 +65,8 @@ fn each_change_carries_the_position_after_it() {
     let at = commit(5, row(1, 210, 30));
     let positions = progress.emit(at, Some(row(1, 201, 20)), 3, &open, &cursor(100, &[])).unwrap();
     let said = |changes| fields(&positions.at(changes).offset(), NAMES);
-    let (first, open) = ("0x000032.00000014.0010", "0x000032.00000019.0010");
+    let first = "0x000032.00000014.0010";
+    let open = "0x000032.00000019.0010";
     assert_eq!(said(0), [json!(201), json!(first), json!(210), json!(0)]);
     assert_eq!(said(2), [json!(201), json!(first), json!(210), json!(2)]);
     assert_eq!(said(3), [json!(205), json!(open), json!(210), json!(3)]);
@@ -127,7 +128,8 @@ fn commit_of_one_thread_does_not_cover_another_thread() {
 fn partial_transaction_survives_a_commit_of_another_thread() {
     let mut progress = start(first(2), 2);
     let none = OpenBounds::default();
-    let (at, before) = (commit(5, row(1, 210, 30)), cursor(100, &[]));
+    let at = commit(5, row(1, 210, 30));
+    let before = cursor(100, &[]);
     let positions = progress.emit(at, Some(row(1, 201, 20)), 3, &none, &before).unwrap();
     let mut again = restart(&positions.at(2).offset(), 2);
     let other = commit(6, row(2, 150, 3));
@@ -152,7 +154,8 @@ fn first_commit_removes_the_start_floor() {
     let mut progress = start(floored(1), 1);
     assert_eq!(progress.position().write().number("start_floor_scn"), Some(200));
     assert_eq!(progress.skip(&commit(4, row(1, 199, 9)), 1), Ok(Skip::Whole));
-    let (none, before) = (OpenBounds::default(), cursor(100, &[]));
+    let none = OpenBounds::default();
+    let before = cursor(100, &[]);
     let at = commit(5, row(1, 210, 30));
     let positions = progress.emit(at, Some(row(1, 201, 20)), 2, &none, &before).unwrap();
     assert_eq!(positions.at(1).offset().number("start_floor_scn"), None);
@@ -162,7 +165,8 @@ fn first_commit_removes_the_start_floor() {
 #[test]
 fn start_floor_is_removed_once_every_thread_has_a_commit() {
     let mut progress = start(floored(2), 2);
-    let (none, before) = (OpenBounds::default(), cursor(100, &[]));
+    let none = OpenBounds::default();
+    let before = cursor(100, &[]);
     let at = commit(5, row(1, 210, 30));
     let positions = progress.emit(at, Some(row(1, 201, 20)), 2, &none, &before).unwrap();
     let again = restart(&positions.last().offset(), 2);
@@ -298,7 +302,8 @@ fn positions_can_be_sent_between_threads() {
 fn commit_without_an_address_is_not_a_resume_point() {
     let mut progress = start(first(1), 1);
     let late = CommitPoint { key: key(5), at: RedoPoint { address: None, ..row(1, 210, 0) } };
-    let (none, read) = (OpenBounds::default(), cursor(100, &[]));
+    let none = OpenBounds::default();
+    let read = cursor(100, &[]);
     let positions = progress.emit(late, Some(row(1, 202, 6)), 1, &none, &read).unwrap();
     assert_eq!(positions.last().offset().number("resume_scn"), Some(100));
 }

@@ -32,7 +32,8 @@ impl Migration {
         let before = self.current();
         let mut class = classify(sql);
         let apply = |migration: &mut Self, class: &_| {
-            let (at, table) = (point(1, migration.scn, migration.scn), &migration.table);
+            let at = point(1, migration.scn, migration.scn);
+            let table = &migration.table;
             let layout = TableLayout { name: table.clone(), ..sample::layout(columns) };
             let ddl = Ddl { at, time_us: i64::MAX, table, class, sql };
             migration.layouts.apply(&ddl, Some(layout)).unwrap();
@@ -73,7 +74,9 @@ impl Migration {
     fn rename(&mut self, from: &str, to: &str, is_present: bool) {
         self.scn += 100;
         let sql = &format!("RENAME {from} TO {to}");
-        let (at, table, class) = (point(1, self.scn, self.scn), &named(from), &classify(sql));
+        let at = point(1, self.scn, self.scn);
+        let table = &named(from);
+        let class = &classify(sql);
         let ddl = Ddl { at, time_us: 0, table, class, sql };
         self.layouts.apply(&ddl, None).unwrap();
         self.table = named(to);
@@ -140,7 +143,8 @@ fn only_the_statement_proves_a_drop() {
 
 #[test]
 fn a_reused_name_gets_a_new_id_although_the_dictionary_looks_unchanged() {
-    let (mut migration, same) = (Migration::new(), ["ID", "A", "SSN"]);
+    let mut migration = Migration::new();
+    let same = ["ID", "A", "SSN"];
     assert!(
         migration.run("ALTER TABLE hr.t DROP COLUMN a", &same).starts_with("DROP COLUMN A; ADD A")
     );
@@ -230,7 +234,8 @@ fn skipped_ddl_that_reuses_the_hidden_name_withholds_the_columns_before_it() {
         migration.meet(layout_of("T", columns), last_ddl);
         migration.visible()
     };
-    let (same, skipped) = (["ID", "A", "SSN"], Skipped::From(Scn(50)));
+    let same = ["ID", "A", "SSN"];
+    let skipped = Skipped::From(Scn(50));
     assert_eq!(visible(skipped, &same, LastDdl::At(Scn(60))), ["ID"]);
     assert_eq!(visible(skipped, &same, LastDdl::At(Scn(40))), ["ID", "A"]);
     assert_eq!(visible(Skipped::Nothing, &same, LastDdl::At(Scn(60))), ["ID", "A"]);
@@ -268,14 +273,16 @@ fn a_rebuilt_table_without_the_hidden_name_has_its_new_names_withheld() {
 
 #[test]
 fn a_hidden_column_is_followed_through_names_that_the_dictionary_no_longer_has() {
-    let (mut layouts, table) = (restored(Vec::new()), named("T"));
+    let mut layouts = restored(Vec::new());
+    let table = named("T");
     let statements = [
         "CREATE TABLE T (ID NUMBER, A NUMBER, SSN NUMBER)",
         "ALTER TABLE T RENAME COLUMN SSN TO C",
         "ALTER TABLE T RENAME COLUMN C TO D",
     ];
     for (scn, sql) in (100..).zip(statements) {
-        let (at, class) = (point(1, scn, scn), &classify(sql));
+        let at = point(1, scn, scn);
+        let class = &classify(sql);
         layouts.follow_hidden(&table, 7, at, sql, &[]);
         let ddl = Ddl { at, time_us: i64::MAX, table: &table, class, sql };
         layouts.apply(&ddl, Some(layout_of("T", &["ID", "A", "D"]))).unwrap();

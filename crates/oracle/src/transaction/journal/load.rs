@@ -232,7 +232,9 @@ impl JournalPlan {
             let Journaled { chunks, last, changes, .. } =
                 self.transactions.get(&key.transaction)?;
             let user = head.start.as_ref().and_then(|start| start.user.clone());
-            let (first, last, chunks) = (began(head), last.scn, chunks.len());
+            let first = began(head);
+            let last = last.scn;
+            let chunks = chunks.len();
             Some(Returning { key: key.transaction, user, first, last, chunks, changes: *changes })
         };
         firsts.filter_map(told).collect()

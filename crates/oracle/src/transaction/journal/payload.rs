@@ -33,7 +33,8 @@ impl Payload {
     /// All frames of a chunk must belong to one redo thread. Only a chunk with a single frame may
     /// exceed `limit` bytes.
     pub(crate) fn push(&mut self, frame: &Frame, limit: usize) -> bool {
-        let (length, at) = (self.frames.len(), begin(frame));
+        let length = self.frames.len();
+        let at = begin(frame);
         let first = self.span.map_or(at, |(first, _)| first);
         if first.thread != at.thread {
             return false;
@@ -68,7 +69,8 @@ pub(crate) fn frames(
 ) -> Result<Vec<Frame>, OracleError> {
     let bytes = &mut payload;
     let tables = TableDictionary::decode(bytes).map_err(|error| damaged(key, &error))?;
-    let (mut frames, mut gathered) = (Vec::new(), (0, 0));
+    let mut frames = Vec::new();
+    let mut gathered = (0, 0);
     while !bytes.is_empty() {
         let frame = Frame::decode(bytes, &tables).map_err(|error| damaged(key, &error))?;
         match frame {
@@ -79,7 +81,8 @@ pub(crate) fn frames(
     }
     let (events, undos) = gathered;
     if gathered != (head.events, head.undos) {
-        let (of_events, of_undos) = (head.events, head.undos);
+        let of_events = head.events;
+        let of_undos = head.undos;
         let why = format!(
             "the chunk contains {events} changes and {undos} undos, but declares {of_events} and {of_undos}"
         );

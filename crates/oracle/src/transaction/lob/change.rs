@@ -54,7 +54,9 @@ impl OpenChange {
 
     /// Opens a change that only writes large objects, starting at its first row.
     pub(crate) fn lobs(change: Change, row: RowImage, keeping: ContentLimit) -> Self {
-        let (after, set, written) = (RowImage::default(), Vec::new(), Vec::new());
+        let after = RowImage::default();
+        let set = Vec::new();
+        let written = Vec::new();
         Self { change, before: row, after, set, written, begun: None, keeping }
     }
 
@@ -122,7 +124,8 @@ impl OpenChange {
 
     /// Applies a large object row to the change.
     pub(crate) fn edit(&mut self, target: LobTarget, edit: LobEdit, at: RedoPoint) {
-        let (kind, limit) = (target.kind, self.limit(target.kind));
+        let kind = target.kind;
+        let limit = self.limit(target.kind);
         let has_writes = matches!(edit, LobEdit::Write { .. } | LobEdit::Begin);
         match edit {
             LobEdit::Begin => self.begun = Some(target.clone()),
@@ -147,7 +150,8 @@ impl OpenChange {
     fn written(&mut self, target: LobTarget, at: RedoPoint) -> &mut WrittenLob {
         let known = self.written.iter().position(|lob| lob.column == target.column);
         let place = known.unwrap_or_else(|| {
-            let (content, column) = (self.base(&target), target.column);
+            let content = self.base(&target);
+            let column = target.column;
             self.written.push(WrittenLob { column, content, has_writes: false, last: at });
             self.written.len() - 1
         });
@@ -197,8 +201,9 @@ impl OpenChange {
             if self.has_writes(&target.column) {
                 continue;
             }
-            let (kind, limit, is_kept) =
-                (target.kind, self.limit(target.kind), self.is_kept(&target));
+            let kind = target.kind;
+            let limit = self.limit(target.kind);
+            let is_kept = self.is_kept(&target);
             let lob = self.written(target, update.change.at);
             lob.last = update.change.at;
             if is_kept {

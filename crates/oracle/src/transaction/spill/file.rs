@@ -113,7 +113,8 @@ impl SpillFile {
 
     /// Appends bytes. After an error the length is unchanged, and the same bytes may be retried.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<(), SpillError> {
-        let (used, wanted) = (self.used.bytes(), bytes.len() as u64);
+        let used = self.used.bytes();
+        let wanted = bytes.len() as u64;
         if used.saturating_add(wanted) > self.max_bytes {
             return Err(SpillError::Full { used, wanted, max: self.max_bytes });
         }
@@ -200,8 +201,8 @@ mod tests {
     fn size_limit_applies_to_all_files_together() {
         let temporary = tempfile::tempdir().unwrap();
         let mut directory = SpillDirectory::open(temporary.path(), 10).unwrap();
-        let (mut one, mut other) =
-            (directory.file("1.1.1".parse().unwrap()), directory.file("1.1.2".parse().unwrap()));
+        let mut one = directory.file("1.1.1".parse().unwrap());
+        let mut other = directory.file("1.1.2".parse().unwrap());
         one.append(&[0; 6]).unwrap();
         other.append(&[0; 4]).unwrap();
         let full = one.append(&[0; 1]).unwrap_err();

@@ -304,7 +304,8 @@ fn frame(input: &mut Bytes<'_>, tables: &TableDictionary) -> Option<Frame> {
     let head = head(input)?;
     let at = point(input)?;
     let table = Arc::clone(tables.name(head.table)?);
-    let (verb, row_id) = (head.verb, Box::from(head.row_id));
+    let verb = head.verb;
+    let row_id = Box::from(head.row_id);
     let frame = if head.is_undo {
         Frame::Undo(Undo { at, verb, table, row_id })
     } else {
@@ -411,7 +412,8 @@ mod tests {
         let head = (point(), verb(), table(), any::<u32>(), any::<String>());
         let rest = (image, any::<String>(), prop::collection::vec(lob(), 0..3));
         (head, rest).prop_map(|((at, verb, table, table_version, row_id), (image, sql, lobs))| {
-            let (row_id, sql) = (row_id.into(), sql.into());
+            let row_id = row_id.into();
+            let sql = sql.into();
             Frame::Change(Change { at, verb, table, table_version, row_id, image, sql, lobs })
         })
     }
@@ -428,7 +430,8 @@ mod tests {
 
     /// Encodes frames as the journal does: the dictionary, then the frames.
     fn encoded(frames: &[Frame]) -> Vec<u8> {
-        let (mut tables, mut bytes) = (TableDictionary::default(), Vec::new());
+        let mut tables = TableDictionary::default();
+        let mut bytes = Vec::new();
         frames.iter().for_each(|frame| frame.encode(&mut tables, &mut bytes));
         let mut all = Vec::new();
         tables.encode(&mut all);

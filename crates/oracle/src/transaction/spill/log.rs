@@ -101,7 +101,8 @@ impl FrameLog {
     /// Grows a small buffer fourfold instead of twofold. Most transactions have only a few changes,
     /// and faster growth avoids reallocating the buffer for each change.
     fn make_room(&mut self, more: usize) {
-        let (length, capacity) = (self.memory.len(), self.memory.capacity());
+        let length = self.memory.len();
+        let capacity = self.memory.capacity();
         if (1..MANY_BYTES).contains(&length) && length + HEAD_BYTES + more > capacity {
             self.memory.reserve(3 * capacity);
         }
@@ -169,7 +170,9 @@ impl Blocks for FrameLog {
     fn marks(&self, block: usize) -> Result<Vec<Mark>, OracleError> {
         let BlockStart { offset, change } = self.block_start(block);
         let end = self.blocks.get(block).map_or(self.len(), |next| next.offset);
-        let (mut frames, mut number, mut marks) = (self.read(offset)?, change, Vec::new());
+        let mut frames = self.read(offset)?;
+        let mut number = change;
+        let mut marks = Vec::new();
         let mut at = offset;
         while at < end {
             let (mark, length) = frames.next_mark(number)?;
@@ -226,7 +229,9 @@ impl Frames<'_> {
         let payload =
             payload.ok_or_else(|| damaged("its spill frames", "some frames are missing"))?;
         let head = Head::of(payload).map_err(|error| damaged("its spill frames", error))?;
-        let (verb, image, row_id) = (head.verb, head.image, head.row_id.into());
+        let verb = head.verb;
+        let image = head.image;
+        let row_id = head.row_id.into();
         let mark = if head.is_undo {
             Mark::Undo { verb, row_id }
         } else {

@@ -186,7 +186,8 @@ impl Model {
     /// Removes the partly undone (downgraded) changes whose row's insert was undone.
     fn settle(&mut self) {
         for row in (0..5).map(row_id) {
-            let (mut history, mut number) = (Vec::new(), 0);
+            let mut history = Vec::new();
+            let mut number = 0;
             for frame in &self.all {
                 match frame {
                     Frame::Change(change) => {

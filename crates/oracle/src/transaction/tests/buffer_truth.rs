@@ -130,7 +130,8 @@ impl Session {
     fn calls(&mut self, row: prop::sample::Index, count: u8) {
         let newest = self.done.last().map(|done| done.row);
         let Some(row) = self.chosen(row, |row| row.has_lobs && newest != Some(row)) else { return };
-        let (value, last) = (LobValue::Text(format!("after {}", self.at)), point(self.at));
+        let value = LobValue::Text(format!("after {}", self.at));
+        let last = point(self.at);
         let lobs = vec![LobColumn { column: "NOTE".into(), value, last }];
         let change = change(self.at, Verb::Update, &row_id(row));
         self.add(row, Change { image: Image::Locator, lobs, ..change }, count);
@@ -214,7 +215,8 @@ fn undone_lob_calls_remove_neither_their_row_nor_older_calls() {
     let now = Instant::now();
     let mut held = buffer(u64::MAX, 0);
     let calls = |at, row: &str| {
-        let (value, last) = (LobValue::Text("new".into()), point(at));
+        let value = LobValue::Text("new".into());
+        let last = point(at);
         let lobs = vec![LobColumn { column: "NOTE".into(), value, last }];
         Change { image: Image::Locator, lobs, ..change(at, Verb::Update, row) }
     };

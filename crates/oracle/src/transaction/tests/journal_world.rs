@@ -49,10 +49,12 @@ pub(crate) struct Row {
 /// Builds redo from actions. Even-numbered transactions use thread 1, and odd-numbered ones thread 2.
 /// After a transaction ends, its number denotes a new one.
 pub(crate) fn redo(actions: &[(u8, Action)]) -> Vec<Row> {
-    let (mut blocks, mut ended) = ([0, 0], [0_u32; 4]);
+    let mut blocks = [0, 0];
+    let mut ended = [0_u32; 4];
     let mut rows = Vec::new();
     for (&(number, action), scn) in actions.iter().zip(1..) {
-        let (number, thread) = (usize::from(number), usize::from(number % 2));
+        let number = usize::from(number);
+        let thread = number % 2;
         blocks[thread] += 1;
         let block = blocks[thread];
         // Sequences of two threads overlap.
@@ -304,7 +306,8 @@ impl Task {
         let bounds: Vec<RedoPoint> = entry.bounds().collect();
         self.journal.committed(entry, row.at);
         let committed = self.buffer.commit(row.key, row.at, 0).unwrap().unwrap();
-        let (size, key) = (committed.count, row.key);
+        let size = committed.count;
+        let key = row.key;
         let skipped = self.position.skip(&row.at, size);
         if !self.position.has(&row.at) {
             let mark = Mark { commit: row.at.address, changes: size, of: size };
@@ -359,7 +362,8 @@ impl Task {
     pub(crate) fn stored(&mut self, number: usize) {
         let Some(given) = self.given.get(number) else { return };
         self.stored = self.stored.max(number + 1);
-        let (stored, is_early) = (given.position.clone(), self.broken.removes_before_stored);
+        let stored = given.position.clone();
+        let is_early = self.broken.removes_before_stored;
         let before = self.safe();
         let tombstones = self.journal.tombstones(|_, end| match end {
             End::Committed(commit) => is_early || stored.has(&commit),

@@ -114,7 +114,8 @@ impl Table {
 }
 
 fn rows_of(step: &Step) -> Vec<Row> {
-    let (real, column) = (ROW_IDS[step.row], step.column);
+    let real = ROW_IDS[step.row];
+    let column = step.column;
     let edit = |row_id, edit| edit_of(IMAGES[step.row], row_id, column, edit);
     let call = |row_id, one| vec![internal(real), edit(row_id, one)];
     match &step.statement {
@@ -134,7 +135,8 @@ fn rows_of(step: &Step) -> Vec<Row> {
         }
         Statement::Trim { length } => call(PLACEHOLDER, LobEdit::Trim { length: *length as u64 }),
         Statement::Erase { offset, amount } => {
-            let (offset, amount) = (*offset as u64 + 1, *amount as u64);
+            let offset = *offset as u64 + 1;
+            let amount = *amount as u64;
             call(PLACEHOLDER, LobEdit::Erase { offset, amount })
         }
         Statement::Else => vec![Row::Else],
@@ -149,7 +151,8 @@ struct History {
 
 impl History {
     fn of(steps: &[Step]) -> Self {
-        let (mut table, mut history) = (Table::new(), Self { rows: vec![], states: vec![] });
+        let mut table = Table::new();
+        let mut history = Self { rows: vec![], states: vec![] };
         for step in steps {
             if table.apply(step) {
                 let rows = rows_of(step);

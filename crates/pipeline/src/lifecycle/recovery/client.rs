@@ -48,8 +48,10 @@ pub async fn recover_and_wait(
     yes: bool,
     show: &dyn Fn(&PipelinePlan) -> Result<()>,
 ) -> Result<Recovered> {
-    let (path, mut request) = (route(name, "recover"), build!(RecoverRequest { retry: true }));
-    let (mut plans, mut stop) = (Vec::new(), None);
+    let path = route(name, "recover");
+    let mut request = build!(RecoverRequest { retry: true });
+    let mut plans = Vec::new();
+    let mut stop = None;
     loop {
         let sent = std::mem::take(&mut request);
         let mut plan: PipelinePlan = through_outage(async || post(api, &path, &sent).await).await?;
@@ -90,7 +92,9 @@ pub async fn wait_for_automatic(api: &dyn Server, name: &str, error: &CommandErr
     if error.exit == Exit::Usage || [REJECTED, UNCONFIRMED].contains(&&*error.code) {
         return false;
     }
-    let (path, mut has_waited, mut is_healthy) = (route(name, "recover"), false, false);
+    let path = route(name, "recover");
+    let mut has_waited = false;
+    let mut is_healthy = false;
     // A recovery restarts the source before it is stored, and the source has no error meanwhile.
     let watch = Watch::new(api, name);
     while let Ok(status) = watch.status().await {

@@ -69,7 +69,8 @@ fn failure(status: &Value) -> Option<Failure> {
 impl Incident {
     /// Returns `None` if no connector has lost its position.
     pub(super) async fn read(context: Context<'_>, pipeline: &Pipeline) -> Result<Option<Self>> {
-        let (api, name) = (context.api, &pipeline.name);
+        let api = context.api;
+        let name = &pipeline.name;
         let status = api.get(&path(name, "/status")).await?;
         let mut incident = Self {
             is_source_failing: telling(&status)["state"] != "RUNNING",

@@ -42,7 +42,8 @@ pub(in crate::lifecycle) async fn interrupt(
     context: Context<'_>,
     pipeline: &Pipeline,
 ) -> Result<Vec<String>> {
-    let (name, mut attempts) = (&pipeline.name, 1..ATTEMPTS);
+    let name = &pipeline.name;
+    let mut attempts = 1..ATTEMPTS;
     while let Some(recovery) = stored(context, name).filter(|it| it.stage == Stage::Reset) {
         if recovery.settings.is_empty() {
             match store(context, name, Some(&recovery), None).await {

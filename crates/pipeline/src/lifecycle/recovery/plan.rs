@@ -32,7 +32,8 @@ pub(super) fn of_doubts(
     pipeline: &Pipeline,
     doubts: &BTreeMap<String, String>,
 ) -> (PipelinePlan, Recovery) {
-    let (name, tables) = (&pipeline.name, Vec::from_iter(doubts.keys().cloned()));
+    let name = &pipeline.name;
+    let tables = Vec::from_iter(doubts.keys().cloned());
     let Some(reason) = doubts.values().next() else {
         return (planned(name, Vec::new()), Recovery::default());
     };
@@ -55,7 +56,8 @@ pub(super) fn of_doubts(
 pub(super) fn of_resting_source(pipeline: &Pipeline) -> Option<PipelinePlan> {
     let source = pipeline.source.as_ref()?;
     matches!(source.state.as_str(), "PAUSED" | "STOPPED").then(|| {
-        let (name, state) = (&pipeline.name, source.state.to_lowercase());
+        let name = &pipeline.name;
+        let state = source.state.to_lowercase();
         let sentence = format!("Resume the {state} source, which shows whether it can continue.");
         planned(name, vec![step(Effect::Change, name, Vec::new(), sentence)])
     })
@@ -135,7 +137,8 @@ pub(super) fn steps(
     incident: &Incident,
     recovery: &Recovery,
 ) -> Vec<PlanStep> {
-    let (name, mut steps) = (&pipeline.name, Vec::new());
+    let name = &pipeline.name;
+    let mut steps = Vec::new();
     let Some(source) = &incident.source else {
         for sink in &incident.sinks {
             let key = pipeline.member(&sink.name, false).map_or(&sink.name, |it| &it.key);
@@ -157,7 +160,8 @@ pub(super) fn steps(
         false => "Start at the server's current position, and read every table again.",
     };
     let slot = if recovery.replaces_slot { " An unused slot of its name is replaced." } else { "" };
-    let (code, what) = (&source.failure.code, &source.failure.what);
+    let code = &source.failure.code;
+    let what = &source.failure.what;
     let sentence = format!("The source has stopped with {code}: {what}. {read}{slot}");
     steps.push(step(Effect::Read, name, vec![code.clone()], sentence));
     let config = pipeline.source.as_ref().map(|it| it.config.clone()).unwrap_or_default();

@@ -79,8 +79,10 @@ impl Names {
     fn of(versions: &[TableDescription]) -> Self {
         let mut versions = Vec::from_iter(versions);
         versions.sort_by_key(|it| (&it.from_position, it.from_index, it.version));
-        let (mut tables, mut columns) = (BTreeMap::new(), BTreeMap::new());
-        let (mut newest, mut present) = (BTreeMap::new(), BTreeSet::new());
+        let mut tables = BTreeMap::new();
+        let mut columns = BTreeMap::new();
+        let mut newest = BTreeMap::new();
+        let mut present = BTreeSet::new();
         let note = |lineage: &mut Lineage, name: &String| {
             lineage.all.insert(name.clone());
             lineage.newest.clone_from(name);
@@ -98,7 +100,8 @@ impl Names {
             newest.insert(id, names);
         }
         present.extend(newest.into_values().flatten());
-        let (tables, columns) = (tables.into_values().collect(), columns.into_values().collect());
+        let tables = tables.into_values().collect();
+        let columns = columns.into_values().collect();
         Self { tables, columns, present }
     }
 }
@@ -124,7 +127,8 @@ impl Rules {
             let name = if is_stream { format!("stream {name}") } else { name.to_owned() };
             parts.insert(name, Part::of(config, None));
         }
-        let (pipeline, source) = (pipeline.to_owned(), Part::of(source, form));
+        let pipeline = pipeline.to_owned();
+        let source = Part::of(source, form);
         Self { v: VERSION, pipeline, source, destinations: parts }
     }
 
@@ -212,7 +216,8 @@ impl Part {
 
     /// Adds the present names of the renamed tables and columns, which stay hidden (rule R10).
     fn follow(&mut self, names: &Names) {
-        let (tables, columns) = (compiled(&self.exclude_tables), compiled(&self.hidden_columns()));
+        let tables = compiled(&self.exclude_tables);
+        let columns = compiled(&self.hidden_columns());
         let renamed = names.tables.iter().filter_map(|it| it.escaped(&tables));
         self.exclude_tables.extend(renamed.map(|name| name_pattern(name)));
         let renamed = names.columns.iter().filter_map(|it| it.escaped(&columns));
@@ -246,7 +251,8 @@ impl Part {
         if !self.tables.is_empty() && !is_narrow(new) && !is_narrow(source) {
             lost.push(format!("the limit to {}", tables_of(&self.tables.join(","))));
         }
-        let (tables, columns) = (both(|it| &it.exclude_tables), both(|it| &it.exclude_columns));
+        let tables = both(|it| &it.exclude_tables);
+        let columns = both(|it| &it.exclude_columns);
         let mut require = |noun: &str, earlier: &[String], present: &[String]| {
             let missing = earlier.iter().filter(|pattern| !covers(present, pattern));
             lost.extend(missing.map(|pattern| format!("{noun} {}", tables_of(pattern))));
@@ -314,8 +320,10 @@ mod tests {
 
     #[test]
     fn a_rule_of_the_source_is_forgotten_unless_it_is_repeated_or_stricter() {
-        let (card, any_card) = (r"s\.t\.card", r".*\.card");
-        let (excluded, tables) = ("column.exclude.list", "table.include.list");
+        let card = r"s\.t\.card";
+        let any_card = r".*\.card";
+        let excluded = "column.exclude.list";
+        let tables = "table.include.list";
         for (earlier, new, is_kept) in [
             ((excluded, card), (excluded, any_card), true),
             ((excluded, any_card), (excluded, card), false),

@@ -55,7 +55,8 @@ pub async fn supervise(context: Context<'_>, is_needed: impl Fn() -> Option<bool
 }
 
 async fn recover_all(context: Context<'_>, is_needed: impl Fn() -> Option<bool>) -> Infallible {
-    let (mut running, mut attempts) = (FuturesUnordered::new(), BTreeMap::<String, Attempt>::new());
+    let mut running = FuturesUnordered::new();
+    let mut attempts = BTreeMap::<String, Attempt>::new();
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -137,7 +138,9 @@ async fn attend(context: Context<'_>, pipeline: &Pipeline) -> Result<()> {
         },
     };
     let Err(error) = steps::run(guarded, name, &mut recovery).await else { return Ok(()) };
-    let (code, what, remedy) = (error.code.clone(), error.what.clone(), error.remedy.clone());
+    let code = error.code.clone();
+    let what = error.what.clone();
+    let remedy = error.remedy.clone();
     let failed = Recovery { failure: Some(Failure { code, what, remedy }), ..recovery.clone() };
     if has_outdated_proof(&recovery) {
         abandon(guarded, name, &recovery).await?;

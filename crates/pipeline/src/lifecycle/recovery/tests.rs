@@ -75,7 +75,8 @@ fn a_comparison_replaces_the_snapshot_only_if_it_covers_every_reader() {
         let stored = StoredConnector { state: state.to_owned(), config, ..Default::default() };
         Member { key: String::new(), kind, stored }
     };
-    let (whole, narrow) = (member(Kind::Copy, "RUNNING", ""), member(Kind::Copy, "RUNNING", "a"));
+    let whole = member(Kind::Copy, "RUNNING", "");
+    let narrow = member(Kind::Copy, "RUNNING", "a");
     let hook = member(Kind::Webhook, "RUNNING", "");
     assert!(copies_speak_for_all(std::slice::from_ref(&narrow)));
     assert!(copies_speak_for_all(&[whole.clone(), hook.clone()]));

@@ -99,7 +99,8 @@ fn begin(commit: u64) -> Message {
 }
 
 fn commit(commit: u64, end: u64) -> Message {
-    let (commit_lsn, end_lsn) = (Lsn(commit), Lsn(end));
+    let commit_lsn = Lsn(commit);
+    let end_lsn = Lsn(end);
     Message::Commit { commit_lsn, end_lsn, commit_time: PgTime(0) }
 }
 
@@ -177,7 +178,8 @@ fn positions_inside_and_after_a_transaction() {
 #[test]
 fn key_change_becomes_a_delete_and_a_create() {
     let key = |n: u32| Bytes::from(format!(r#"{{"id":{n}}}"#));
-    let (old, new) = (Some(OldTuple::Key(tuple(1, 1))), tuple(2, 1));
+    let old = Some(OldTuple::Key(tuple(1, 1)));
+    let new = tuple(2, 1);
     let delete = Message::Delete { relation: 1, old: OldTuple::Key(tuple(2, 1)) };
     let messages = [
         begin(20),
@@ -217,7 +219,9 @@ fn key_change_becomes_a_delete_and_a_create() {
 
 #[test]
 fn record_without_a_key_goes_to_partition_0() {
-    let (cascade, restart_identity, relations) = (false, false, vec![1]);
+    let cascade = false;
+    let restart_identity = false;
+    let relations = vec![1];
     let truncate = Message::Truncate { relations, cascade, restart_identity };
     let mut engine = engine_of(&tables(), &offset(10), Vec::new());
     let out = run(&mut engine, &[begin(20), relation(1, 0), truncate, commit(20, 25)]).unwrap();
@@ -424,7 +428,8 @@ fn sent(history: &History, from: Lsn) -> Vec<Message> {
                     for table in 0..3 {
                         tell(table, &mut transaction);
                     }
-                    let (cascade, restart_identity) = (false, false);
+                    let cascade = false;
+                    let restart_identity = false;
                     let relations = vec![0, 1, 2];
                     transaction.push(Message::Truncate { relations, cascade, restart_identity });
                 }

@@ -52,8 +52,9 @@ impl EventBuilder {
         let (Some(open), Some(known)) = (&self.open, self.relations.get(&oid)) else {
             return Err(undescribed(oid));
         };
-        let (commit, at, delivery) =
-            (open.commit(), (&*open.position, open.index), &mut self.delivery);
+        let commit = open.commit();
+        let at = (&*open.position, open.index);
+        let delivery = &mut self.delivery;
         let KnownRelation { relation, name, facts, .. } = known;
         // A table that cannot have its topic must leave no description, which a restart would trust.
         delivery.output.topic(name)?;
@@ -143,8 +144,8 @@ impl EventBuilder {
 
 impl Stored {
     fn find(delivery: &Delivery, known: &KnownRelation, at: At<'_>, is_covered: bool) -> Self {
-        let (history, id) =
-            (&delivery.output.shared.history, delivery.tracker.table_id(known.relation.oid));
+        let history = &delivery.output.shared.history;
+        let id = delivery.tracker.table_id(known.relation.oid);
         let here: Vec<_> = history.beginning(&known.name.to_string(), at).collect();
         let begun = here.iter().rfind(|stored| stored.identity.id.as_ref() == Some(&id));
         let is_before_end = delivery
@@ -236,7 +237,8 @@ fn key(delivery: &Delivery, known: &KnownRelation, stored: &Stored, commit: Comm
 /// The parents' names come from the previous schema version. The stream does not report the rename
 /// of a parent, and the cached catalog data may be out of date.
 fn parents(delivery: &Delivery, known: &KnownRelation, stored: &Stored) -> Vec<Parent> {
-    let (prefix, facts) = (&delivery.tracker.header().id_prefix, &known.facts.table);
+    let prefix = &delivery.tracker.header().id_prefix;
+    let facts = &known.facts.table;
     let previous = stored.previous.as_ref().map(|previous| &previous.identity.parents);
     if !known.facts.exists {
         let state = delivery.tracker.table(known.relation.oid).filter(|state| state.is_output());
@@ -262,8 +264,10 @@ fn identify<'a>(
     table_facts: &'a TableFacts,
     at: At<'_>,
 ) -> (Shape<'a>, Option<String>) {
-    let (KnownRelation { relation, name, facts, .. }, tracker) = (known, &delivery.tracker);
-    let (oid, previous) = (relation.oid, stored.previous.as_deref());
+    let KnownRelation { relation, name, facts, .. } = known;
+    let tracker = &delivery.tracker;
+    let oid = relation.oid;
+    let previous = stored.previous.as_deref();
     observed.identity.parents = parents(delivery, known, stored);
     let top = observed.identity.parents.last().and_then(|root| root.id.as_deref());
     let root = tracker.header().id_prefix.oid(top).unwrap_or(oid);

@@ -237,7 +237,8 @@ fn a_lost_or_missing_slot_does_not_hide_a_changed_history() {
 
     let code_of = |lsn, server_start| {
         let witness = crate::offset::witness::Witness { server_start: 5, lsn: Lsn(1), time: None };
-        let (stored, server) = (StoredOffset { witness: Some(witness), ..position(lsn) }, server());
+        let stored = StoredOffset { witness: Some(witness), ..position(lsn) };
+        let server = server();
         let situation = StartInputs {
             slot_name: NAME,
             stored: Some(&stored),

@@ -37,7 +37,8 @@ impl Server {
     }
 
     fn source(&mut self, name: &str, state: State, routing: Routing) {
-        let (routing, auxiliary) = (Some(routing), [format!("{name}.schema")].into());
+        let routing = Some(routing);
+        let auxiliary = [format!("{name}.schema")].into();
         self.add(
             "source",
             name,

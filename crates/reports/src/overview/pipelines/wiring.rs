@@ -76,7 +76,8 @@ impl<'a> Wiring<'a> {
             return *index;
         }
         self.by_topics.insert(topics.clone(), self.pipelines.len());
-        let (sources, readers) = (Vec::new(), Vec::new());
+        let sources = Vec::new();
+        let readers = Vec::new();
         self.pipelines.push(Wired {
             sources,
             topics,

@@ -50,7 +50,8 @@ fn literal(pattern: &str) -> Option<String> {
 pub(super) async fn all_tables(client: &Client, settings: &Settings) -> Result<Vec<String>, Error> {
     let mut objects = settings.table("sys_db_object")?;
     objects.columns = vec![ID.to_owned(), "name".to_owned()];
-    let (mut scan, mut names) = (Scan::new(objects, None), Vec::new());
+    let mut scan = Scan::new(objects, None);
+    let mut names = Vec::new();
     while !scan.is_complete() {
         let rows = scan.next_page(client).await?;
         let listed = rows.iter().filter_map(|row| row.text("name")).filter(|it| is_name(it));
@@ -95,7 +96,8 @@ pub(super) async fn listing(
         _ => selected(&client, settings).await?,
     };
     let column = |field: &Field| {
-        let (described, mut column) = (field.column(), definitions::Column::default());
+        let described = field.column();
+        let mut column = definitions::Column::default();
         (column.name, column.declared) = (described.name, described.source_type);
         column.is_nullable = described.is_nullable;
         column
@@ -167,7 +169,8 @@ pub(super) struct Hierarchy {
 /// Returns the table and the tables that extend it, as far as the user may see them. The instance
 /// records a delete under the row's own class.
 pub(super) async fn classes(client: &Client, table: &str) -> Result<Hierarchy, Error> {
-    let (mut all, mut parents) = (BTreeSet::from([table.to_owned()]), vec![table.to_owned()]);
+    let mut all = BTreeSet::from([table.to_owned()]);
+    let mut parents = vec![table.to_owned()];
     while !parents.is_empty() && all.len() < MOST_CLASSES {
         let asked = parents.split_off(parents.len().saturating_sub(NAMES_AT_ONCE));
         let query = format!("super_class.nameIN{}", asked.join(","));

@@ -142,7 +142,9 @@ pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, Connect
     let client = settings.client(AT_ONCE)?;
     let names = catalog::selected(&client, settings).await?;
     let results = join_all(names.iter().map(|name| check(&client, settings, name))).await;
-    let (mut findings, mut fields, mut has_deletes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut findings = Vec::new();
+    let mut fields = Vec::new();
+    let mut has_deletes = Vec::new();
     for (name, result) in names.iter().zip(results) {
         match result {
             Err(error) if is_general(&error) => return Err(settings.failure(name, &error)),

@@ -66,7 +66,8 @@ impl Trail {
         op: Op<'_, R>,
         time: Option<Second>,
     ) -> Result<()> {
-        let (position, offset) = (self.next_position(), self.context.position());
+        let position = self.next_position();
+        let offset = self.context.position();
         let origin = Origin {
             lane: Some("main"),
             position: &position,
@@ -127,7 +128,8 @@ impl Trail {
 
     /// Reads the table's definition, and describes it. `rows` are about to be written.
     pub(super) async fn refresh(&mut self, polled: &mut Polled, rows: &[Row]) -> Result<()> {
-        let (settings, client) = (Arc::clone(&self.context.settings), Arc::clone(&self.client));
+        let settings = Arc::clone(&self.context.settings);
+        let client = Arc::clone(&self.client);
         let table = polled.name.table.clone();
         let mut observed = self.request(&table, Observed::read(&client, &settings, &table)).await?;
         observed.shown.extend(rows.iter().flat_map(|row| row.0.keys().cloned()));
@@ -178,7 +180,8 @@ impl Trail {
     }
 
     fn describe(&mut self, polled: &mut Polled) -> Result<()> {
-        let (settings, since) = (Arc::clone(&self.context.settings), self.next_position());
+        let settings = Arc::clone(&self.context.settings);
+        let since = self.next_position();
         let state = self.context.state.tables().get(&polled.name);
         let identity = TableIdentity {
             // ServiceNow cannot rename a table.

@@ -215,7 +215,8 @@ impl Trail {
         let from = polled.barrier.unwrap_or(now.plus(1));
         let mut table = polled.table.cursors_only();
         table.query = self.query(&format!("{}>{from}", table.time_column))?;
-        let (scan, found) = (Scan::new(table, None), BTreeSet::new());
+        let scan = Scan::new(table, None);
+        let found = BTreeSet::new();
         Ok(Stage::Future(Box::new(FutureScan { scan, from, found, pages: 0 })))
     }
 
@@ -228,7 +229,8 @@ impl Trail {
         if self.context.shared().skipped.delete {
             return Ok(());
         }
-        let (client, table) = (Arc::clone(&self.client), &polled.name.table);
+        let client = Arc::clone(&self.client);
+        let table = &polled.name.table;
         let hierarchy = self.request(table, catalog::classes(&client, table)).await?;
         let finding = checks::unknown_classes(table, &hierarchy, &polled.fields);
         warn(&mut self.context, "classes", table, finding);
@@ -269,7 +271,8 @@ impl Trail {
         polled: &mut Polled,
         mut search: Box<FutureScan>,
     ) -> Result<Stage> {
-        let (client, name) = (Arc::clone(&self.client), polled.name.table.clone());
+        let client = Arc::clone(&self.client);
+        let name = polled.name.table.clone();
         let mut changed = Vec::new();
         for row in self.request(&name, search.scan.next_page(&client)).await? {
             let id = row.text(ID).unwrap_or_default().to_owned();
@@ -314,8 +317,8 @@ impl Trail {
         let page = match self.request(&name, polled.changes.step()).await? {
             Step::Rows(page) => page,
             Step::End(horizon) => {
-                let (horizon, overlap) =
-                    (horizon.unwrap_or(polled.read_until), polled.table.overlap);
+                let horizon = horizon.unwrap_or(polled.read_until);
+                let overlap = polled.table.overlap;
                 polled.read_until = horizon;
                 polled.versions.forget_until(horizon);
                 let pass = |it: &mut TableState| it.changes.pass_poll(horizon.0, overlap);
@@ -350,7 +353,8 @@ impl Trail {
     }
 
     async fn read_deleted(&mut self, polled: &mut Polled) -> Result<Stage> {
-        let (client, name) = (Arc::clone(&self.client), polled.name.table.clone());
+        let client = Arc::clone(&self.client);
+        let name = polled.name.table.clone();
         let Some(feed) = &mut polled.deletes else { return Ok(Stage::Resting) };
         let mut page = match self.watch(feed.step()).await {
             Ok(Step::Rows(page)) => page,
@@ -358,7 +362,8 @@ impl Trail {
                 let is_hiding = feed.reader.standing.borrow().omissions.hidden_rows > 0;
                 let finding = is_hiding.then(|| checks::no_deletes(&name, checks::HIDDEN_DELETES));
                 warn(&mut self.context, "deletes", &name, finding);
-                let (horizon, overlap) = (horizon.map_or(0, |it| it.0), polled.table.overlap);
+                let horizon = horizon.map_or(0, |it| it.0);
+                let overlap = polled.table.overlap;
                 let pass = |it: &mut TableState| it.deletes.pass_poll(horizon, overlap);
                 self.context.state.change_table(&polled.name, pass);
                 return Ok(Stage::Resting);

@@ -89,7 +89,8 @@ impl Scan {
         let (rows, mut evidence) = self.fetch(client, &window).await?;
         for row in rows.iter().chain(&self.skipped) {
             let id = row.text(ID).ok_or_else(|| Error::ColumnHidden(ID.to_owned()))?;
-            let (at, from) = (cursor(id), evidence.reach.as_ref().unwrap_or(&window.from));
+            let at = cursor(id);
+            let from = evidence.reach.as_ref().unwrap_or(&window.from);
             if from.precedes(&at) == Some(false) || window.to.precedes(&at) == Some(true) {
                 return Err(Error::QueryIgnored(format!("conditions on {ID} are ignored")));
             }
@@ -119,7 +120,8 @@ impl Scan {
         let query = self.table.query.and(&terms(window));
         let needed = if let PageOutcome::NeedsLimit(limit) = self.outcome { limit } else { 1 };
         loop {
-            let (limit, counts) = (self.limit.max(needed), self.counts);
+            let limit = self.limit.max(needed);
+            let counts = self.counts;
             let call = self.table.list(&format!("{query}^ORDERBY{ID}"), limit);
             let call = call.with("sysparm_no_count", !counts);
             let answer = page::list(client, &self.table, &call, counts.then_some(&query)).await;

@@ -53,7 +53,8 @@ pub(super) struct Running {
 impl Trail {
     pub(super) async fn read_snapshot(&mut self, polled: &mut Polled) -> Result<()> {
         let Some(job) = self.context.jobs.job(&polled.name).cloned() else { return Ok(()) };
-        let (client, name) = (Arc::clone(&self.client), polled.name.table.clone());
+        let client = Arc::clone(&self.client);
+        let name = polled.name.table.clone();
         let mut scan = match self.running.take().filter(|it| it.table == name && it.job == job) {
             Some(running) => running.scan,
             None => {
@@ -84,7 +85,8 @@ impl Trail {
             let what = &format!("a snapshot replaces the changes of {name} that were not read");
             self.write::<NoRow>(polled, Op::Gap { code: CHANGES_REPLACED, what }, None)?;
         }
-        let (from, mut job) = (self.context.output.records.len(), job);
+        let from = self.context.output.records.len();
+        let mut job = job;
         job.cursor.has_hidden_rows |= scan.may_lack_rows;
         let written = self.write_page(polled, &mut job, &rows, scan.is_complete());
         if let Some(repair) = Repair::of_job(&job) {
@@ -127,7 +129,8 @@ impl Trail {
             let position = self.context.position();
             for repair in Repair::of_job(job).iter() {
                 for key in &repair.removals {
-                    let (schema, origin) = (polled.schema()?, stamp.origin(job.mark()));
+                    let schema = polled.schema()?;
+                    let origin = stamp.origin(job.mark());
                     self.context.output.removal(
                         schema,
                         (repair, key),
@@ -183,7 +186,8 @@ impl Trail {
         stamp: &mut Stamp,
         mark: SnapshotMark,
     ) -> Result<()> {
-        let (origin, offset) = (stamp.origin(mark), self.context.position());
+        let origin = stamp.origin(mark);
+        let offset = self.context.position();
         self.context.output.change(polled.schema()?, op, origin, TableApi, |_| Arc::clone(&offset))
     }
 }

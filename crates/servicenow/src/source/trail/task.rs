@@ -134,7 +134,8 @@ impl DatabaseSource for Trail {
         let client = settings.client(1)?;
         let names = catalog::selected(&client, &settings).await?;
         let stored = stored.as_ref().map_or(Ok(None), Offset::parse).map_err(|why| {
-            let (what, remedy) = (Error::Offset(why), start_over_remedy("read all tables again"));
+            let what = Error::Offset(why);
+            let remedy = start_over_remedy("read all tables again");
             ConnectorError::stop(DIALECT.offset_code, ErrorKind::Position, what.to_string(), remedy)
         })?;
         match stored {
@@ -176,7 +177,8 @@ impl DatabaseSource for Trail {
     }
 
     async fn read_changes(&mut self, wait: Duration) -> Result<()> {
-        let (jobs, now) = (&self.context.jobs, self.client.now().ok());
+        let jobs = &self.context.jobs;
+        let now = self.client.now().ok();
         // The changes of a table follow its first snapshot.
         let is_ready = |polled: &&Polled| {
             polled.has_work(self.barrier, now)
@@ -219,7 +221,8 @@ impl DatabaseSource for Trail {
     fn status(&mut self) -> Status {
         let until = self.tables.values().map(|polled| polled.read_until).min().unwrap_or(Second(0));
         let lag = self.client.now().map_or(0, |now| (now.0 - until.0).max(0));
-        let (count, plural) = (self.tables.len(), if self.tables.len() == 1 { "" } else { "s" });
+        let count = self.tables.len();
+        let plural = if self.tables.len() == 1 { "" } else { "s" };
         let activity = format!("polling {count} table{plural}, read up to {until} UTC");
         Status::new(activity, vec![("lag_seconds", lag.to_string())])
     }
@@ -227,11 +230,13 @@ impl DatabaseSource for Trail {
 
 impl Trail {
     async fn add_table(&mut self, table: &str) -> Result<()> {
-        let (settings, client) = (Arc::clone(&self.context.settings), Arc::clone(&self.client));
+        let settings = Arc::clone(&self.context.settings);
+        let client = Arc::clone(&self.client);
         let mut observed = self.request(table, Observed::read(&client, &settings, table)).await?;
         observed.table.skips_bad_rows |= self.context.store.tolerates_errors();
         warn(&mut self.context, "definition", table, checks::of_definition(&observed));
-        let (name, mode) = (qualified(table), settings.shared.snapshot);
+        let name = qualified(table);
+        let mode = settings.shared.snapshot;
         let known = self.context.state.tables().get(&name).cloned();
         if mode.reads_data() && known.is_none() || mode == SnapshotMode::Always {
             let was_delivered = self.context.output.history.knows(&name.to_string());

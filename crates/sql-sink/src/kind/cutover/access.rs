@@ -98,7 +98,9 @@ impl SqlCutover<'_> {
             return Ok(());
         }
         self.log.operator.note("Copying access. A REVOKE in the source applies to the target too.");
-        let (mut previous, mut failures, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut previous = Vec::new();
+        let mut failures = Vec::new();
+        let mut names = BTreeSet::new();
         for round in 0..ROUNDS {
             // Only a new session has the new search path.
             let mut sides = self.sides(pipeline).await?;

@@ -65,7 +65,8 @@ pub(super) async fn compare(
         return Ok(findings);
     }
     let folds = engines == [Engine::MySql, Engine::Postgres];
-    let (originals, existing) = (read(source).await?, read(target).await?);
+    let originals = read(source).await?;
+    let existing = read(target).await?;
     let mut groups = BTreeMap::<String, Vec<String>>::new();
     let mut note =
         |what: &str, name: &str| groups.entry(what.to_owned()).or_default().push(name.to_owned());
@@ -112,7 +113,8 @@ pub(super) async fn compare(
 
 /// Describes how the target compares a column's text differently, if it does.
 fn comparison_change(source: &Column, target: &Column) -> Option<String> {
-    let (old, new) = (&source.collation, &target.collation);
+    let old = &source.collation;
+    let new = &target.collation;
     match (source.ignores_case, target.ignores_case) {
         (true, false) => Some(
             "the source's collation ignores case, but searches in the target are exact for"

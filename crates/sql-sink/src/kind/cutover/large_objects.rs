@@ -45,7 +45,8 @@ impl Fingerprint {
 
 /// Returns a hash of all large objects of a database.
 pub(super) async fn fingerprint(source: &mut Database) -> Result<String, CommandError> {
-    let (mut hash, mut page) = (Fingerprint::new(), source.large_objects(None).await?);
+    let mut hash = Fingerprint::new();
+    let mut page = source.large_objects(None).await?;
     while let Some(last) = page.last() {
         hash.add(&page);
         page = source.large_objects(Some(last)).await?;
@@ -65,7 +66,9 @@ pub(super) async fn copy(
     selection: &LargeObjectSelection,
     may_replace: bool,
 ) -> Result<Copied, CommandError> {
-    let (mut hash, mut written, mut previous) = (Fingerprint::new(), 0, None);
+    let mut hash = Fingerprint::new();
+    let mut written = 0;
+    let mut previous = None;
     while let Some(page) = LargeObjectPage::read(source, target, previous.as_ref()).await? {
         hash.add(&page.source);
         let mut batch = String::new();

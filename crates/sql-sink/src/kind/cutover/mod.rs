@@ -141,7 +141,8 @@ impl CutoverTarget for SqlCutover<'_> {
                 Vec::new()
             }
         };
-        let (mut rejected, mut left_out) = (Vec::new(), Vec::new());
+        let mut rejected = Vec::new();
+        let mut left_out = Vec::new();
         for Omission { reason, kind, name, .. } in omissions {
             let name = format!("{kind} {name}");
             match reason {
@@ -225,7 +226,8 @@ impl CutoverTarget for SqlCutover<'_> {
         options: &CopyOptions,
     ) -> Result<bool, CommandError> {
         let captured = self.captured(pipeline, all, options).await?;
-        let (mut source, mut target) = (self.connect_source().await?, self.connect_target().await?);
+        let mut source = self.connect_source().await?;
+        let mut target = self.connect_target().await?;
         let gaps = counter_gaps(&mut source, &mut target, captured.scope()).await?;
         Ok(gaps.iter().any(|gap| matches!(gap, CounterGap::Behind { .. })))
     }
@@ -245,7 +247,8 @@ impl CutoverTarget for SqlCutover<'_> {
         &mut self,
         pipeline: &Pipeline,
     ) -> Result<(), CommandError> {
-        let (mut source, mut target) = (self.connect_source().await?, self.connect_target().await?);
+        let mut source = self.connect_source().await?;
+        let mut target = self.connect_target().await?;
         let unseen = super::definitions::unseen(&mut source, &mut target, Some(&pipeline.sink));
         unseen.await?.iter().for_each(|sentence| self.log.warn(sentence));
         Ok(())

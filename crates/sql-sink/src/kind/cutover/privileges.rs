@@ -15,7 +15,8 @@ impl SqlCutover<'_> {
         pipeline: &Pipeline,
     ) -> Result<Vec<String>, CommandError> {
         let mut source = self.connect_source().await?;
-        let (engine, name) = (source.engine, source.name.clone());
+        let engine = source.engine;
+        let name = source.name.clone();
         if engine == Engine::Postgres {
             return Ok(freezing_postgres(&name));
         }
@@ -44,7 +45,8 @@ impl SqlCutover<'_> {
     /// Returns the statements that let the user of a MySQL target create all kinds of object.
     pub(super) async fn mysql_grants(&mut self) -> Result<Vec<String>, CommandError> {
         let mut target = self.connect_target().await?;
-        let (database, user) = (target.engine.quoted(&target.name), grantee(&mut target).await?);
+        let database = target.engine.quoted(&target.name);
+        let user = grantee(&mut target).await?;
         let mut statements = vec![format!(
             "GRANT ALTER, REFERENCES, TRIGGER, CREATE VIEW, CREATE ROUTINE ON {database}.* TO {user};"
         )];

@@ -64,7 +64,8 @@ impl ReversalTarget for SqlCutover<'_> {
         }
         let captured = self.captured(pipeline, all, &options).await?;
         let scope = captured.scope();
-        let (mut old, mut new) = (self.connect_source().await?, self.connect_target().await?);
+        let mut old = self.connect_source().await?;
+        let mut new = self.connect_target().await?;
         let back = old.target_names(&new, None).await?;
         let is_renamed = |name: &TableName| {
             let copy = scope.names.of(name);

@@ -127,7 +127,9 @@ impl SqlCutover<'_> {
         scope: Scope<'_>,
     ) -> Result<(), CommandError> {
         let Sessions { source, target, writer } = sessions;
-        let (mut count, mut source_grants, mut target_grants) = (0, Vec::new(), Vec::new());
+        let mut count = 0;
+        let mut source_grants = Vec::new();
+        let mut target_grants = Vec::new();
         let reading =
             if source.engine == Engine::Postgres { "SELECT ON SEQUENCE" } else { "SELECT ON" };
         let writing = match target.engine {
@@ -216,7 +218,8 @@ impl SqlCutover<'_> {
         keys: &[ForeignKey],
         is_live: bool,
     ) -> Result<(), CommandError> {
-        let (mut names, mut queries) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut queries = Vec::new();
         for key in keys {
             if target.rows(&format!("{} LIMIT 1", key.violations)).await?.is_empty() {
                 continue;
@@ -252,7 +255,8 @@ impl SqlCutover<'_> {
         writer: &mut WritableSession,
         copies: &[TableName],
     ) -> Result<(), CommandError> {
-        let (engine, mut skipped) = (self.target.engine, Vec::new());
+        let engine = self.target.engine;
+        let mut skipped = Vec::new();
         for table in copies {
             let name = table.quoted(engine);
             let sql = match engine {

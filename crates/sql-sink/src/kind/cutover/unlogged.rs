@@ -159,8 +159,8 @@ impl Table {
         let list = |part: &dyn Fn(&Column) -> String| {
             self.columns.iter().map(part).collect::<Vec<_>>().join(", ")
         };
-        let (selection, from) =
-            (list(&|it| it.selection(engine)), self.name.quoted(Engine::Postgres));
+        let selection = list(&|it| it.selection(engine));
+        let from = self.name.quoted(Engine::Postgres);
         reader.rows(&format!("DECLARE unlogged NO SCROLL CURSOR WITH HOLD FOR SELECT {selection} FROM ONLY {from}")).await?;
         let start = format!(
             "{prefix}INSERT INTO {} ({}) {}VALUES ",
@@ -232,7 +232,8 @@ async fn columns(
          SELECT nspname || '.' || relname, relkind = 'p' OR id = {id} FROM up JOIN pg_class c ON c.oid = id
          JOIN pg_namespace n ON n.oid = relnamespace"
     );
-    let (mut names, mut related) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut related = Vec::new();
     for [name, is_own] in source.rows(&parents).await?.into_iter().flat_map(<[String; 2]>::try_from)
     {
         if is_own == "t" { &mut names } else { &mut related }.push(name);
@@ -242,7 +243,8 @@ async fn columns(
          LEFT JOIN pg_constraint ON conrelid = attrelid AND contype = 'p'
          WHERE attrelid = {id} AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum"
     );
-    let (mut columns, mut has_whole_key) = (Vec::new(), true);
+    let mut columns = Vec::new();
+    let mut has_whole_key = true;
     for [name, declared, key] in
         source.rows(&sql).await?.into_iter().flat_map(<[String; 3]>::try_from)
     {
@@ -293,7 +295,8 @@ impl SqlCutover<'_> {
             hides_columns |= !rules_of(connector, &first.name)?.is_empty();
             hides_tables |= EXCLUSIONS.iter().any(|key| !connector.setting(key).is_empty());
         }
-        let (mut source, mut target) = (self.connect_source().await?, self.connect_target().await?);
+        let mut source = self.connect_source().await?;
+        let mut target = self.connect_target().await?;
         let proven =
             unlogged_names::unchanged(&mut source, &mut target, &pipeline.sink.name).await?;
         let doubts: Vec<_> = tables
@@ -431,9 +434,10 @@ impl SqlCutover<'_> {
         for Table { name, .. } in &tables {
             marker.unlogged_tables.insert(name.to_string(), row_versions(&mut source, name).await?);
         }
-        let (engine, mut writer) =
-            (self.target.engine, self.target.connect_writable(self.timeout).await?);
-        let (mut prefix, mut collation) = ("", "");
+        let engine = self.target.engine;
+        let mut writer = self.target.connect_writable(self.timeout).await?;
+        let mut prefix = "";
+        let mut collation = "";
         if engine == Engine::MySql {
             writer.rows("SET sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO', foreign_key_checks = 0").await?;
             let is_mariadb =

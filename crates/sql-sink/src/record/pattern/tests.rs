@@ -34,9 +34,11 @@ fn decode_last(records: &[LogRecord]) -> Option<String> {
 }
 
 fn decode_with(decoder: &mut Decoder, records: &[LogRecord]) -> Option<String> {
-    let (settings, mut last) = (settings(&[]), None);
+    let settings = settings(&[]);
+    let mut last = None;
     for record in records {
-        let (hw, record) = (hw_header(&record.headers), SinkRecord::raw(record.clone()));
+        let hw = hw_header(&record.headers);
+        let record = SinkRecord::raw(record.clone());
         last = decoder.decode((&settings, &Log), &record, hw.as_ref()).now_or_never().unwrap().ok();
     }
     let (is_trail, change) = last.and_then(|last| Some((last.is_trail, last.change?)))?;

@@ -72,7 +72,8 @@ pub(in crate::schema) fn decoded<T: DeserializeOwned>(rows: &[String]) -> Result
 }
 
 fn columns() -> String {
-    let (collation, labels) = (collate("attcollation", "t.typcollation"), labels("base.type"));
+    let collation = collate("attcollation", "t.typcollation");
+    let labels = labels("base.type");
     format!(
         "SELECT attname AS name, format_type(atttypid, atttypmod) AS declared, {collation} AS collation,
             t.typnamespace <> 'pg_catalog'::regnamespace AS is_custom, base.built_in AS base, {labels} AS labels,
@@ -98,8 +99,10 @@ fn columns() -> String {
 
 fn objects() -> String {
     let indexed = column_names("c.oid", "(indkey::int2[])[0:indnkeyatts - 1]");
-    let (own, parent) = (column_names("c.oid", "conkey"), column_names("confrelid", "confkey"));
-    let (on_delete, on_update) = (action("DELETE", "confdeltype"), action("UPDATE", "confupdtype"));
+    let own = column_names("c.oid", "conkey");
+    let parent = column_names("confrelid", "confkey");
+    let on_delete = action("DELETE", "confdeltype");
+    let on_update = action("UPDATE", "confupdtype");
     format!(
         "SELECT CASE WHEN indisunique THEN 'unique' ELSE 'index' END AS kind, i.relname AS name, false AS is_constraint,
             substr(whole, strpos(whole, before || 'USING ') + length(before)) AS definition,
@@ -125,7 +128,9 @@ pub(super) async fn tables(
     names: &BTreeSet<TableName>,
 ) -> Result<Vec<Table>> {
     let names = reader.literal(&serde_json::to_string(names).unwrap_or_default());
-    let (columns, objects, key) = (columns(), objects(), column_names("c.oid", "pk.conkey"));
+    let columns = columns();
+    let objects = objects();
+    let key = column_names("c.oid", "pk.conkey");
     let query = format!(
         "SELECT json_build_object('schema', n.nspname, 'table', c.relname) AS name, {key} AS key, pk.conname AS key_name,
             c.relkind = 'r' AND NOT c.relispartition AND c.relreplident <> 'i' AND NOT pk.condeferrable AS is_simple,
@@ -150,8 +155,8 @@ pub(super) async fn tables(
 pub(super) async fn prerequisites(reader: &mut Reader<'_>) -> Result<Vec<Prerequisite>> {
     let [types, functions, collations, sequences] =
         ["pg_type", "pg_proc", "pg_collation", "pg_class"].map(is_standalone);
-    let (own_collation, field_collation) =
-        (collate("o.typcollation", "100"), collate("attcollation", "100"));
+    let own_collation = collate("o.typcollation", "100");
+    let field_collation = collate("attcollation", "100");
     let labels = labels("o.oid");
     let query = format!(
         "SELECT 'schema' AS kind, ''::name AS schema, nspname AS name, '' AS arguments, NULL::json AS references,

@@ -21,7 +21,8 @@ fn binding(name: &str, is_linked: bool, unique_count: usize) -> Binding {
         has_default: false,
         number: 0,
     };
-    let (columns, keys) = (vec![column("id"), column("n")], vec![vec!["id".to_owned()]]);
+    let columns = vec![column("id"), column("n")];
+    let keys = vec![vec!["id".to_owned()]];
     let table = Table {
         name: shape.table.clone(),
         columns,

@@ -128,8 +128,10 @@ type Drawn = (usize, u8, [u8; 3], u8);
 fn action((table, kind, [key, other, code], long): Drawn) -> Action {
     // `steps` reorders the rows of `plain`, because `Binding::fit` rejects such an integer.
     let spelled = if long == 14 && table > 0 { format!("0{key}") } else { key.to_string() };
-    let (code, long) = (code.to_string(), long.to_string());
-    let (whole, partial) = (row([&spelled, &code, &long]), row([&spelled, &code, ""]));
+    let code = code.to_string();
+    let long = long.to_string();
+    let whole = row([&spelled, &code, &long]);
+    let partial = row([&spelled, &code, ""]);
     let before = Some(row([&other.to_string(), "", ""]));
     match kind {
         0 | 1 => Action::Delete(row([&spelled, "", ""])),

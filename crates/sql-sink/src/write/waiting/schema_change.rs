@@ -28,7 +28,8 @@ impl Applier {
         let Some(waiting) = self.waiting.as_ref().filter(|all| all.has_rows()) else {
             return Ok(released);
         };
-        let (ids, mut tables) = (Vec::from_iter(waiting.rows.keys().cloned()), HashMap::new());
+        let ids = Vec::from_iter(waiting.rows.keys().cloned());
+        let mut tables = HashMap::new();
         if self.settings.engine() == Engine::Postgres {
             self.target.execute("SET CONSTRAINTS ALL IMMEDIATE").await?;
         }
@@ -83,7 +84,8 @@ impl Applier {
             let migration = self.row_migration(shape, old, &new).await?;
             let Some(waiting) = &mut self.waiting else { break };
             if let Some(migration) = migration {
-                let (engine, connector) = (self.settings.engine(), &self.settings.connector);
+                let engine = self.settings.engine();
+                let connector = &self.settings.connector;
                 waiting.migrate(
                     &new,
                     &migration,
@@ -116,7 +118,8 @@ impl Applier {
             return Ok(None);
         };
         let Some(table) = self.target.describe(&new.table).await? else { return Ok(None) };
-        let (settings, collation) = (&*self.settings, self.target.collation());
+        let settings = &*self.settings;
+        let collation = self.target.collation();
         let planner = Planner { settings, collation, shape, identity, table: &table, is_ddl: true };
         for (at, wanted) in new.place(shape, false).columns.iter().enumerate() {
             let default = wanted.id.as_ref().and_then(|id| identity.defaults.get(id));

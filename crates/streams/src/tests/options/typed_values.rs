@@ -12,7 +12,8 @@ async fn masks_and_truncation_take_precedence_over_typed_values() {
         (json!([{"column": "total"}]), None, json!("****")),
         (json!(null), Some(2), json!("[1")),
     ] {
-        let (log, mut table) = (log(), orders(1));
+        let log = log();
+        let mut table = orders(1);
         table.columns[1].source_type = "jsonb".to_owned();
         describe(&log, &table);
         log.append(TRAIL, record(&hw(1, 0), &envelope(r#""op":"c","after":{"total":"[1, 2]"}"#)));

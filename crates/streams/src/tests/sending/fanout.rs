@@ -32,7 +32,8 @@ async fn tail_record_is_fetched_once_for_all_connections() {
 async fn stalled_client_blocks_nobody_and_misses_nothing() {
     let log = rows(0);
     let server = Server::with_stream(&log, json!({"bufferSize": 131_072})).await;
-    let (mut asleep, mut awake) = (server.connect("orders").await, server.connect("orders").await);
+    let mut asleep = server.connect("orders").await;
+    let mut awake = server.connect("orders").await;
     for id in 1..=200 {
         log.append(TRAIL, large(id, 100_000));
         assert_eq!(awake.ids(1).await, [id]);

@@ -64,7 +64,8 @@ async fn session(log: Arc<MemoryLog>) -> Session {
 /// milliseconds and the number of records.
 async fn sent(log: &Arc<MemoryLog>) -> Vec<(u128, usize)> {
     let session = session(log.clone()).await;
-    let ((server, client), began) = (tokio::io::duplex(1 << 20), Instant::now());
+    let (server, client) = tokio::io::duplex(1 << 20);
+    let began = Instant::now();
     tokio::spawn(async move { SendLoop::new(&session, &FrameWriter::new(server)).run().await });
     let messages =
         WebSocketStream::from_raw_socket(client, Role::Client, None).await.map(|message| {

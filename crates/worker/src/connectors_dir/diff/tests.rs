@@ -12,7 +12,8 @@ fn properties(name: &str, version: u8) -> Properties {
 }
 
 fn wants(name: &str, version: u8) -> FileState {
-    let (properties, target) = (properties(name, version), TargetState::Started);
+    let properties = properties(name, version);
+    let target = TargetState::Started;
     FileState::Read(Ok(Declaration {
         ambiguities: Vec::new(),
         name: name.to_owned(),

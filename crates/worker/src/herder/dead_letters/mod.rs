@@ -187,7 +187,8 @@ impl Herder {
 
 /// Reads the letters with these ids, or the first of them if they are large.
 async fn selected(queue: &Queue<'_>, ids: &BTreeSet<LetterId>) -> Result<Vec<Letter>, Refusal> {
-    let (mut letters, mut bytes) = (Vec::new(), 0);
+    let mut letters = Vec::new();
+    let mut bytes = 0;
     let mut take = |mut letter: Letter| {
         let id = letter.id;
         if ids.contains(&id) {

@@ -26,7 +26,8 @@ pub(super) async fn all(
 ) -> Result<Outcomes, Refusal> {
     let swept_tables = &mut queue.resolved.swept_tables;
     let spans: Spans = letters.iter().map(|letter| (letter.id, letter.span_start)).collect();
-    let (mut outcomes, mut topics) = (Outcomes::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut outcomes = Outcomes::new();
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
     for letter in letters {
         topics
             .entry(letter.cause.as_ref().map(|cause| &cause.origin.topic))

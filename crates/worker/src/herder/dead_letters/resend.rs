@@ -22,7 +22,8 @@ pub(super) async fn all(
     mut resender: Box<dyn Resender>,
     letters: &[Letter],
 ) -> Outcomes {
-    let (began, mut outcomes) = (Instant::now(), Outcomes::new());
+    let began = Instant::now();
+    let mut outcomes = Outcomes::new();
     for letter in letters {
         let outcome = match letter.original() {
             None => LetterOutcome::Failed(NO_ORIGIN.to_owned()),

@@ -98,7 +98,8 @@ impl Describer {
             let verb = if direction == Direction::Reset { "Reset" } else { "Move" };
             return format!("{verb} {} offsets{way}", changes.len());
         };
-        let (from, to) = (self.place(before.as_ref()), self.place(after.as_ref()));
+        let from = self.place(before.as_ref());
+        let to = self.place(after.as_ref());
         match direction {
             Direction::Reset if before.is_none() => "Start over".to_owned(),
             Direction::Reset => format!("Start over instead of resuming from {from}"),

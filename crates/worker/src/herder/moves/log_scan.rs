@@ -102,12 +102,14 @@ impl<'a> LogScan<'a> {
     ) -> Result<RecordCount, KafkaError> {
         let Range { start, mut end } = self.extent(at).await?;
         while end > start.max(floor) {
-            let (from, mut window) = (start.max(floor).max(end - WINDOW), Vec::new());
+            let from = start.max(floor).max(end - WINDOW);
+            let mut window = Vec::new();
             let mut take = |record: &ReadRecord| {
                 let Some(hw) = record.header(HW_HEADER).and_then(|it| Hw::decode(it).ok()) else {
                     return;
                 };
-                let (headers, value) = (&record.headers[..], record.value.as_deref());
+                let headers = &record.headers[..];
+                let value = record.value.as_deref();
                 let fate = filter(DeliveredRecord { hw: &hw, headers, value });
                 window.push((hw, fate, record.timestamp));
             };
@@ -227,11 +229,13 @@ impl Tally {
     /// Counts a record unless it duplicates one that was already counted. Returns false once more
     /// than `MAX_RUNS` ranges are tracked.
     fn add(&mut self, hw: Hw, fate: Redelivery) -> bool {
-        let (generation, key) = (hw.generation, self.transactions.hasher().hash_one(&hw.position));
-        let (runs, id) = (self.runs.entry(hw.lane).or_default(), (hw.position, hw.index, hw.part));
+        let generation = hw.generation;
+        let key = self.transactions.hasher().hash_one(&hw.position);
+        let runs = self.runs.entry(hw.lane).or_default();
+        let id = (hw.position, hw.index, hw.part);
         let covering = || runs.iter().filter(|(_, low, high)| *low <= id && id <= *high);
-        let (is_seen, is_own) =
-            (covering().next().is_some(), covering().any(|it| it.0 == generation));
+        let is_seen = covering().next().is_some();
+        let is_own = covering().any(|it| it.0 == generation);
         match runs.last_mut() {
             Some((own, low, _)) if *own == generation && id < *low => *low = id,
             _ => runs.push((generation, id.clone(), id)),

@@ -159,7 +159,8 @@ impl Herder {
     }
 
     async fn propose(&self, name: &str, request: &MoveRequest) -> Result<Proposal, Refusal> {
-        let (properties, target) = (self.properties(name)?, Target::parse(&request.to)?);
+        let properties = self.properties(name)?;
+        let target = Target::parse(&request.to)?;
         let plan = self.plan(name).map_err(Refusal::Invalid)?;
         let history = self.shared.offsets.moves(name).await.map_err(Refusal::Unread)?;
         let mut consequences = match plan.sink() {

@@ -71,7 +71,9 @@ pub(super) fn digest(value: impl Hash) -> String {
 }
 
 fn total(counts: &[RecordCount]) -> RecordCount {
-    let (mut sum, mut is_known, mut sentences) = (0, true, Vec::new());
+    let mut sum = 0;
+    let mut is_known = true;
+    let mut sentences = Vec::new();
     for count in counts {
         match count {
             RecordCount::Exact(records) => sum += records,

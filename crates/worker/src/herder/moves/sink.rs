@@ -21,7 +21,8 @@ impl Herder {
         (request, target): (&MoveRequest, &Target),
         history: &[Move],
     ) -> Result<Consequences, Refusal> {
-        let (cluster, consumer) = (&self.shared.cluster, &pipeline.sink.consumer);
+        let cluster = &self.shared.cluster;
+        let consumer = &pipeline.sink.consumer;
         let committed = self.sink_offsets(pipeline).await?;
         let mut topics = cluster.admin.topics().await.map_err(Refusal::Unread)?;
         topics.retain(|topic| match &consumer.subscription {
@@ -37,7 +38,8 @@ impl Herder {
         let places: Vec<_> = places.collect();
         let partitions: Vec<_> = places.iter().map(|at| stored(at, 0).partition).collect();
         super::check_selection(&pipeline.name, &partitions, request, target)?;
-        let (scan, mut all) = (LogScan::new(&cluster.reader), Consequences::new());
+        let scan = LogScan::new(&cluster.reader);
+        let mut all = Consequences::new();
         for (at, partition) in places.iter().zip(partitions).filter(|it| request.selects(&it.1)) {
             let own = committed.iter().find(|it| it.partition == partition);
             let before = own.and_then(|it| it.offset.clone());

@@ -40,7 +40,8 @@ impl Herder {
         let partitions: Vec<_> = readers.iter().map(|it| it.partition.clone()).collect();
         super::check_selection(&plan.name, &partitions, request, target)?;
         readers.retain(|it| request.selects(&it.partition));
-        let (stored, mut all) = (self.offsets(&plan.name).await?, Consequences::new());
+        let stored = self.offsets(&plan.name).await?;
+        let mut all = Consequences::new();
         for reader in readers {
             let partition = reader.partition.clone();
             let own = stored.iter().find(|it| it.partition == partition);
@@ -71,7 +72,8 @@ impl Herder {
         all: &mut Consequences,
     ) -> Result<(), Refusal> {
         let pipeline = planned.fresh(&self.config).await.map_err(Refusal::Connector)?;
-        let (limit, current) = (self.config.source_timeout, change.before.as_ref());
+        let limit = self.config.source_timeout;
+        let current = change.before.as_ref();
         let asked = pipeline.connector.plan_move(&pipeline.config, current, target);
         let answer = tokio::time::timeout(limit, pipeline.redacted(asked)).await;
         let answer = answer.unwrap_or_else(|_| Err(silent("a request to plan a move", limit)));
@@ -120,8 +122,10 @@ impl Herder {
         written: &Written,
         all: &mut Consequences,
     ) -> Result<(), KafkaError> {
-        let (cluster, used) = (&self.shared.cluster, self.shared.active_topics.of(&pipeline.name));
-        let (scan, mut truncated) = (LogScan::new(&cluster.reader), 0);
+        let cluster = &self.shared.cluster;
+        let used = self.shared.active_topics.of(&pipeline.name);
+        let scan = LogScan::new(&cluster.reader);
+        let mut truncated = 0;
         let mut topics = cluster.admin.topics().await?;
         topics.retain(|it| holds_changes(pipeline, &it.name, used.contains(&it.name)));
         for topic in topics {

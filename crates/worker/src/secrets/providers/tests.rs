@@ -82,7 +82,8 @@ fn forbidden_or_missing_secret_is_rejected_without_leaking() {
     fs::write(at("large"), vec![b'a'; usize::try_from(MAX_FILE).unwrap() + 1]).unwrap();
     fs::write(at("odd"), format!("a=1\nb={SECRET}\\uzz\n")).unwrap();
     fs::write(at("db.properties"), format!("password={SECRET}\n")).unwrap();
-    let (dir, outside) = (dir.path().display(), outside.path().display());
+    let dir = dir.path().display();
+    let outside = outside.path().display();
     for (value, why) in [
         ("${env:HOME}".to_owned(), "the server setting the.names does not list HOME"),
         ("${env:NONE}".to_owned(), "variable is not set"),

@@ -35,7 +35,8 @@ impl RunningSink {
                 *ends = measure(&shared.cluster, &topic).await?;
             }
         }
-        let (sink, group) = (&self.context.connector, &self.group);
+        let sink = &self.context.connector;
+        let group = &self.group;
         let mut stored = shared.offsets.topic_ends(sink, group).await?;
         let mut records = Vec::new();
         for (topic, ends) in present {

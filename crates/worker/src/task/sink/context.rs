@@ -102,7 +102,8 @@ impl WorkerSinkContext {
         }
         self.meter.skipped.one();
         self.tracker().dead_letter_sent(&record.from, record.offset);
-        let (connector, task) = (self.connector.as_str(), self.task);
+        let connector = self.connector.as_str();
+        let task = self.task;
         let cause = Cause { connector, task, stage, class, error };
         let sent = dead_letters.send(record, &cause).await;
         self.letter(&sent);
@@ -129,7 +130,8 @@ impl WorkerSinkContext {
         if !self.tolerance.logs {
             return;
         }
-        let (stage, task) = (stage.name(), self.task);
+        let stage = stage.name();
+        let task = self.task;
         if self.tolerance.logs_records {
             let LogRecord { from, offset, timestamp, .. } = record;
             tracing::error!(%error, stage, task, %from, offset, timestamp, "a record was skipped");

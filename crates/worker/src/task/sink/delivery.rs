@@ -52,8 +52,9 @@ impl RunningSink {
             && let Some(table) = event.qualified_table().map(str::to_owned)
             && let Some(herder) = self.context.herder.get().and_then(Weak::upgrade)
         {
-            let (sink, topic, offset) =
-                (self.context.connector.clone(), Arc::clone(&from.topic), *offset);
+            let sink = self.context.connector.clone();
+            let topic = Arc::clone(&from.topic);
+            let offset = *offset;
             tokio::spawn(
                 async move { herder.replace_default(&sink, &topic, offset, &table).await },
             );
@@ -206,11 +207,13 @@ impl RunningSink {
         if count == 0 {
             return;
         }
-        let (mut tracker, now) = (self.context.tracker(), jiff::Timestamp::now().as_millisecond());
+        let mut tracker = self.context.tracker();
+        let now = jiff::Timestamp::now().as_millisecond();
         for (number, record) in (1..=count).zip(self.batch.records()) {
             let LogRecord { from, offset, timestamp, .. } = &record.original;
             tracker.accept(from, *offset);
-            let (bytes, batches) = (size_of(&record.original), usize::from(number == count));
+            let bytes = size_of(&record.original);
+            let batches = usize::from(number == count);
             let span = Span {
                 last_offset: *offset,
                 timestamp: waiting_since(*timestamp, now),

@@ -66,7 +66,8 @@ pub(crate) async fn restore(
 }
 
 async fn commit_copies(shared: &Shared, pipeline: &SinkPipeline) -> Result<(), KafkaError> {
-    let (sink, group) = (&pipeline.name, pipeline.sink.consumer.group.as_str());
+    let sink = &pipeline.name;
+    let group = pipeline.sink.consumer.group.as_str();
     // An open transaction may have hidden an operator's reset.
     let mut copies = shared.offsets.offset_copies(sink).await?;
     // The offsets of a topic that is no longer read also expire in a group with members.

@@ -84,7 +84,8 @@ fn is_measuring(meter: &TaskMetrics) -> bool {
 }
 
 async fn backlog(pipeline: &SinkPipeline, cluster: &Cluster) -> Result<Backlog, KafkaError> {
-    let (consumer, reader) = (&pipeline.sink.consumer, &cluster.reader);
+    let consumer = &pipeline.sink.consumer;
+    let reader = &cluster.reader;
     let committed = cluster.admin.group_offsets(&consumer.group).await?;
     let mut backlog = Backlog { committed: committed.values().sum(), ..Backlog::default() };
     for at in pipeline.partitions(&cluster.admin).await? {

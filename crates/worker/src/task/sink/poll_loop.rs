@@ -388,7 +388,8 @@ impl RunningSink {
         }
         self.reported = Instant::now();
         self.measure();
-        let (activity, mut facts) = (self.activity(), self.task.facts());
+        let activity = self.activity();
+        let mut facts = self.task.facts();
         self.store_shortfall(&facts).await?;
         self.shortfall.complete(&mut facts);
         self.starts.add_facts(&mut facts);

@@ -101,7 +101,8 @@ impl RunningSink {
         let Some(unread) = self.consumer.lag() else { return };
         // A sink that waits for its snapshots has not caught up, even on an empty trail.
         let unread = unread.max(self.starts.is_waiting().into());
-        let (meter, now) = (&self.context.meter, Timestamp::now().as_millisecond());
+        let meter = &self.context.meter;
+        let now = Timestamp::now().as_millisecond();
         let waiting = self.batch.waiting().count() + self.unconfirmed.len();
         meter.measured.set(Some(now));
         meter.lag_records.set(Some(unread.saturating_add(waiting as i64)));

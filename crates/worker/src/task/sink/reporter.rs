@@ -17,9 +17,11 @@ pub(crate) struct Reporter {
 
 impl Reporter {
     pub(crate) fn new(cluster: &Cluster, settings: &TaskSettings) -> Self {
-        let (admin, own) = (cluster.admin.clone(), cluster.own_topics.clone());
+        let admin = cluster.admin.clone();
+        let own = cluster.own_topics.clone();
         let topics = TaskTopics::fixed([]).with_tables(admin, settings.creation.clone(), own);
-        let (cluster, sending) = (cluster.clone(), settings.sending);
+        let cluster = cluster.clone();
+        let sending = settings.sending;
         Self { journal: Journal::new(move || cluster.writer(sending, None)), topics: topics.into() }
     }
 

@@ -67,7 +67,8 @@ impl RunningSink {
         let KeptShortfall { current, is_unstored } = &mut self.shortfall;
         *is_unstored |= current.add_facts(facts);
         if let Some(shared) = self.starts.shared.as_ref().filter(|_| *is_unstored) {
-            let (connector, task) = (&self.context.connector, self.context.task);
+            let connector = &self.context.connector;
+            let task = self.context.task;
             let record = shared.offsets.shortfall_record(connector, task, current);
             Box::pin(shared.journal.write(vec![record])).await.map_err(|it| log_error(&it))?;
             *is_unstored = false;

@@ -253,7 +253,8 @@ impl StartSearch {
 
     /// Returns the topic's id if the partition can be a trail.
     async fn trail_id(&self) -> Result<Option<String>, KafkaError> {
-        let (admin, topic) = (&self.shared.cluster.admin, &self.partition.topic);
+        let admin = &self.shared.cluster.admin;
+        let topic = &self.partition.topic;
         if self.partition.partition != 0
             || admin.describe_topic(&schema_topic(topic)).await?.is_none()
         {
@@ -312,8 +313,9 @@ impl StartSearch {
     fn run_fill(self, start: SinkStart, state: SharedFill) -> PartitionStart {
         self.meter.is_filling.store(true, Ordering::Release);
         self.shared.fills.lock().insert(self.fill_key(), Arc::clone(&state));
-        let (mut driver, fill, is_incomplete) =
-            (JoinSet::new(), Arc::clone(&state), start.is_incomplete);
+        let mut driver = JoinSet::new();
+        let fill = Arc::clone(&state);
+        let is_incomplete = start.is_incomplete;
         driver.spawn(async move {
             self.baselines()?.complete_fill(&self.partition.topic, &fill).await?;
             let until = fill.lock().until();

@@ -166,7 +166,8 @@ impl RunningSink {
         // A commit of the consumer's own offset would make the sink look started after a crash.
         self.context.tracker().close(std::slice::from_ref(partition));
         let (sender, activity) = watch::channel(format!("Finding where to start in {partition}"));
-        let (group, mut search) = (self.group.clone(), JoinSet::new());
+        let group = self.group.clone();
+        let mut search = JoinSet::new();
         let work = StartSearch {
             shared,
             meter: Arc::clone(&self.context.meter),
@@ -285,7 +286,8 @@ impl RunningSink {
         let Some(shared) = self.starts.shared.clone().filter(|_| differs && is_copy) else {
             return Ok(());
         };
-        let (group, topic) = (self.group.clone(), &*partition.topic);
+        let group = self.group.clone();
+        let topic = &*partition.topic;
         let described = shared.cluster.admin.describe_topic(topic).await;
         let Some(described) = described.map_err(|error| log_error(&error))? else { return Ok(()) };
         let stored = shared.offsets.sink_start(&group, topic).await;

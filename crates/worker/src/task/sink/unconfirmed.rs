@@ -82,7 +82,8 @@ impl Unconfirmed {
     /// Removes the records that `progress` reports as confirmed by the target system, and returns
     /// their count and size.
     pub(super) fn confirm(&mut self, progress: &SinkProgress, now: i64) -> Amount {
-        let (before, mut amount) = (self.len(), Amount::default());
+        let before = self.len();
+        let mut amount = Amount::default();
         for (name, offset) in &progress.confirmed {
             let partition = self.partitions.entry(name.clone()).or_default();
             if *offset > partition.confirmed {

@@ -113,7 +113,8 @@ impl SourceConverter {
         if !self.tolerance.logs {
             return;
         }
-        let (stage, task) = (stage.name(), self.task);
+        let stage = stage.name();
+        let task = self.task;
         if self.tolerance.logs_records {
             tracing::error!(%error, stage, class, task, topic, "a record was skipped");
         } else {

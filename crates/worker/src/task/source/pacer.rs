@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn a_chunk_waits_for_earlier_records_but_not_for_a_stalled_sink() {
-        let (mut pacer, start) = (Pacer::default(), Instant::now());
+        let mut pacer = Pacer::default();
+        let start = Instant::now();
         for (seconds, end, position, must_wait) in [
             (0, 10_000, 0, false),
             (1, 20_000, 0, true),

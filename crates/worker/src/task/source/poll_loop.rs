@@ -82,7 +82,8 @@ impl Running {
     /// Returns the named values that the source reports for the task's status. Adds the number of
     /// skipped rows if there are any.
     pub(crate) fn facts(&self) -> Vec<Fact> {
-        let (mut facts, skipped) = (self.task.facts(), self.meter.skipped.total());
+        let mut facts = self.task.facts();
+        let skipped = self.meter.skipped.total();
         let name = shell_word(&self.name);
         facts.iter_mut().for_each(|(_, text)| *text = text.replace(CONNECTOR_NAME, &name));
         facts.extend((skipped > 0).then(|| (SKIPPED_ROWS, skipped.to_string())));
@@ -230,14 +231,16 @@ impl Running {
         mut writer: LockedWriter,
     ) -> Result<Option<LockedWriter>, ConnectorError> {
         let Some(values) = record.values.take() else { return Ok(Some(writer)) };
-        let (RecordValues { key, value, headers }, boundary) = (*values, record.boundary);
+        let RecordValues { key, value, headers } = *values;
+        let boundary = record.boundary;
         // A tombstone must not name a table that the topic's rows do not name.
         if value.value.is_null() && !self.values()?.conversion.chain.keeps_envelopes() {
             record.headers.retain(|(name, _)| *name != SOURCE_HEADER);
         }
         let (own, hw, position) = writer.headers.prepare(record);
         let timestamp = hw.as_ref().and_then(|hw| hw.commit_time_us).map(|it| it.div_euclid(1_000));
-        let (topic, partition) = (own.topic, own.partition);
+        let topic = own.topic;
+        let partition = own.partition;
         let record = Record { topic, partition, key, value, timestamp, headers, offset: None };
         let converted = self.converted_row(record, hw.as_ref(), &position, writer).await?;
         let Some((outgoing, mut writer)) = converted else { return Ok(None) };
@@ -395,7 +398,8 @@ impl Running {
     pub(super) async fn report(&mut self) {
         let Unreported { acknowledged, .. } = std::mem::take(&mut self.unreported);
         self.unreported.last = Some(Instant::now());
-        let (activity, facts) = (self.activity(), self.facts());
+        let activity = self.activity();
+        let facts = self.facts();
         let hold = self.task.hold().map(|hold| hold.of(&self.name));
         let stale_tables = self.task.stale_tables();
         if self.is_only_reader {

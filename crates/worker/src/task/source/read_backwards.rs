@@ -31,7 +31,8 @@ pub(crate) async fn read_backwards(
 ) -> Result<(), ConnectorError> {
     let partition = Partition { reader, topic, partition };
     let start = partition.edge(OffsetSpec::Earliest).await?;
-    let (mut end, mut width) = (partition.edge(OffsetSpec::Latest).await?, FIRST_WINDOW);
+    let mut end = partition.edge(OffsetSpec::Latest).await?;
+    let mut width = FIRST_WINDOW;
     while start < end {
         let from = start.max(end.saturating_sub(width));
         let fetches = partition.window(from..end).await?;
@@ -66,7 +67,8 @@ impl Partition<'_> {
     /// Fetches the records in `range`, and returns one list for each non-empty fetch, oldest first.
     /// Keeps only the newest [`HELD_FETCHES`] lists.
     async fn window(&self, range: Range<i64>) -> Result<VecDeque<Vec<ReadRecord>>, ConnectorError> {
-        let (mut fetches, mut offset) = (VecDeque::new(), range.start);
+        let mut fetches = VecDeque::new();
+        let mut offset = range.start;
         while offset < range.end {
             let fetched = self.reader.fetch(self.topic, self.partition, offset, FETCH_BYTES).await;
             let mut fetched = match fetched {

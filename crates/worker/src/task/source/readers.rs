@@ -95,7 +95,8 @@ impl Readers {
 /// Merges the statuses of a task's readers into the task's status. Joins their activity sentences,
 /// and the values of facts with the same name. The merged status has no source position.
 fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
-    let (mut sentences, mut facts) = (Vec::new(), Vec::<Fact>::new());
+    let mut sentences = Vec::new();
+    let mut facts = Vec::<Fact>::new();
     task.stale_tables.clear();
     for reader in readers {
         let reader = reader.borrow();

@@ -230,7 +230,8 @@ async fn start(
         task.stop().await;
         return Err(error);
     }
-    let (name, tolerance) = (pipeline.name.clone(), pipeline.settings.tolerance);
+    let name = pipeline.name.clone();
+    let tolerance = pipeline.settings.tolerance;
     let values = pipeline.conversion.as_ref().map(|conversion| SourceConverter {
         conversion: Arc::clone(conversion),
         // Rows of a database are skipped by the row skipper, which also writes dead letters.

@@ -69,7 +69,8 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(60);
 
     fn open(boundary: Boundary) -> (Boundaries, Instant) {
-        let (mut boundaries, now) = (Boundaries::new(boundary, TIMEOUT), Instant::now());
+        let mut boundaries = Boundaries::new(boundary, TIMEOUT);
+        let now = Instant::now();
         boundaries.sends(now);
         (boundaries, now)
     }

@@ -154,7 +154,8 @@ impl World {
 
     fn heartbeat(&mut self, index: usize) {
         let client = &mut self.clients[index];
-        let (generation, now) = (client.generation, self.stage.now);
+        let generation = client.generation;
+        let now = self.stage.now;
         let instance_id = client.instance_id.as_deref();
         match self.stage.group.heartbeat(generation, &client.member_id, instance_id, now) {
             ErrorCode::NONE => {}

@@ -65,7 +65,8 @@ impl Auditor {
         let Some(caller) = Caller::server(&self.operations) else { return };
         loop {
             if let Err(error) = Box::pin(self.tick(&caller)).await {
-                let (sink, error) = (&self.sink, error.what);
+                let sink = &self.sink;
+                let error = error.what;
                 tracing::warn!(sink, error, "an audit's state could not be stored");
             }
             tokio::time::sleep(TICK).await;
@@ -80,7 +81,8 @@ impl Auditor {
             return Ok(());
         }
         self.refresh(source.as_deref(), settings);
-        let (cluster, sink) = (Arc::clone(&self.cluster), self.sink.clone());
+        let cluster = Arc::clone(&self.cluster);
+        let sink = self.sink.clone();
         let view =
             SinkView::new(LocalApi { caller, operator: &() }, &cluster, source.as_deref(), &sink);
         // A step can wait for long, so changed settings void the stored result before it begins.
@@ -159,7 +161,8 @@ impl Auditor {
         }
         self.is_changed = false;
         if overview.different > before.map_or(0, |before| before.different) {
-            let (sink, tables) = (view.sink, overview.different);
+            let sink = view.sink;
+            let tables = overview.different;
             tracing::warn!(
                 sink,
                 tables,

@@ -54,7 +54,8 @@ impl Audits {
     ) -> std::io::Result<Self> {
         let (stop, stopping) = oneshot::channel();
         let (ending, ended) = oneshot::channel();
-        let (runtime, log) = (Handle::current(), log.clone());
+        let runtime = Handle::current();
+        let log = log.clone();
         // The futures of an operation cannot move between threads.
         let thread = std::thread::Builder::new().name("audit".to_owned()).stack_size(STACK_BYTES);
         thread.spawn(move || {
@@ -81,7 +82,8 @@ impl Audits {
 }
 
 async fn supervise(operations: Arc<Operations>, log: &Bootstrap) {
-    let (worker, cluster) = (&operations.worker, Arc::new(Cluster::new(log)));
+    let worker = &operations.worker;
+    let cluster = Arc::new(Cluster::new(log));
     let mut running = BTreeMap::<String, JoinHandle<()>>::new();
     loop {
         let wanted = BTreeSet::from_iter(worker.sinks_with(ENABLED));

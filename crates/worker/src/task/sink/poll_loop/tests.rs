@@ -58,7 +58,8 @@ async fn non_durable_records_are_uncommitted_and_redelivered_after_a_crash() {
 async fn random_kills_lose_no_record_and_commit_nothing_early() {
     let rig = Rig::start(2).await;
     let kills = highwater_testkit::rounds(20) as usize;
-    let (mut written, mut to_repeat) = (0, 0);
+    let mut written = 0;
+    let mut to_repeat = 0;
     for kill in 0..kills {
         rig.write(i32::try_from(kill % 2).unwrap(), &["x"; 40]).await;
         written += 40;

@@ -421,7 +421,8 @@ fn written(writer: &MemoryWriter) -> Vec<Vec<u8>> {
 async fn values_are_serialized_by_the_converter() {
     let mut bench = bench(vec![Ok(vec![value(1), value(2)])]);
     bench.running.values = Some(values(&[LONG], false));
-    let (writer, told) = (bench.writer.clone(), bench.told.clone());
+    let writer = bench.writer.clone();
+    let told = bench.told.clone();
     run_for(bench, Duration::from_secs(3)).await.unwrap();
     assert_eq!(written(&writer), [1_i64.to_be_bytes(), 2_i64.to_be_bytes()]);
     assert_eq!(told.0.lock().unwrap().first(), Some(&Told::Committed(2)));
@@ -432,7 +433,8 @@ async fn dropped_record_advances_the_position_and_is_not_written() {
     for contract in [Contract::AtLeastOnce, by_poll()] {
         let mut bench = bench_under(contract, vec![Ok(vec![value(1), value(2)])]);
         bench.running.values = Some(values(&[&DROPS[..], &[LONG]].concat(), false));
-        let (writer, told) = (bench.writer.clone(), bench.told.clone());
+        let writer = bench.writer.clone();
+        let told = bench.told.clone();
         run_for(bench, Duration::from_secs(3)).await.unwrap();
         assert!(written(&writer).is_empty());
         assert_eq!(*told.0.lock().unwrap(), [Told::Committed(2), Told::Stopped]);
@@ -449,7 +451,8 @@ async fn a_record_that_cannot_be_converted_stops_the_task_unless_it_is_tolerated
     let polls = || vec![Ok(vec![value(1), bad(), value(3)])];
     let mut strict = bench(polls());
     strict.running.values = Some(values(&[LONG], false));
-    let (writer, told) = (strict.writer.clone(), strict.told.clone());
+    let writer = strict.writer.clone();
+    let told = strict.told.clone();
     let error = run_for(strict, Duration::from_secs(3)).await.unwrap_err();
     assert_eq!(error.code, "RECORD_UNCONVERTIBLE");
     assert_eq!((written(&writer).len(), told.0.lock().unwrap().len()), (1, 1));
@@ -472,7 +475,8 @@ async fn task_with_unreachable_registry_stops_and_keeps_its_position() {
     let mut values = values(&avro, true);
     values.tolerance.retry.give_up_after = None;
     bench.running.values = Some(values);
-    let (writer, told) = (bench.writer.clone(), bench.told.clone());
+    let writer = bench.writer.clone();
+    let told = bench.told.clone();
     let mut seen = bench.running.status.subscribe();
     let stop = bench.stop.clone();
     let running = tokio::spawn(bench.running.run());

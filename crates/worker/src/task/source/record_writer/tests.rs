@@ -35,7 +35,8 @@ fn record_writer(writer: &MemoryWriter, limit: usize, facts: TopicFacts) -> Reco
     };
 
     let topics = TaskTopics::fixed([("shop".into(), facts)]);
-    let (writer, sending) = (Box::new(writer.clone()), ProducerSettings::up_to(limit));
+    let writer = Box::new(writer.clone());
+    let sending = ProducerSettings::up_to(limit);
     RecordWriter::new(writer, Contract::AtLeastOnce, Tail::default(), slot, sending, topics)
 }
 
