@@ -150,6 +150,7 @@ impl Access {
         if unchanged && told.is_none_or(|code| code != AccessError::FILE) {
             return Ok(false);
         }
+
         seen.stamp = stamp;
         match file.read() {
             Ok(contents) => {

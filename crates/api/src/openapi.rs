@@ -36,6 +36,7 @@ fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     for status in error_statuses(route) {
         responses.insert(status.to_string(), json!({ "description": "Refused", "content": error }));
     }
+
     let mut operation = json!({
         "summary": route.summary,
         "parameters": parameters(route, generator),

@@ -113,6 +113,7 @@ pub fn check(config: &Config) -> Result<(), String> {
     if !is_per_table(config) && config.text("tombstones.on.delete") == "true" {
         return Err("tombstones.on.delete=true requires topic.routing=table".to_owned());
     }
+
     let is_known = |it: &&str| ["c", "u", "d", "t", "none"].contains(&&*it.to_ascii_lowercase());
     match config.list("skipped.operations").into_iter().find(|it| !is_known(it)) {
         Some(other) => Err(format!(

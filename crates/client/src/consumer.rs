@@ -141,6 +141,7 @@ impl<S: Store> Consumer<S> {
         if begin == NOW && stored == NOW {
             return Err(Error::PositionUnknown);
         }
+
         sleep_until(self.not_before).await;
         let socket = Socket::open(&self.options, &self.options.url(begin, self.shard)?).await?;
         if begin == NOW {
@@ -148,6 +149,7 @@ impl<S: Store> Consumer<S> {
             self.store.save(&self.checkpoint).await?;
             self.checkpoint.previous = NOW.to_owned();
         }
+
         let assembler = Assembler::new(&self.options);
         self.connection = Some(Connection { socket, assembler, since: Instant::now() });
         self.status.send_modify(|status| status.connected = true);

@@ -61,6 +61,7 @@ impl Options {
         if !matches!(server.split_once("://"), Some(("ws" | "wss", _))) || server.contains('@') {
             return Err(Error::Options("server must be ws://HOST:PORT or wss://HOST:PORT"));
         }
+
         Ok(format!(
             "{server}/services/v2/stream/{}?begin={}&consumer={}&heartbeat={}&onGone={}{}{}",
             escaped(&self.scope.stream),

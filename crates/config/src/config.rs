@@ -170,6 +170,7 @@ impl ConfigDef {
                 }
             }
         }
+
         let [connector, class] =
             ["name", "connector.class"].map(|key| values.get(key).cloned().unwrap_or_default());
         if problems.is_empty() {

@@ -30,6 +30,7 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     if name.len() > MAX_LENGTH {
         return None;
     }
+
     let typed = words(name);
     let typed_letters = letters(name);
     let synonym = SYNONYMS.iter().find(|(other, _)| words(other) == typed);

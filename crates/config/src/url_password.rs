@@ -72,6 +72,7 @@ fn value_ranges(value: &str) -> Vec<Range<usize>> {
     if !is_database_string(&lower) {
         return ranges;
     }
+
     let is_secret = |name: &str| {
         let name = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
         ["password", "passwd", "pwd", "secret", "clientkey", "serverkey"]

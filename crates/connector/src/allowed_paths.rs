@@ -171,6 +171,7 @@ mod tests {
         for path in ["link", "folder/b", "folder/new", "nowhere"] {
             assert!(allowed.resolve(&inside.path().join(path)).is_err(), "{path}");
         }
+
         let error = opened(&allowed, &link).unwrap_err().to_string();
         assert!(error.contains("which resolves to"), "{error}");
         // A link may point within the directory, and the allowed directory may itself be a link.

@@ -68,6 +68,7 @@ pub(super) async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome
     for (name, path) in parts {
         data[name] = visit.get_part(&path).await;
     }
+
     // A part that has failed shows its own error, and adds no tables.
     let described = visit.decode(&data["described"]).unwrap_or_default();
     data["tables"] = tables(described, visit.decode(&data["snapshots"]).unwrap_or_default());
@@ -83,6 +84,7 @@ fn tables(described: SourceTables, snapshots: SnapshotProgress) -> Value {
     for table in described.tables.into_iter().flatten() {
         rows.insert(table.table.clone(), (json!(table), None));
     }
+
     for snapshot in snapshots.tables {
         let name = &snapshot.table;
         let (row, shown) =
@@ -92,6 +94,7 @@ fn tables(described: SourceTables, snapshots: SnapshotProgress) -> Value {
             *shown = Some(snapshot);
         }
     }
+
     let mut rows: Vec<_> = rows.into_values().collect();
     rows.sort_by_key(|(_, shown)| {
         shown.as_ref().is_none_or(|it| it.state == SnapshotState::Completed)
@@ -159,6 +162,7 @@ async fn apply(visit: &Visit) -> Result<Value, Failure> {
         let remedy = "type the name again";
         return Err(visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy));
     }
+
     let MoveRequest { to, partition, .. } = target(visit);
     let allow_skip = Some(visit.field("allow_skip")).filter(|text| !text.is_empty());
     let body = build!(MoveApproval {

@@ -134,6 +134,7 @@ async fn check_and_create(visit: &Visit) -> Result<Outcome, Failure> {
     {
         problems.push(format!("connector {name} already exists; choose another name").into());
     }
+
     let findings = &checked["highwater"]["findings"];
     let warnings = &checked["highwater"]["warnings"];
     let has_errors = items(findings).iter().any(|it| it["severity"] == "error");
@@ -143,6 +144,7 @@ async fn check_and_create(visit: &Visit) -> Result<Outcome, Failure> {
             json!({ "is_ready": is_ready, "problems": problems, "findings": findings, "warnings": warnings }),
         ));
     }
+
     let body = json!({ "name": config.get("name"), "config": config });
     let created = visit.call(Method::POST, "/connectors", Some(body)).await?;
     Ok(Outcome::Created { name: plain(&created["name"]), trail: trail_of(&config, &checked) })

@@ -48,6 +48,7 @@ async fn dead_letters(visit: Visit) -> Page {
             }));
         }
     }
+
     queues.sort_by_key(|it| (items(&it["letters"]["records"]).is_empty(), plain(&it["connector"])));
     let may_resolve = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
     Ok(visit
@@ -120,6 +121,7 @@ async fn resolved(visit: &Visit, verb: &str) -> Result<Value, Failure> {
         let pending = pending_ids(visit, visit.field("previous")).await?;
         ids.retain(|id| pending.contains(id));
     }
+
     let path = own(visit, &format!("dead-letters/{verb}"));
     let answer = match ids.is_empty() {
         true => DeadLetterResults::default(),

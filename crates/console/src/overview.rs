@@ -85,6 +85,7 @@ pub(super) async fn show(visit: Visit) -> Page {
                 data["pipelines"] =
                     overview.pipelines.into_iter().map(|it| filtered(it, &wanted)).collect();
             }
+
             data["connector_index"] = index(overview.connectors.iter().map(|it| &it.name));
             data["stream_index"] = index(overview.streams.iter().map(|it| &it.name));
             data["query"] = visit.fields.clone().into();
@@ -95,6 +96,7 @@ pub(super) async fn show(visit: Visit) -> Page {
             let Some(html) = render::html("overview/content.html", &json!({}), &data) else {
                 return Ok(render::failed());
             };
+
             let html: Arc<str> = html.into();
             if is_shareable {
                 let is_large = overview.connectors.len() > MANY_CONNECTORS;

@@ -97,6 +97,7 @@ async fn fill(visit: &Visit, source: &Source<'_>, data: &mut Value) -> Result<()
     {
         return Ok(());
     }
+
     let given = |name: &str| Some(pair(name, visit.field(name))).filter(|(_, it)| !it.is_empty());
     let options: Vec<_> = ["since", "limit", "scan"].into_iter().filter_map(given).collect();
     query.extend(options.iter().cloned().chain(given("continue")).chain([pair("table", &wanted)]));
@@ -108,10 +109,12 @@ async fn fill(visit: &Visit, source: &Source<'_>, data: &mut Value) -> Result<()
         data["result"]["entries"][at]["other_history"] =
             other_key.map(|key| source.address(&result.table, key)).into();
     }
+
     if let Some(continuation) = &result.continuation {
         let rest = encoded(options.into_iter().chain([pair("continue", continuation)]));
         data["next"] = format!("{}&{rest}", source.address(&result.table, &result.key)).into();
     }
+
     data["command"] = command(source.name, &result, visit.field("since")).into();
     data["table"] = json!(find(&result.table));
     Ok(())

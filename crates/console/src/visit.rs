@@ -116,6 +116,7 @@ impl FromRequest<Arc<Console>> for Visit {
         if is_safe || visit.console.sessions.accepts_form(&visit.owner, visit.field("csrf")) {
             return Ok(visit);
         }
+
         tracing::warn!(code = FORM_EXPIRED, who = %visit.pass.principal(), "request rejected");
         let what =
             "the form is from another site, an earlier login or an earlier start of the server";

@@ -167,6 +167,7 @@ pub fn bootstrap(
         return Err(CommandError::usage(format!("{flag} {addresses} is not HOST:PORT"))
             .remedy("specify brokers as HOST:PORT, separated by commas"));
     }
+
     let bootstrap = Bootstrap::new(addresses);
     let Some(path) = config else { return Ok(bootstrap) };
     let security =

@@ -83,6 +83,7 @@ impl Endpoint {
             // A later parameter of the URL overrides this one.
             url.parameters.insert(0, ("password".to_owned(), password));
         }
+
         let settings = ConnectionSettings::for_client(&url, environment)?;
         let engine = settings.engine;
         let address = Address::of(&settings)?;
@@ -276,6 +277,7 @@ impl Endpoint {
             self.settings.keys.insert("database.password".to_owned(), password);
             opened = Database::connect(&self.address, self.role, timeout).await;
         }
+
         let remedy = match (self.role, self.engine) {
             ("target", _) => Remedy::password(TARGET_PASSWORD, "the target's password"),
             (_, Engine::Postgres) => Remedy::password("PGPASSWORD", "the password"),
@@ -348,9 +350,11 @@ fn source_settings(
         let value = settings.get(alias).filter(|value| !value.is_empty());
         keys.extend(value.map(|value| (key.to_owned(), value.clone())));
     }
+
     if let Some(host) = keys.get_mut("database.hostname").filter(|_| engine == Engine::MySql) {
         *host = host.trim_matches(['[', ']']).to_owned();
     }
+
     ConnectionSettings {
         engine,
         keys,

@@ -53,6 +53,7 @@ impl Login {
         if form.kind().is_queryable() {
             return Self::direct("source", url, variable, password, allowed);
         }
+
         let url = unwrapped_url(url).trim();
         let settings = form.settings(url, &|_| None).map_err(|cause| {
             invalid_url("source", &cause).remedy(format!("write it as {}", form.syntax()))
@@ -127,6 +128,7 @@ fn check_files(
             files.push(value.as_str());
         }
     }
+
     files.into_iter().try_for_each(|file| {
         // A socket is named by its folder, which may be an allowed one itself.
         allowed.resolve_folder(Path::new(file)).map(drop).map_err(|error| {

@@ -208,6 +208,7 @@ impl AvroConverter {
                 )]);
             }
         }
+
         let config = ConfigDef::new(keys()).parse_known(options)?;
         let registry = registry(&config)?;
         let size = usize::try_from(config.int(CACHE)).unwrap_or(0);
@@ -278,6 +279,7 @@ impl AvroConverter {
         if let Some(latest) = latest.filter(|latest| latest.schema == *schema) {
             return Ok(Registered { schema: schema.clone(), ..latest });
         }
+
         let avro = AvroSchema::of(schema)?;
         let key = (topic.to_owned(), Arc::clone(avro.text()));
         let known = self.ids.lock().get(&key).copied();
@@ -337,9 +339,11 @@ fn registry(config: &Config) -> Result<Registry, Vec<Problem>> {
         servers
             .push(Server::new(url, login.clone()).map_err(|what| vec![Problem::new(URL, what)])?);
     }
+
     if servers.is_empty() {
         return Err(vec![Problem::new(URL, "must contain at least one URL")]);
     }
+
     let policy = RequestPolicy {
         connect_timeout: config.millis(CONNECT_TIMEOUT),
         response_timeout: config.millis(READ_TIMEOUT),

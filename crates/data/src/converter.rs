@@ -122,17 +122,20 @@ impl Converter {
             return ApicurioConverter::new(language, options, role)
                 .map(|converter| Self::Apicurio(Box::new(converter)));
         }
+
         let avro = is_avro(class);
         if avro && role != Role::Header {
             return AvroConverter::new(options, role)
                 .map(|converter| Self::Avro(Box::new(converter)));
         }
+
         match (avro, PlainConverter::new(class, options)) {
             (false, Ok(PlainConverter::SimpleHeader)) if role != Role::Header => {}
             (false, Ok(converter)) => return Ok(Self::Plain(converter)),
             (false, Err(problems)) if plain::keys(class).is_some() => return Err(problems),
             _ => {}
         }
+
         let known = converters(role).join(", ");
         Err(vec![Problem::new(
             "",

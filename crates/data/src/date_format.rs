@@ -92,6 +92,7 @@ impl DateFormat {
         if pattern.len() > LONGEST {
             return Err(format!("is longer than {LONGEST} bytes"));
         }
+
         let mut parts = Vec::new();
         let mut rest = pattern;
         while let Some(first) = rest.chars().next() {
@@ -147,6 +148,7 @@ fn quoted(rest: &str) -> Result<(Part, &str), String> {
     if let Some(behind) = rest.strip_prefix("''") {
         return Ok((Part::Text("'".to_owned()), behind));
     }
+
     let mut text = String::new();
     let mut behind = rest.get(1..).unwrap_or_default();
     loop {
@@ -259,6 +261,7 @@ impl Reading {
             }
             _ => {}
         }
+
         let longest = if adjacent { count } else { 9 };
         let digits = text.bytes().take(longest).take_while(u8::is_ascii_digit).count();
         let (number, rest) = text.split_at_checked(digits)?;
@@ -311,6 +314,7 @@ impl Reading {
         if year < GREGORIAN {
             return None;
         }
+
         let month = small(self.month.unwrap_or(1))?;
         let day = small(self.day.unwrap_or(1))?;
         let date = match self.day_of_year {
@@ -328,6 +332,7 @@ impl Reading {
         {
             return None;
         }
+
         let half =
             self.hour_of_half.map(|hour| hour + if self.afternoon == Some(true) { 12 } else { 0 });
         let hour = small(self.hour.or(half).unwrap_or(0))?;
@@ -360,6 +365,7 @@ fn zone(field: Field, count: usize, text: &str) -> Option<(i64, &str)> {
     } else if let Some(rest) = text.strip_prefix('Z') {
         return Some((0, rest));
     }
+
     let colon = if general { text.starts_with("GMT") } else { count == 3 };
     let text = if general { text.strip_prefix("GMT").unwrap_or(text) } else { text };
     let sign = match text.bytes().next()? {

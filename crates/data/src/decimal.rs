@@ -35,6 +35,7 @@ impl Decimal {
         if self.unscaled == zero {
             return Some(0);
         }
+
         // More than 20 digits always exceed 64 bits.
         let whole = match u32::try_from(self.scale) {
             Ok(scale) => {
@@ -137,6 +138,7 @@ impl FromStr for Decimal {
         if text.len() > LONGEST {
             return Err(NotANumber);
         }
+
         let (mantissa, exponent) = match text.split_once(['e', 'E']) {
             None => (text, 0),
             Some((mantissa, exponent)) => {
@@ -153,6 +155,7 @@ impl FromStr for Decimal {
         if digits.len() + behind.len() == 0 || !all.into_iter().all(|byte| byte.is_ascii_digit()) {
             return Err(NotANumber);
         }
+
         let sign = if whole.starts_with('-') { "-" } else { "" };
         let unscaled = format!("{sign}{digits}{behind}").parse().map_err(|_| NotANumber)?;
         let scale = i64::try_from(behind.len()).unwrap_or(0) - i64::from(exponent);

@@ -19,6 +19,7 @@ fn java(nan: bool, infinite: bool, negative: bool, scientific: &str) -> String {
     if infinite {
         return format!("{sign}Infinity");
     }
+
     let magnitude = scientific.trim_start_matches('-');
     let (mantissa, exponent) = magnitude.split_once('e').unwrap_or((magnitude, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);

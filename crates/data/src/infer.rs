@@ -70,6 +70,7 @@ impl<'a> Parser<'a> {
                 _ => escaped = false,
             }
         }
+
         self.at += end;
         self.looks = self.looks.saturating_sub(end);
         rest.get(..end).unwrap_or_default()
@@ -137,17 +138,20 @@ impl<'a> Parser<'a> {
         if self.pass_word("null", embedded) {
             return Ok(SchemaAndValue::default());
         }
+
         for truth in [true, false] {
             if self.pass_word(if truth { "true" } else { "false" }, embedded) {
                 return Ok(SchemaAndValue::of(Type::Boolean, Value::Boolean(truth)));
             }
         }
+
         let begin = self.at;
         let opened = self.pass("[") || self.pass("{");
         if !opened {
             self.pass_space();
             return self.scalar(embedded);
         }
+
         let list = self.text.get(..self.at).is_some_and(|passed| trimmed(passed).ends_with('['));
         if self.depth < DEEPEST {
             self.depth += 1;
@@ -186,9 +190,11 @@ impl<'a> Parser<'a> {
                 let items = items.collect::<Result<_, _>>()?;
                 return Ok(SchemaAndValue::of(Type::Array(schema), Value::array(items)));
             }
+
             if self.pass(",") {
                 return Err(NoMatch);
             }
+
             let item = self.value(true)?;
             common.see(&item);
             items.push(item.value);
@@ -219,13 +225,16 @@ impl<'a> Parser<'a> {
                     Value::Map(Arc::new(entries)),
                 ));
             }
+
             if self.pass(",") {
                 return Err(NoMatch);
             }
+
             let key = self.value(true)?;
             if key.value.is_null() || !self.pass(":") {
                 return Err(NoMatch);
             }
+
             let value = self.value(true)?;
             self.pass(",");
             keys.see(&key);
@@ -240,6 +249,7 @@ impl<'a> Parser<'a> {
         if trimmed(token).is_empty() {
             return Ok(a_text(token));
         }
+
         let token = trimmed(token);
         let digit = token.starts_with(|letter: char| letter.is_ascii_digit());
         if digit {
@@ -255,6 +265,7 @@ impl<'a> Parser<'a> {
                 return Ok(moment);
             }
         }
+
         if (digit || token.starts_with(['+', '-']))
             && let Some(number) = number(token)
         {
@@ -295,6 +306,7 @@ fn number(text: &str) -> Option<SchemaAndValue> {
             SchemaAndValue::of(Type::Int64, Value::Int64(whole))
         });
     }
+
     let float = decimal.to_f32();
     let double = decimal.to_f64();
     Some(if decimal.scale != 0 && float.is_finite() {

@@ -145,6 +145,7 @@ impl PlainConverter {
                 format!("is not a known converter; valid converters are {known}"),
             )]);
         };
+
         let config = ConfigDef::new(keys).parse_known(options)?;
         Ok(match simple_name(class).unwrap_or_default() {
             "JsonConverter" => Self::Json(Box::new(json(&config)?)),

@@ -39,6 +39,7 @@ impl Primitive {
         if self == Self::Boolean && schema.is_some_and(|schema| *schema.kind() != Type::Boolean) {
             return Err(DataError::unfit("the boolean converter requires a boolean schema"));
         }
+
         let bytes = match (self, value) {
             (_, Value::Null) => return Ok(None),
             (Self::Boolean, Value::Boolean(value)) => vec![u8::from(*value)],

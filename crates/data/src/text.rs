@@ -55,6 +55,7 @@ fn append(out: &mut String, value: &Value, embedded: bool) -> Result<(), DataErr
     if scalar(out, value) {
         return Ok(());
     }
+
     match value {
         Value::Null => out.push_str("null"),
         Value::String(text) if embedded => {
@@ -138,6 +139,7 @@ fn append_java(out: &mut String, value: &Value) -> Result<(), DataError> {
     if scalar(out, value) {
         return Ok(());
     }
+
     match value {
         Value::Null => out.push_str("null"),
         Value::String(text) => out.push_str(text),

@@ -71,6 +71,7 @@ impl Error {
                 false => Self::of_connector(postgres::connection(what)),
             };
         };
+
         let (cause, code) = match server.code().code() {
             "28000" | "28P01" => (Cause::Login, postgres::code::LOGIN),
             "3D000" => (Cause::NotFound, postgres::code::LOGIN),

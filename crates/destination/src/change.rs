@@ -124,6 +124,7 @@ impl Reader for ChangeReader {
         if event.operation == Operation::Ddl && event.envelope.schema_change.is_none() {
             return Ok(Decoded::new(None));
         }
+
         let change = match self.describe(&event, &record.original.from.topic).await? {
             Some(table) => Change::new(&event, table),
             None => Err("its table has no description".to_owned()),

@@ -137,11 +137,13 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
             slot.write = Some(own);
             return;
         };
+
         let keeps = |(old, new): (&Cell<T>, &Cell<T>)| new.is_missing() && !old.is_missing();
         if !is_patch && !earlier.row.iter().zip(row).any(keeps) {
             *earlier = own;
             return;
         }
+
         for (old, new) in earlier.row.to_mut().iter_mut().zip(row) {
             if !new.is_missing() {
                 old.clone_from(new);
@@ -163,6 +165,7 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
             // The two changes cannot be merged, and may concern one row, so they keep their order.
             self.flush();
         }
+
         let at = self.slots.len();
         self.by_hash.insert(hash, at);
         self.slots.push(Slot { first: image, delete: None, write: None });
@@ -176,6 +179,7 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
             self.done.extend(delete.map(|index| Net { index, merged: None }));
             writes.extend(write);
         }
+
         // Adjacent rows with the same columns can share a statement.
         writes.sort_by(|first, second| {
             let [own, other] = [first, second].map(|it| it.row.iter().map(Cell::is_missing));

@@ -58,6 +58,7 @@ impl Sequencer {
                 .errors
                 .interrupted(format!("partition {} is not open", original.from)));
         };
+
         let mut hw = hw_header(&original.headers);
         let is_applied =
             state.is_applied(original).map_err(|lost| self.errors.position_lost(lost))?;
@@ -65,6 +66,7 @@ impl Sequencer {
         if !is_applied && hw.as_ref().is_some_and(|hw| state.starts_generation(hw)) {
             reader.start_generation();
         }
+
         let is_echo = is_echo(state, original);
         let mut decoded = match is_echo {
             true => Decoded { is_trail: Some(false), ..Decoded::new(R::Item::default()) },
@@ -75,6 +77,7 @@ impl Sequencer {
         if is_applied {
             return Ok(());
         }
+
         if is_repeat {
             self.duplicates += 1;
             hw = None;
@@ -88,6 +91,7 @@ impl Sequencer {
             }
             self.open += usize::from(state.is_open);
         }
+
         let is_held = decoded.is_key_change && decoded.is_delete || is_echo && self.held.is_some();
         self.held =
             is_held.then(|| HeldDelete { partition: original.from.clone(), has_seen_flush: false });

@@ -50,6 +50,7 @@ impl<T: Default> Run<T> {
         let Some(narrower) = &mut self.narrower else {
             return self.sequencer.admit(reader, record, true, entries).await;
         };
+
         let narrowed = narrower.narrow(record).await?;
         let earlier = entries.len();
         let record = narrowed.record.as_ref().unwrap_or(record);
@@ -150,6 +151,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         let Some(context) = self.context.clone().filter(|_| !partitions.is_empty()) else {
             return Ok(());
         };
+
         // The group revokes all partitions before it assigns any.
         self.end_run();
         let (reports, progress) = watch::channel(self.earlier.clone().unwrap_or_default());
@@ -169,6 +171,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
                 context.rewind(partition, start.unwrap_or(0));
             }
         }
+
         let policy = self.store.policy();
         let sequencer = Sequencer::new(&checkpoints, policy, S::ERRORS);
         let round = Round::new(checkpoints, policy, context, reporter.clone());
@@ -222,6 +225,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
                 return Ok(0);
             }
         }
+
         run.has_backlog = true;
         let Some((count, room)) = run.queue.reserve(records).await else { return Ok(0) };
         let mut entries = Vec::with_capacity(count);
@@ -233,6 +237,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
                 break;
             }
         }
+
         run.has_backlog = accepted.as_ref().is_ok_and(|count| *count < records.len());
         run.queue.push(entries, Some(room));
         accepted

@@ -42,6 +42,7 @@ impl Lines {
             self.searched = self.buffer.len();
             return None;
         };
+
         let until = self.searched + found;
         let end = match (self.buffer.get(until), self.buffer.get(until + 1)) {
             (Some(b'\r'), Some(b'\n')) => until + 2,

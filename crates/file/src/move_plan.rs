@@ -34,6 +34,7 @@ fn count(path: &Path, allowed: &AllowedPaths, start: u64, length: u64) -> io::Re
     if file.metadata()?.len() < start + length {
         return Err(io::Error::other("the file has been truncated or replaced"));
     }
+
     file.seek(SeekFrom::Start(start))?;
     let mut range = file.take(length);
     let mut chunk = vec![0; 1 << 16];

@@ -107,6 +107,7 @@ impl Reader {
                 Ok(None) => break,
             }
         }
+
         if lines.is_empty() {
             self.check_end()?;
         }
@@ -123,6 +124,7 @@ impl Reader {
                 false => Ok(None),
             };
         };
+
         if line.len() > *longest {
             return Err(error::too_long(path, begin, longest_key, *longest));
         }
@@ -132,6 +134,7 @@ impl Reader {
         let Ok(line) = std::str::from_utf8(line) else {
             return Err(error::not_text(path, begin));
         };
+
         let line = Arc::from(line.strip_prefix('\u{feff}').filter(|_| begin == 0).unwrap_or(line));
         self.lines.pass(taken);
         self.position += taken as u64;

@@ -185,6 +185,7 @@ impl SourceConnector for FileSourceConnector {
         if let Some(stray) = wanted.stray_field(&[POSITION], change.current.as_ref()) {
             return refused(stray, right);
         }
+
         let position = match position_of(wanted) {
             Ok(position) => position,
             Err(error) => return refused(error.what, right),
@@ -198,6 +199,7 @@ impl SourceConnector for FileSourceConnector {
             );
             return refused(what, "specify a position within the file");
         }
+
         let at = path.clone();
         let allowed = self.allowed.clone();
         let begins =
@@ -208,6 +210,7 @@ impl SourceConnector for FileSourceConnector {
             let what = format!("byte {position} of {} is inside a line", path.display());
             return refused(what, "specify the position just after the end of a line, or 0");
         }
+
         let current = change.current.as_ref().and_then(|current| position_of(current).ok());
         match current {
             Some(current) if position > current && !change.allow_skip => refused(

@@ -107,6 +107,7 @@ impl Client {
                 attempt,
             };
         };
+
         let status = response.status();
         let retry_after = retry_after(response.headers(), SystemTime::now());
         let outcome = match status.as_u16() {

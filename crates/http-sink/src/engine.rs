@@ -246,10 +246,12 @@ impl Engine {
         if retry_slot.is_some() && self.state().health.is_down() {
             sleep(DOWN_PAUSE).await;
         }
+
         let _slot = self.slots.acquire().await;
         while !self.begin_request(serial) {
             sleep(CHECK_INTERVAL).await;
         }
+
         let signer = self.signer.current(&*self.context).await;
         let sent = self.state().health.send();
         let response = self.client.send(request, &signer).await;
@@ -260,6 +262,7 @@ impl Engine {
         {
             return Response { outcome: ResponseOutcome::Retry, ..response };
         }
+
         let mut state = self.state();
         match response.outcome {
             ResponseOutcome::Delivered => state.health.succeed(sent),

@@ -94,6 +94,7 @@ impl Message {
             let key = part(stored[0], &record.key)?;
             json = [head.as_bytes(), &key, br#","value":"#, &json, b"}"].concat().into();
         }
+
         let order_key = order_key(original, hw.as_ref(), stored);
         Ok(Self {
             id,
@@ -163,6 +164,7 @@ fn headers(record: &SinkRecord, is_raw: bool) -> Result<serde_json::Value, DataE
             headers.insert(name.clone(), text.into());
         }
     }
+
     for header in &record.headers {
         let text = match &header.value.value {
             Value::Null => None,

@@ -46,6 +46,7 @@ impl PathTemplate {
         if has_dot_segment(template) {
             return Err("must not have the segments . and ..");
         }
+
         let mut pieces = Vec::new();
         let mut rest = template.trim_start_matches('/');
         while let Some((text, opened)) = rest.split_once('{') {

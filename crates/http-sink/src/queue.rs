@@ -169,6 +169,7 @@ impl Partition {
                 busy_keys.insert(key);
                 continue;
             }
+
             bytes += message.json.len() + 1;
             max_records = max_records.min(*max_batch);
             let fits = batch.len() < max_records && bytes <= limits.batch_bytes;
@@ -176,6 +177,7 @@ impl Partition {
             if is_held || !fits && !batch.is_empty() {
                 break;
             }
+
             *is_taken = true;
             self.highest_taken = self.highest_taken.max(message.record.offset);
             batch.push(Arc::clone(message));

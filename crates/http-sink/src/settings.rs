@@ -194,6 +194,7 @@ impl Settings {
             let key = if path.is_some() { PATH } else { DELETE_METHOD };
             return Err(Problem::new(key, "cannot be used with batches"));
         }
+
         let max_attempts = u64::try_from(config.int(MAX_ATTEMPTS)).ok().filter(|limit| *limit > 0);
         if max_attempts.is_some() && count(REQUESTS) == 1 {
             let why = format!(
@@ -201,6 +202,7 @@ impl Settings {
             );
             return Err(Problem::new(MAX_ATTEMPTS, why));
         }
+
         let mode = match config.text(MODE) {
             "events" => Some(Mode::Events),
             "copy" => Some(Mode::Copy),
@@ -214,6 +216,7 @@ impl Settings {
             );
             return Err(Problem::new(RULES, why));
         }
+
         Ok(Self {
             mode,
             allowed: allowed.clone(),
@@ -363,6 +366,7 @@ fn tls(config: &Config, url: &Url) -> Result<ClientConfig, Problem> {
         return highwater_net::tls::client_config(trust_none, None)
             .map_err(|error| Problem::new(URL, format!("cannot be used: {error}")));
     }
+
     let suspect = match (config.given(TLS_CERTIFICATE), config.given(TLS_KEY)) {
         (Some(_), None) => return Err(Problem::new(TLS_KEY, "is required with a certificate")),
         (None, Some(_)) => return Err(Problem::new(TLS_CERTIFICATE, "is required with a key")),

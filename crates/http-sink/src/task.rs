@@ -142,6 +142,7 @@ impl SinkTask for HttpTask {
             if engine.state().queue.is_full() {
                 break;
             }
+
             let topic_id =
                 self.topic_ids.get(&record.original.from.topic).map_or("", String::as_str);
             let queued =
@@ -160,6 +161,7 @@ impl SinkTask for HttpTask {
             }
             accepted += 1;
         }
+
         // Starting only now fills the batches.
         engine.change(|_| {});
         Ok(accepted)

@@ -53,6 +53,7 @@ pub fn describe_metrics() {
     {
         counter!(counter).absolute(0);
     }
+
     for gauge in [DIRTIEST, UNCLEANABLE] {
         gauge!(gauge).set(0.0);
     }

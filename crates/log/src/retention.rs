@@ -63,6 +63,7 @@ impl Partition {
         if !config.cleanup.delete {
             return Ok(0);
         }
+
         let mut writer = self.writer.lock();
         self.check_usable()?;
         let mut segments = self.segments.read().clone();
@@ -70,6 +71,7 @@ impl Partition {
             self.roll_locked(&mut writer)?;
             segments = self.segments.read().clone();
         }
+
         let expired = self.going(&segments, spare, &config, now_ms);
         let Some(next) = segments.get(expired).filter(|_| expired > 0) else { return Ok(0) };
         // Segments can remain below the log start if their removal failed. The log start must not
@@ -113,6 +115,7 @@ impl Partition {
             let before = segments.iter().skip(1).take_while(|next| next.base_offset <= from);
             expired = expired.min(before.count().max(oversized(&kept, config)));
         }
+
         let held = || crate::topic::hold::held_from(config, now_ms, self.place.index);
         let bounds = match spare {
             RetentionExemption::HeldAndUnarchived => [held(), self.archive_bound(config)],
@@ -200,6 +203,7 @@ impl Partition {
         if offset > self.positions().synced.offset {
             self.flush()?;
         }
+
         self.place.put_log_start(offset)?;
         // Recovery after a process crash would see the new file, even if the folder sync below
         // fails.

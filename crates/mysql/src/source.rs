@@ -121,10 +121,12 @@ impl DatabaseSource for MySqlSource {
         if !log.step(cx, tracker).await? {
             log.wait(wait).await?;
         }
+
         while !cx.is_full() && log.step(cx, tracker).await? {}
         if self.purge.is_none() {
             self.purge = self.monitor.backlog.take_purge();
         }
+
         match self.purge.take_if(|purge| self.log.progress.at >= purge.before) {
             Some(purge) => self.check_purged(&purge.gtids),
             None => Ok(()),

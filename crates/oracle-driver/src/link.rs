@@ -67,6 +67,7 @@ impl Link {
                 "{MAX_THREADS} connections are open or hung; restart the server to close them"
             )));
         }
+
         let (requests, asked) = mpsc::channel();
         let (told, logon) = mpsc::channel();
         let own = login.clone();
@@ -214,10 +215,12 @@ impl Link {
         } else {
             drop(answers);
         }
+
         let broken = loop {
             if self.end.is_some_and(|end| end <= Instant::now()) {
                 break SessionError::new(ErrorClass::Timeout, "the timeout expired");
             }
+
             match coming.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(Answer::Rows(rows)) => {
                     for row in rows {

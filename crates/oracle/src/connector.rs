@@ -65,6 +65,7 @@ impl OracleConnector {
         if change.wanted.is_none() {
             return Ok(OffsetDecision::Accepted(None));
         }
+
         let settings = checked(config)?;
         let change = change.clone();
         let sessions = Arc::clone(&self.sessions);

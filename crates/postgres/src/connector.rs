@@ -112,6 +112,7 @@ impl SourceConnector for PostgresConnector {
         if change.wanted.is_none() {
             return Ok(OffsetDecision::Accepted(None));
         }
+
         let settings = Settings::new(config)?;
         let mut change = change.clone();
         if let Some(wanted) = change.wanted.as_ref().filter(|wanted| is_debeziums(wanted)) {
@@ -122,6 +123,7 @@ impl SourceConnector for PostgresConnector {
             // Debezium already delivered the changes between the slot and its own position.
             change.allow_skip |= change.current.is_none();
         }
+
         let Connections { catalog, server, .. } = Connections::open(&settings).await?;
         let slot = catalog.slot(&settings.slot).await?;
         Ok(offset_edit::judge(&change, &settings.slot, slot.as_ref(), &server))
@@ -173,6 +175,7 @@ impl SourceConnector for PostgresConnector {
         if name != "snapshot" && name != highwater_cdc::baseline::REPORT {
             return Ok(None);
         }
+
         let settings = Arc::new(Settings::new(config)?);
         let offset = offset.and_then(|offset| StoredOffset::read(offset).ok());
         request::report(&settings, name, offset.unwrap_or_default(), topics).await.map(Some)

@@ -77,6 +77,7 @@ fn split_part(text: &str) -> Option<(String, &str)> {
         let end = text.find('.').unwrap_or(text.len());
         return (end > 0).then(|| (text[..end].to_owned(), &text[end..]));
     };
+
     let mut rest = quoted;
     let mut name = String::new();
     loop {

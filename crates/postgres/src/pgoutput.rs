@@ -271,6 +271,7 @@ fn prepared(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
     if tag != b'b' {
         flags(cursor)?;
     }
+
     let first = cursor.lsn("LSN")?;
     let end_lsn = cursor.lsn("end LSN")?;
     let prepare_time = if tag == b'r' { time(cursor)? } else { PgTime::default() };

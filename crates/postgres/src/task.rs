@@ -93,6 +93,7 @@ impl PostgresTask {
             store.store(&offset).await?;
             self.committed(&offset).await?;
         }
+
         match (&mut self.phase, &mut self.watch) {
             (Phase::Snapshot(opened), _) => {
                 match opened.first.as_mut().filter(|it| !it.is_finished()) {
@@ -121,6 +122,7 @@ impl PostgresTask {
         let Phase::Snapshot(opened) = std::mem::replace(&mut self.phase, Phase::Closed) else {
             return Ok(());
         };
+
         let Opened { delivery, temporary, mut opening, .. } = *opened;
         if let Some(slot) = temporary {
             // The stream keeps the connection, and with it the slot would continue to hold WAL.
@@ -130,6 +132,7 @@ impl PostgresTask {
             (self.phase, self.watch) = (Phase::Complete, None);
             return store.store(&delivery.tracker.position(delivery.at).offset()).await;
         }
+
         let is_stored = self.stored == State::Streaming;
         let mut stream = Stream::start(&self.settings, store, opening, delivery, is_stored).await?;
         if self.has_barrier {
@@ -171,6 +174,7 @@ impl SourceTask for PostgresTask {
             self.phase = Phase::Complete;
             return Ok(());
         };
+
         self.initial = std::mem::take(&mut opened.items);
         opened.delivery.flush(&mut self.initial);
         opened.delivery.must_store = !self.initial.is_empty();
@@ -180,6 +184,7 @@ impl SourceTask for PostgresTask {
             self.phase = Phase::Snapshot(Box::new(opened));
             return Ok(());
         }
+
         let stream =
             Stream::start(&self.settings, &store, opened.opening, opened.delivery, true).await?;
         self.phase = Phase::Streaming(Box::new(stream));
@@ -190,6 +195,7 @@ impl SourceTask for PostgresTask {
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
+
         let mut items = std::mem::take(&mut self.initial);
         let Some(store) = self.store.clone().filter(|_| items.is_empty()) else { return Ok(items) };
         items.reserve(self.last_poll_len);
@@ -202,6 +208,7 @@ impl SourceTask for PostgresTask {
         {
             store.skip(row).await?;
         }
+
         match read {
             Err(error) if items.is_empty() => return Err(error),
             // The items before an error are delivered first.

@@ -71,6 +71,7 @@ fn source(hw: &Hw) -> String {
         Some(lane) => words.push(format!("{lane} {} event {}", hw.position, hw.index)),
         None => words.push(format!("snapshot {} row {}", hw.position, hw.index)),
     }
+
     if hw.part > 0 {
         words.push(format!("part {}", hw.part));
     }

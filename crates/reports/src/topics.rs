@@ -118,12 +118,14 @@ async fn records(
     if !(1..=MAX_RECORDS).contains(&limit) {
         return Err(invalid("limit is out of range"));
     }
+
     if topic == topics.worker.configs_topic() {
         let what = format!("topic {topic} contains passwords, so it cannot be read over HTTP");
         let remedy =
             "highwater connector show NAME prints a configuration with its passwords masked";
         return Err(http_error(StatusCode::FORBIDDEN, "HTTP_NOT_ALLOWED", &what, remedy));
     }
+
     let _turn = if selection.q.is_empty() { None } else { topics.searches.acquire().await.ok() };
     let page = read(&topics.cluster, &topic, &selection, limit).await.map_err(failed)?;
     Ok((Extension(Verbatim), Json(page)))
@@ -152,6 +154,7 @@ async fn read(
         return Err(CommandError::unchanged(Exit::NotFound, "PARTITION_NOT_FOUND", what)
             .remedy(format!("highwater topic show {topic}")));
     }
+
     let edge = async |spec| {
         let found = cluster.reader.list_offset(topic, *partition, spec).await;
         found.map(|found| found.map_or(0, |it| it.offset))
@@ -186,6 +189,7 @@ async fn read(
             found.push(truncated(topic, *partition, record, MAX_BYTES / limit));
         }
     }
+
     let stopped = if next >= end {
         PageEnd::End
     } else if found.len() == limit {
@@ -233,6 +237,7 @@ fn truncated(topic: &str, partition: i32, mut record: ReadRecord, mut budget: us
         (omitted, budget) = (omitted + part.len() - length, budget - length);
         part.truncate(length);
     }
+
     let mut body = record_text::body(topic, partition, &record);
     body.omitted_bytes = (omitted > 0).then(|| omitted.to_string());
     body.row = row;
@@ -263,6 +268,7 @@ async fn tables(
     let Some(schema_topic) = &connector.schema_topic else {
         return Ok(Json(SourceTables::default()));
     };
+
     let all = row_history::descriptions(&topics.cluster, schema_topic).await.map_err(failed)?;
     let TableQuery { table: wanted, versions, .. } = choice.map(|it| it.0).unwrap_or_default();
     let versions = (versions == Some(true)).then(|| all.iter().map(names_and_ids).collect());
@@ -308,6 +314,7 @@ fn newest_descriptions(all: Vec<TableDescription>) -> Vec<DescribedTable> {
             tables.insert(table.table.clone(), table);
         }
     }
+
     let entry = |table: &TableDescription| {
         build!(DescribedTable {
             table: table.table.clone(),

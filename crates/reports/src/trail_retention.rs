@@ -97,12 +97,14 @@ impl TrailRetention {
             let Ok(is_short) = spawn_blocking(move || START.is_exceeded(&log.usage())).await else {
                 return;
             };
+
             crowded_at = is_short.then(Instant::now).or(crowded_at);
             self.worker.set_log_crowded(crowded_at.is_some_and(|at| at.elapsed() < CROWDED_TIME));
             let is_freeing = is_short && freed_at.is_none_or(|at| at.elapsed() < FREEING_TIME);
             if !is_freeing && read_at.is_some_and(|at| at.elapsed() < READ_PAUSE) {
                 continue;
             }
+
             read_at = Some(Instant::now());
             let Ok(trails) = self.worker.trail_readers().await else { continue };
             self.extend(&trails);
@@ -167,9 +169,11 @@ impl TrailRetention {
         {
             return Ok(true);
         }
+
         let Ok(groups) = self.coordinator.groups().list(&Default::default()) else {
             return Ok(true);
         };
+
         let partition = TopicPartition::new(topic, 0);
         for group in groups.iter().map(|it| &it.group_id).filter(|it| !trail.groups.contains(*it)) {
             if let Some(offset) = self.admin.group_offsets(group).await?.get(&partition)

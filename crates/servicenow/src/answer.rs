@@ -180,6 +180,7 @@ pub(crate) fn judge(
             return judge(Response::from_parts(head, repaired.into()), redact);
         }
     }
+
     let parsed = parsed.unwrap_or_default();
     let complaint = parsed.complaint();
     let request_id = text(headers, "x-transaction-id").map(Into::into);
@@ -189,6 +190,7 @@ pub(crate) fn judge(
         let count = text(headers, "x-total-count").and_then(|count| count.parse().ok());
         return Ok(Answer { status, request_id, date: date(headers, "date"), count, body, result });
     }
+
     let is_of_the_api = complaint.is_some();
     let has_no_rows = is_of_the_api && parsed.result.is_none_or(|it| row::is_blank(it.get()));
     let said = complaint.map_or_else(|| strange(status, is_object).to_owned(), redact);

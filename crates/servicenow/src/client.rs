@@ -265,6 +265,7 @@ impl Client {
         if let Some(token) = held.as_ref().filter(holds) {
             return Ok(token.bearer.clone());
         }
+
         let refresh = held.take().and_then(|token| token.refresh);
         let token = match self.fetch_token(oauth, refresh.as_deref()).await {
             Err(Fault::Fatal(_)) if refresh.is_some() => self.fetch_token(oauth, None).await,

@@ -74,11 +74,13 @@ pub fn translate(
     if is_sink {
         new.begin_sink(&mut rest);
     }
+
     for (key, value) in &rest {
         if let Err(task) = new.take(key, value) {
             new.0.tell(key, PropertyOutcome::Manual, task);
         }
     }
+
     if !is_sink {
         new.end_source(start.map(|start| start.minus(margin.into())));
     }
@@ -128,6 +130,7 @@ impl Translator {
         if let Some((index, rest)) = of_table.filter(|(index, _)| index.parse::<u8>().is_ok()) {
             return self.take_of_table(index, rest, value);
         }
+
         match (key, RENAMED.iter().find(|(old, _)| *old == key)) {
             (_, Some((_, new))) => self.set(new, value),
             ("auth.type", _) => self.set("snow.auth.type", value.to_lowercase()),

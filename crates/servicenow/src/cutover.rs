@@ -85,6 +85,7 @@ impl Check {
         if value.is_null() || (value["op"] == "d" && value.get("before").is_some()) {
             return Ok(());
         }
+
         let row = places.into_iter().filter_map(|place| value.pointer(place)).find_map(|row| {
             Some((plain(row.get(id_column)?).as_str()?, version(row, time_column)?))
         });
@@ -125,6 +126,7 @@ impl Check {
             }
             progress(held.len());
         }
+
         let mut report =
             Report { until: until.to_string(), duplicates: self.duplicates, ..Report::default() };
         for (id, versions) in self.delivered.iter().filter(|(id, _)| !held.contains_key(*id)) {
@@ -154,6 +156,7 @@ impl Report {
                 Some(versions) => !versions.iter().any(covers) && self.stale.insert(id),
             };
         }
+
         Self {
             rows,
             sha256: hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect(),

@@ -80,6 +80,7 @@ impl Definition {
                 break;
             }
         }
+
         if total.is_none() {
             total = match client.read(&Call::count("sys_dictionary", &query), Answer::counted).await
             {
@@ -87,6 +88,7 @@ impl Definition {
                 count => Some(count?),
             };
         }
+
         match total {
             Some(total) if total <= visible => {}
             Some(total) => {

@@ -40,6 +40,7 @@ impl Signer {
         if let Some(id) = config.given(keys::JWT_KEY_ID) {
             header["kid"] = id.into();
         }
+
         let client = required(keys::CLIENT_ID)?;
         let user = required(keys::USERNAME)?;
         let audience = config.given(keys::JWT_AUDIENCE).unwrap_or(client);

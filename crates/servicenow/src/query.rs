@@ -136,10 +136,12 @@ impl BaseQuery {
                         .to_owned(),
                 );
             }
+
             if term.starts_with("JOIN") || !branch.joins.is_empty() {
                 branch.joins.extend(["^", &term]);
                 continue;
             }
+
             let condition = term.strip_prefix("OR").unwrap_or(&term);
             let condition = condition.strip_prefix("GOTO").unwrap_or(condition);
             open.extend(["RLQUERY", "SUBQUERY"].into_iter().find(|it| condition.starts_with(it)));

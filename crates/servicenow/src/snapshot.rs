@@ -104,6 +104,7 @@ impl Snapshots {
                 format!("is not a table or alias of the connector; it reads {}", tables.join(", "));
             ensure(self.0.iter().any(|it| it.is_named(name)), name, &why)?;
         }
+
         let mut aliases = Vec::new();
         let mut entries = Vec::new();
         for stored in self.0.iter().filter(|it| request.tables.iter().any(|name| it.is_named(name)))

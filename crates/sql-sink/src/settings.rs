@@ -74,6 +74,7 @@ impl SchemaCopy {
         if config.text("schema.source") == "connector" {
             return Ok(Self { level, source: None, uses_connector: true });
         }
+
         let address = || {
             let text = config.given("schema.source.url").ok_or("schema.copy needs it")?;
             let mut url = DatabaseUrl::parse(text)?;

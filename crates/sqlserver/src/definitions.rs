@@ -43,6 +43,7 @@ pub(crate) async fn read(settings: &Settings, detail: Detail) -> Result<Definiti
         let refreshed = catalog.refresh(&mut connection, settings).await;
         refreshed.map_err(|failure| database.cdc_failure(failure))?;
     }
+
     let newest = catalog.tables().filter_map(|(name, instances)| {
         let instance = instances.into_iter().max_by_key(|own| (own.created, own.id))?;
         Some((name, &**catalog.layout(instance, &database).ok()?))
@@ -60,6 +61,7 @@ pub(crate) async fn read(settings: &Settings, detail: Detail) -> Result<Definiti
             collector.add_table(settings, table, rows, layout);
         }
     }
+
     for (_, subject, query, add) in PARTS.into_iter().filter(|part| part.0 <= detail) {
         match connection.all(query).await {
             Ok(rows) => add(&mut collector, &rows),
@@ -76,6 +78,7 @@ pub(crate) async fn read(settings: &Settings, detail: Detail) -> Result<Definiti
             Err(failure) => return Err(failure.into()),
         }
     }
+
     if detail >= Detail::Tables && !connection.one(sql::SEES_DEFINITIONS).await?.flag(0) {
         let grant = database.script([remedy::grant("VIEW DEFINITION", &database.user)]);
         collector.result.unread.push(format!(
@@ -85,6 +88,7 @@ pub(crate) async fn read(settings: &Settings, detail: Detail) -> Result<Definiti
             grant.join("; ")
         ));
     }
+
     collector.result.tables = collector.tables.into_values().collect();
     collector.result.tables.sort_by(|first, second| first.name.cmp(&second.name));
     Ok(collector.result)
@@ -194,6 +198,7 @@ impl Collector {
             };
             table.columns.push(column);
         }
+
         if let Some(layout) = layout {
             let key = delivered_columns(settings, rules, &source.name, layout).map(|(_, key)| key);
             let key = key.unwrap_or_else(|_| layout.key.clone());
@@ -291,6 +296,7 @@ impl Collector {
             self.list(Some(id), kind, &index.name, index.definition);
             return;
         }
+
         for (kind, columns) in
             [("descending order of index", descending), ("included columns of index", included)]
         {
@@ -298,6 +304,7 @@ impl Collector {
                 self.list(Some(id), kind, &index.name, index.definition.clone());
             }
         }
+
         if let Some(table) = self.tables.get_mut(&id)
             && !(index.is_unique && index.columns == table.key)
         {
@@ -310,6 +317,7 @@ impl Collector {
             let Some((first, id)) = rows.first().and_then(|row| Some((row, row.int(0)?))) else {
                 continue;
             };
+
             let parent_id = first.int(3).unwrap_or_default();
             let mut key = ForeignKey::default();
             key.name = first.text(2).unwrap_or_default();

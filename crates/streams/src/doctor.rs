@@ -35,6 +35,7 @@ pub(crate) async fn examine(service: &Service) -> Vec<Finding> {
         };
         findings.push(finding.about(format!("stream {}", stream.name)));
     }
+
     findings.extend(service.registry.unreadable().iter().map(|unreadable| {
         let ApiError { code, what, remedy, .. } = unreadable.error();
         let effect = "clients cannot connect to this stream; other streams are not affected";

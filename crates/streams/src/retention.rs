@@ -76,6 +76,7 @@ pub(crate) async fn lag(log: &dyn Log, stream: &Stream) -> Result<[f64; 2], Kafk
     let Some(next) = behind.map(|session| session.progress.lock().next).min() else {
         return Ok([0.0; 2]);
     };
+
     let start = log.start_offset(&source).await?;
     let end = log.end_offset(&source).await?;
     let seconds = age(log, &source, next.max(start)).await?;

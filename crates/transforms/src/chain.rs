@@ -56,6 +56,7 @@ impl Link {
             self.observer.exclude(&record);
             return Ok(Some(record));
         }
+
         let before = self.observer.receive(&record);
         self.note_dropped_table(&record);
         let applied = match &self.hiding {
@@ -115,6 +116,7 @@ impl Link {
         if let Some(mismatch) = &self.mismatch {
             return vec![format!("{} {mismatch}", self.type_key())];
         }
+
         let mut warnings = self.observer.warnings();
         // Tombstones, and records that are marked for dropping, may rightly be rare.
         let is_expected = |condition: &&Condition| match condition.predicate {
@@ -128,6 +130,7 @@ impl Link {
             warnings
                 .push(format!("has not run so far: predicate {name} has excluded every record"));
         }
+
         if let Some(table) = self.observer.dropped_table.get() {
             warnings.push(format!(
                 "also drops the records of {table}, because its predicate is compared with the trail's name; \
@@ -191,21 +194,25 @@ impl Chain {
                 Err(more) => problems.extend(more),
             }
         }
+
         problems.extend(stray_keys(config));
         if !problems.is_empty() {
             return Err(problems);
         }
+
         let hidden: Vec<_> =
             links.iter().map(|it| (it.profile.place, it.profile.hidden.clone())).collect();
         for link in &mut links {
             hidden.iter().for_each(|(place, names)| link.observer.hidden_by_chain(*place, names));
         }
+
         let mut rest = links.as_mut_slice();
         while let [earlier, later @ ..] = rest {
             let hidings = later.iter_mut().filter_map(|link| link.hiding.as_mut());
             hidings.for_each(|hiding| hiding.follow(&earlier.profile));
             rest = later;
         }
+
         let conditions = || links.iter().filter_map(|link| link.condition.as_ref());
         let unused = predicates.into_keys().filter(|name| conditions().all(|it| it.name != *name));
         Ok(Self { unused: unused.collect(), links })

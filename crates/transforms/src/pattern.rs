@@ -127,6 +127,7 @@ mod tests {
             let refused = Pattern::new(pattern).map(drop).unwrap_err();
             assert!(refused.contains(name), "{pattern}: {refused}");
         }
+
         for pattern in ["a+", "[+*]+", "a+?", "\\++", "(?<n>a)", "(?i)a", "[a&&b]", "\\\\1"] {
             assert!(Pattern::new(pattern).is_ok(), "{pattern}");
         }

@@ -77,6 +77,7 @@ impl Predicate {
                 format!("is not a known predicate; valid predicates are {known}"),
             ));
         };
+
         let config = ConfigDef::new(keys).parse_known(options)?;
         Ok(match name {
             "HasHeaderKey" if config.text(NAME).is_empty() => {

@@ -79,6 +79,7 @@ fn parts(replacement: &str, pattern: &Pattern) -> Result<Vec<Part>, String> {
                     number = number * 10 + more;
                     letters.next();
                 }
+
                 if number >= pattern.groups() {
                     return Err(format!(
                         "refers to group {number}, which the expression does not define"

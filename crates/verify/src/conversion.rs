@@ -21,6 +21,7 @@ pub(crate) fn converted(
         let column = source.sql();
         return Some(format!("CASE WHEN {column} = 0 THEN '0' WHEN {column} <> 0 THEN '1' END"));
     }
+
     if [engine, target.engine] == [Engine::MySql, Engine::Postgres]
         && matches!(form, Form::Text | Form::Padded(_))
         && let Some(replacement) = rules.nul.replacement()
@@ -28,6 +29,7 @@ pub(crate) fn converted(
         let [nul, replacement] = ["\0", replacement].map(|text| engine.literal(text));
         return Some(format!("REPLACE({}, {nul}, {replacement})", form.text(source)));
     }
+
     let mut cases = Vec::from_iter(zero_date(rules.zero_dates, source, target));
     cases.extend(infinities(rules.infinities, source, target));
     let mut compared = source.clone();
@@ -41,6 +43,7 @@ pub(crate) fn converted(
             compared.expression = Some(format!("ROUND({}{cast}, {scale})", source.sql()));
             compared.kind = Kind::Decimal { has_fraction: scale > 0 };
         }
+
         if rules.long_decimals == LongDecimals::RoundOrNull {
             let value = compared.sql();
             let largest = largest(Digits { precision, scale });
@@ -53,6 +56,7 @@ pub(crate) fn converted(
             cases.push(format!("WHEN ABS({value}) > {largest}{is_number} THEN NULL"));
         }
     }
+
     match cases.is_empty() {
         true => compared.expression.is_some().then(|| form.text(&compared)),
         false => Some(format!("CASE {} ELSE {} END", cases.join(" "), form.text(&compared))),
@@ -67,6 +71,7 @@ fn zero_date(rule: ZeroDates, source: &Column, target: &Column) -> Option<String
     {
         return None;
     }
+
     let epoch = match target.type_name.as_str() {
         "date" => "'1970-01-01'",
         "timestamp" | "timestamptz" => "'1970-01-01 00:00:00'",
@@ -97,6 +102,7 @@ fn infinities(rule: Infinities, source: &Column, target: &Column) -> Option<Stri
     {
         return None;
     }
+
     let signed = |high: String| [format!("-{high}"), high];
     let bounds = match target.type_name.as_str() {
         "date" => ["1000-01-01", "9999-12-31"].map(str::to_owned),

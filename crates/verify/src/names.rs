@@ -108,6 +108,7 @@ impl TargetNames {
                 Engine::MySql => named(None, table),
             };
         };
+
         let values =
             [("${source.db}", database), ("${source.schema}", schema), ("${source.table}", table)];
         // Only a dot of the format itself separates the schema from the table.

@@ -74,6 +74,7 @@ impl Pair {
                 }
             }
         }
+
         let key_part = |name: &String| {
             columns[0].iter().zip(&columns[1]).position(|((own, _), (copy, _))| {
                 own.name == *name

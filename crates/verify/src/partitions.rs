@@ -81,12 +81,14 @@ pub(crate) fn choose(tables: &[Listed], copied: &BTreeSet<&TableName>) -> Vec<Su
         {
             continue;
         }
+
         let Some(parent) =
             table.ancestors.iter().find(|parent| !is_copied && copied.contains(parent))
         else {
             subjects.push(Subject { name, partitions: Vec::new() });
             continue;
         };
+
         match subjects.iter_mut().find(|subject| subject.name == *parent) {
             Some(subject) => subject.partitions.push(name),
             None => subjects.push(Subject { name: parent.clone(), partitions: vec![name] }),

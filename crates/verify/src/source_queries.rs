@@ -48,6 +48,7 @@ impl Database {
         if tables.is_empty() {
             return Ok(Some(Vec::new()));
         }
+
         let engine = self.engine;
         let pair = |Listed { name, .. }: &Listed| {
             format!("({}, {})", engine.literal(&name.schema), engine.literal(&name.table))
@@ -61,6 +62,7 @@ impl Database {
         if rows.len() > limit {
             return Ok(None);
         }
+
         let column = |[schema, table, name, type_name, is_key]: [String; 5]| ListedColumn {
             table: TableName { schema, table },
             name,

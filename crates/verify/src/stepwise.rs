@@ -87,6 +87,7 @@ impl CopiedTable {
             let rows = source.rows(&format!("SELECT 1 FROM {} t LIMIT 1", own.from)).await?;
             return Ok(Matching::Lacking { columns: Vec::new(), has_values: !rows.is_empty() });
         };
+
         let pair = options.pair(self.source(), &own, &copy);
         if !pair.missing_columns.is_empty() {
             let names: Vec<_> =
@@ -100,6 +101,7 @@ impl CopiedTable {
             let has_values = !source.rows(&sql).await?.is_empty();
             return Ok(Matching::Lacking { columns: pair.missing_columns, has_values });
         }
+
         let has_null_key = match pair.sides[1].null_key() {
             Some(sql) => !target.rows(&sql).await?.is_empty(),
             None => false,

@@ -71,6 +71,7 @@ impl HashedRow {
                 text.truncate(1);
             }
         }
+
         let mut digests = Vec::with_capacity(fields.len());
         for (field, (column, form)) in fields.iter_mut().zip(&target.columns) {
             if let (Some(text), Form::Padded(_)) = (field.as_mut(), form) {
@@ -79,10 +80,12 @@ impl HashedRow {
             field.take_if(|text| has_null_for_unfit && is_unfit(text, column.kind));
             digests.push(form.digest(field.as_deref()));
         }
+
         if !source.key.is_empty() {
             let key = source.key.iter().map(|at| fields[*at].take().unwrap_or_default()).collect();
             return Self { key, digests, label: Vec::new() };
         }
+
         let whole = digest(&digests);
         let shortened = |text: String| text.chars().take(LABEL_CHARACTERS).collect();
         let label =

@@ -65,10 +65,12 @@ impl Suspect {
         if self.versions.len() >= MAX_VERSIONS {
             self.versions.clear();
         }
+
         let is_new = self.versions.insert(digest(&source.aspects));
         if self.versions.contains(&digest(&target.aspects)) {
             return Observation::Equal;
         }
+
         let known = self.wrong_since.len();
         self.wrong_since.resize(known.max(source.aspects.len()).max(target.aspects.len()), None);
         for (at, since) in self.wrong_since.iter_mut().enumerate() {

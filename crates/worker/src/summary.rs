@@ -103,6 +103,7 @@ fn topics(
         auxiliary.extend(written.schema.clone());
         auxiliary.extend(plan.and_then(dead_letter_topic));
     }
+
     ConnectorTopics {
         routing: written.map(|written| written.routing.clone()),
         auxiliary,

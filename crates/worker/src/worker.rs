@@ -75,6 +75,7 @@ impl Worker {
             })?;
             herder.until_shutdown(answer_barriers(Arc::downgrade(&herder)));
         }
+
         herder.until_shutdown(freshness::follow(Arc::downgrade(&herder)));
         let reconciler = Arc::new(Mutex::new(Reconciler::start(&herder)));
         Ok(Self { herder, reconciler })

@@ -159,6 +159,7 @@ fn rule(text: &str) -> Result<(Rule, &str), AccessError> {
     if let Some(behind) = text.strip_prefix("DEFAULT") {
         return Ok((Rule::Default, behind));
     }
+
     let parts = text
         .strip_prefix("RULE:")
         .ok_or_else(|| wrong(text, "a rule must start with RULE: or be DEFAULT"))?;

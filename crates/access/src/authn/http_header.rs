@@ -42,6 +42,7 @@ impl AuthorizationHeader {
         if !scheme.eq_ignore_ascii_case("basic") {
             return Err(wrong);
         }
+
         let pair = Zeroizing::new(BASE64.decode(rest).map_err(|_| wrong)?);
         let colon = pair.iter().position(|byte| *byte == b':').ok_or(wrong)?;
         let name = &pair[..colon];

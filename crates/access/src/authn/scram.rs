@@ -45,12 +45,14 @@ impl<'a> ClientFirst<'a> {
         let (Some(flag_end), Some(header_end)) = (commas.next(), commas.next()) else {
             return Err(malformed);
         };
+
         let (gs2_header, bare) = text.split_at(header_end + 1);
         let authzid = &text[flag_end + 1..header_end];
         match &text[..flag_end] {
             "n" | "y" => {}
             _ => return Err(LoginError::Malformed("channel binding is not supported")),
         }
+
         let mut parts = bare.split(',');
         let user = parts.next().and_then(|part| part.strip_prefix("n=")).ok_or(malformed)?;
         let nonce = parts.next().and_then(|part| part.strip_prefix("r=")).ok_or(malformed)?;
@@ -115,6 +117,7 @@ impl Challenge {
         if binding != BASE64.encode(&self.gs2_header) {
             return Err(malformed);
         }
+
         // Compare the whole nonce, as RFC 5802 (5.1) requires and Apache Kafka does since
         // CVE-2024-56128.
         if nonce != self.nonce {
@@ -123,6 +126,7 @@ impl Challenge {
                  twice",
             ));
         }
+
         let said = format!("{},{},{without_proof}", self.client_first_bare, self.server_first);
         let hash = self.verifier.hash;
         let right = proves(hash, &self.verifier.stored_key, said.as_bytes(), &proof);

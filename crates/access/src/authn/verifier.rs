@@ -76,6 +76,7 @@ impl Verifier {
         else {
             return None;
         };
+
         let Mechanism::Scram(hash) = Mechanism::named(mechanism)? else { return None };
         let (iterations, salt) = salted.split_once(':')?;
         let (stored_key, server_key) = keys.split_once(':')?;

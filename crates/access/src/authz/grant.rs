@@ -98,6 +98,7 @@ impl FromStr for Grant {
         if operation == Some(Operation::Snapshot) && kind != Kind::Stream {
             return Err(wrong("must name a stream, because snapshot applies only to streams"));
         }
+
         let mut name = words.next();
         if words.next().is_some() {
             let quoted = text.trim_end().strip_suffix('"').and_then(|it| it.split_once('"'));
@@ -106,6 +107,7 @@ impl FromStr for Grant {
                 wrong("has extra words after the name; put a name with spaces in double quotes")
             })?);
         }
+
         let pattern = match (kind, name) {
             (Kind::Cluster, None) => Pattern::Prefix(String::new()),
             (Kind::Cluster, Some(_)) => {

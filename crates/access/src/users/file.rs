@@ -91,11 +91,13 @@ impl UsersFile {
         if !metadata.is_file() {
             return Err(self.failed(std::io::Error::other("not a regular file")));
         }
+
         let file = File::open(&self.path).map_err(|error| self.failed(error))?;
         let mode = file.metadata().map_err(|error| self.failed(error))?.mode() & 0o777;
         if mode & 0o027 != 0 {
             return Err(AccessError::Exposed { path: self.path.clone(), mode });
         }
+
         let mut text = String::new();
         file.take(LARGEST + 1).read_to_string(&mut text).map_err(|error| self.failed(error))?;
         // A truncated file could parse successfully with fewer users.
@@ -299,6 +301,7 @@ mod tests {
             })
             .unwrap();
         }
+
         let before = file.read().unwrap();
         let names: Vec<&str> = before.users.iter().map(|user| user.name.as_str()).collect();
         assert_eq!(names, ["CN=bob,O=\"x\"", "ann"]);

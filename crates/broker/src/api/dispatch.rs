@@ -51,10 +51,12 @@ pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, R
     if let Some(reply) = unsupported::answer(&body) {
         return reply;
     }
+
     let call = Call::read(&body)?;
     if !call.api.versions().contains(&call.version) {
         return unsupported_version(call, body);
     }
+
     let header = RequestHeader::decode(&mut body)?;
     let node = &auth.node;
     let version = call.version;

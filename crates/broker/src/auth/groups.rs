@@ -65,6 +65,7 @@ impl AccessFilter for FindCoordinatorRequest {
                 ..Default::default()
             });
         }
+
         let refused = take(&mut self.coordinator_keys, may);
         let answers: Vec<_> = refused
             .into_iter()
@@ -149,6 +150,7 @@ fn of_groups(
         // Respond here, because an empty list would be mistaken for the older single-group format.
         return Authorization::No(OffsetFetchResponse { groups: answers, ..Default::default() });
     }
+
     let mut of_group: HashMap<_, _> = asked
         .groups
         .iter_mut()

@@ -44,6 +44,7 @@ impl AccessFilter for FetchRequest {
             // Report the authorization error without waiting for records.
             self.max_wait_ms = 0;
         }
+
         let partition = |partition_index| PartitionData {
             partition_index,
             error_code: TOPIC,

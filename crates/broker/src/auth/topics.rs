@@ -80,6 +80,7 @@ impl View {
             }
             return true;
         }
+
         let asked = MetadataRequestTopic { name: topic.name.take(), topic_id: topic.topic_id };
         *topic = if self.by_id {
             let error_code = ErrorCode::UNKNOWN_TOPIC_ID;

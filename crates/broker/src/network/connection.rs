@@ -264,6 +264,7 @@ impl Requests {
             if let Some(error) = failed {
                 return Ok(Ended::LoginFailed(error));
             }
+
             frame = match next(&node, &mut self.frames, &self.policy).await? {
                 Some(frame) => frame,
                 None if *node.stopping.borrow() => return Ok(Ended::Stopping),
@@ -287,6 +288,7 @@ impl Requests {
             }
             return Ok((dispatch::begin(&self.auth, frame).await?, None));
         }
+
         match self.entrance.take(frame).await? {
             LoginOutcome::Answered(answer) => Ok((Reply::Ready(answer), None)),
             LoginOutcome::LoggedIn(answer, session) => {
@@ -404,6 +406,7 @@ async fn write_encrypted<S: AsyncWrite + Unpin>(
             }
         }
     }
+
     // The TLS layer may still buffer the last bytes.
     rate.keep(stream.flush()).await??;
     drop(share);

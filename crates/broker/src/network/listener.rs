@@ -35,6 +35,7 @@ pub(crate) async fn run(node: Arc<Node>, listener: TcpListener) {
             }
         }
     }
+
     drop(listener);
     while let Some(ended) = connections.join_next().await {
         report_panic(ended);

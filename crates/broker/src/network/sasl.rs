@@ -85,6 +85,7 @@ impl Authenticator {
         if self.takes_raw() {
             return Ok(self.message(None, frame).await);
         }
+
         let call = Call::read(&frame)?;
         match (call.api, self.exchange.is_some()) {
             (ApiKey::ApiVersions, false) => match dispatch::begin(&self.auth, frame).await? {
@@ -153,6 +154,7 @@ impl Authenticator {
         let Some(Exchange { mechanism, login, raw }) = self.exchange.take() else {
             return LoginOutcome::Failed(None, LoginError::TooMany);
         };
+
         let node = Arc::clone(&self.auth.node);
         // Check the throttle while holding the permit, so that concurrent password guesses are
         // counted one by one.
@@ -163,6 +165,7 @@ impl Authenticator {
             counters::login(mechanism.name(), "throttled");
             return LoginOutcome::Failed(None, LoginError::TooMany);
         }
+
         let (login, step) = step(&node, login, message).await;
         let failed = |error: LoginError| {
             attempts.failed(peer, Instant::now());

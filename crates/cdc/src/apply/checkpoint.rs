@@ -78,6 +78,7 @@ impl Applied {
         let Some(last) = self.last_record.filter(|_| self.marks.generation.is_some()) else {
             return Ok(());
         };
+
         let first = context.record_time(partition, 0).await?;
         // A mirror of the checkpoint's topic has the last applied record too.
         if first.is_none_or(|first| first >= last.timestamp)
@@ -85,6 +86,7 @@ impl Applied {
         {
             return Ok(());
         }
+
         let what = format!(
             "another server has written the target from its own topic {}, and this server's records \
              are older",

@@ -16,6 +16,7 @@ pub fn significant(text: &str) -> Option<([&str; 2], i64)> {
     if !is_digits(whole) || !is_digits(fraction) || whole.len() + fraction.len() == 0 {
         return None;
     }
+
     let whole = whole.trim_start_matches('0');
     let fraction = fraction.trim_end_matches('0');
     let kept = if fraction.is_empty() { whole.trim_end_matches('0') } else { whole };

@@ -97,6 +97,7 @@ impl SnapshotIndex {
         if self.generation.replace(hw.generation) != Some(hw.generation) {
             self.generation_start = offset;
         }
+
         let Ok(event) = ChangeEvent::decode(offset, key, value, headers) else { return };
         let Some(table) = event.qualified_table() else { return };
         match self.last_records.get_mut(table) {
@@ -104,12 +105,14 @@ impl SnapshotIndex {
             Some(last) => *last = offset,
             None => _ = self.last_records.insert(table.to_owned(), offset),
         }
+
         let version = hw.table_version.unwrap_or_default();
         if event.operation == Operation::SnapshotBegin && !is_baseline(headers) {
             self.row_versions.note_snapshot(table, version, offset);
         } else if event.envelope.after.is_some() {
             self.row_versions.note_row(table, version, offset);
         }
+
         let mut add = |table: &str, kind| {
             self.marks.entry(table.to_owned()).or_default().push(Mark { offset, kind });
         };

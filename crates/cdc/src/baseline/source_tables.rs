@@ -106,6 +106,7 @@ pub fn plan(
         let start = index.start(&Vec::from_iter(wanted.keys().cloned()));
         return start.map_err(|tables| Missing { tables, ..Missing::default() });
     }
+
     let is_due = |table: &&String| {
         matches!(
             wanted.get(*table),

@@ -101,10 +101,12 @@ impl ColumnRules {
                 memory.inherit(&other);
             }
         }
+
         let mut hidden = memory.finish();
         for column in &mut hidden {
             column.listed_as = own.as_ref().and_then(|own| self.listed_name(own, column));
         }
+
         let mut warnings: Vec<_> =
             hidden.iter().filter_map(|column| self.warning(table, column)).collect();
         warnings.extend(self.lookalike_warnings(history, table, &hidden));
@@ -115,6 +117,7 @@ impl ColumnRules {
             let earlier = exposed.into_iter().map(|exposed| exposed.name);
             self.record_matches(id, &hidden, earlier);
         }
+
         let revealed = own.map(|own| revealed(&own, table, &hidden)).unwrap_or_default();
         let remembered =
             hidden.iter().filter(|column| column.position.is_some()).cloned().collect();
@@ -187,9 +190,11 @@ impl ColumnRules {
                  name {former}; add {name} to column.include.list"
             ));
         }
+
         if column.position.is_none() || is_hidden(&present) && column.suspected.is_empty() {
             return None;
         }
+
         let (cause, state) = match column.suspected.first() {
             Some(vanished) => (vanished, "is withheld, because it may hold values of"),
             None if copies::is_named_after_match(table, column) => {
@@ -228,6 +233,7 @@ fn predecessors(
         let last = |name| history.named_before(name, at).or_else(|| history.newest(name));
         found.extend(related.chain([table.table]).filter_map(last));
     }
+
     let root = |identity: &TableIdentity| identity.parents.last().and_then(|root| root.id.clone());
     let tree = root(table.identity);
     if tree.is_some() && own.is_none_or(|own| root(&own.identity) != tree) {
@@ -377,11 +383,13 @@ impl<'a> Memory<'a> {
         if is_own && namesake.is_none() {
             self.absent.push(HiddenColumn { position: None, ..hidden.clone() });
         }
+
         for (position, column) in self.columns.iter_mut().enumerate() {
             if namesake == Some(position) {
                 merge(column, hidden);
                 continue;
             }
+
             let named = known().find(|(_, name, _)| name.eq_ignore_ascii_case(&column.name));
             let is_suspect = match named {
                 // Within one table, a column may have taken the name of another.

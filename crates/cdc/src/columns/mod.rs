@@ -61,12 +61,14 @@ impl ColumnRules {
             let message = "cannot be combined with column.include.list";
             return Err(Problem::new("column.exclude.list", message));
         }
+
         let mut masks = Vec::new();
         for key in config.keys().filter(|key| config.given(key).is_some()) {
             if let Some(mask) = Mask::of_key(key) {
                 masks.push((list(key)?, mask.map_err(|message| Problem::new(key, message))?));
             }
         }
+
         masks.sort_by_key(|(_, mask)| !mask.hides());
         let mut keys = Vec::new();
         for item in config.text(KEY_COLUMNS).split(';').filter(|it| !it.trim().is_empty()) {
@@ -79,6 +81,7 @@ impl ColumnRules {
                 keys.push(compile(KEY_COLUMNS, &[pattern])?);
             }
         }
+
         let filter = NameFilter { include, exclude };
         let types = TypeRules::read(config)?;
         Ok(Self { filter, masks, keys, types, ..Self::default() })

@@ -84,6 +84,7 @@ pub fn converter_problems(classes: &[&str], config: &Config) -> Vec<Problem> {
             problems.push(Problem::new(&key, message));
         }
     }
+
     let options = converter_keys(classes);
     for key in config.keys().filter(|key| !OTHER_KEYS.iter().any(|other| key.starts_with(other))) {
         let mut covering = options.iter().filter(|option| option.has_placeholder());
@@ -222,6 +223,7 @@ impl TypeRules {
         if self.key().is_none() {
             return;
         }
+
         let declared = declared();
         let matches = |patterns: &Patterns, last: &str| {
             names.iter().any(|table| patterns.matches(&format!("{table}.{last}")))
@@ -233,6 +235,7 @@ impl TypeRules {
         if let Some((kind, conversion)) = converted {
             (column.logical_type, column.conversion) = (kind, Some(conversion));
         }
+
         // As in Debezium, the declared length of a shortened or replaced value is not reported.
         let is_replaced = matches!(column.mask, Some(Mask::Truncate(_) | Mask::Constant(_)));
         if !is_replaced

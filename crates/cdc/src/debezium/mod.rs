@@ -138,6 +138,7 @@ impl Options {
             let message = "requires debezium.defaults=true, or key.converter and value.converter";
             return Err(Problem::new(key, message));
         }
+
         let of_tables = [
             (TOPIC_NAMING, options.escapes_topics),
             ("message.key.columns", options.columns.has_keys()),

@@ -128,6 +128,7 @@ fn snapshot(data: Data) -> Result<Action, String> {
     if data.data_collections.is_empty() {
         return Err("data-collections is empty".to_owned());
     }
+
     let for_all =
         data.additional_condition.map(|filter| Condition { data_collection: ".*".into(), filter });
     let mut conditions = Vec::new();
@@ -143,6 +144,7 @@ fn snapshot(data: Data) -> Result<Action, String> {
             conditions.push((tables(&[data_collection])?, condition));
         }
     }
+
     Ok(Action::Snapshot {
         tables: tables(&data.data_collections)?,
         names: data.data_collections,

@@ -81,10 +81,12 @@ impl DedupState {
             self.generation = Some(hw.generation);
             self.lanes.clear();
         }
+
         let Some(lane) = &hw.lane else { return };
         if self.is_duplicate(hw) {
             return;
         }
+
         let mark = match self.lanes.get_mut(lane) {
             Some(mark) => mark,
             None => self.lanes.entry(lane.clone()).or_default(),

@@ -318,6 +318,7 @@ fn content<'a>(
             Envelope::of_row("d", Source::default(), Some(key), None),
         ));
     };
+
     // Validating UTF-8 once is cheaper than validating each string.
     let value = str::from_utf8(value).map_err(|error| format!("value: {error}"))?;
     // The parser's message would quote the value, which the client may not be allowed to see.

@@ -429,6 +429,7 @@ mod tests {
         for (text, bytes) in cases {
             assert_eq!(precise(text, false), Some(Datum::Bytes(bytes.into())), "{text}");
         }
+
         assert_eq!(precise("1.2300", true), Some(Datum::VariableDecimal(2, vec![123])));
         assert_eq!(precise("100.00", true), Some(Datum::VariableDecimal(0, vec![100])));
         assert_eq!(precise("NaN", false), None);

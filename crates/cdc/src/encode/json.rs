@@ -89,17 +89,20 @@ impl JsonEncoder {
             json.raw("null");
             return Ok(());
         };
+
         let layout = format.layout(table);
         let has_schema = !layout.prefixes[1].is_empty();
         if IS_BEFORE {
             before.resize(table.columns.len(), 0..0);
         }
+
         json.raw("{");
         let first = json.len();
         for (index, (column, member)) in table.columns.iter().zip(&layout.members).enumerate() {
             if column.is_excluded {
                 continue;
             }
+
             if !IS_BEFORE
                 && let Some(written) = before.get(index).filter(|written| !written.is_empty())
                 && row.repeats_before(index)
@@ -108,6 +111,7 @@ impl JsonEncoder {
                 json.again(written.clone());
                 continue;
             }
+
             let start = json.len() + usize::from(json.len() > first);
             let mut add = |datum: &Datum<'_>| {
                 comma(json, first);
@@ -124,6 +128,7 @@ impl JsonEncoder {
                     None => continue,
                 },
             }
+
             if IS_BEFORE && let Some(written) = before.get_mut(index) {
                 *written = start..json.len();
             }
@@ -141,6 +146,7 @@ impl JsonEncoder {
             self.times.discard();
             times(&mut self.times, origin.time_us, true);
         }
+
         json.append(&self.times);
         json.raw(r#","snapshot":""#);
         json.raw(origin.snapshot_text());
@@ -155,6 +161,7 @@ impl JsonEncoder {
             }
             None => json.raw("null"),
         }
+
         json.raw(after_sequence);
         change.source.write(json);
         json.raw(r#"},"transaction":"#);
@@ -235,6 +242,7 @@ impl Encoder for JsonEncoder {
             }
             _ => {}
         }
+
         json.raw(r#","ts_ms":"#);
         times(json, change.now_us, self.format.modes.is_some());
         Ok(self.finish(prefix))

@@ -183,6 +183,7 @@ impl ValueModes {
         if converters.iter().all(|key| config.text(key).is_empty()) {
             return text_alone(config).map(|()| None);
         }
+
         let missing: Vec<String> = REQUIRED_FORMAT_KEYS
             .iter()
             .filter(|(key, _)| config.text(key).is_empty())
@@ -195,6 +196,7 @@ impl ValueModes {
                 missing.join(", ")
             ));
         }
+
         if !is_per_table {
             let what =
                 "debezium.defaults, key.converter and value.converter require topic.routing=table";

@@ -125,6 +125,7 @@ impl ValuesEncoder {
         if !change.table.is_binlog {
             source.text("schema", Some(schema));
         }
+
         source.text("table", Some(table));
         change.source.write(&mut source);
         source.finish()

@@ -99,6 +99,7 @@ impl RecordFactory {
         if self.path != RecordPath::Direct && !is_mark() {
             return self.value_records(change, position, out);
         }
+
         let mut messages = self.route.messages(&mut self.encoder, change)?;
         let last = messages.iter().rposition(Option::is_some);
         for (part, message) in (0..).zip(&mut messages) {
@@ -108,6 +109,7 @@ impl RecordFactory {
             if self.has_debezium_defaults {
                 other_key = other_key.map(|key| self.encoder.payload(change.table, &key));
             }
+
             let mut headers = with_baseline(self.context.0.clone(), change.origin.snapshot);
             headers.extend(value.is_none().then(|| self.source_header(change)));
             out.push(SourceRecord {
@@ -136,6 +138,7 @@ impl RecordFactory {
         {
             self.values.note_absent(change.table, row, &mut delete.states)?;
         }
+
         let last = messages.iter().rposition(Option::is_some);
         for (part, message) in (0..).zip(&mut messages) {
             let Some(Message { key, value, states, other_key }) = message.take() else { continue };

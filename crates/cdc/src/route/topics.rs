@@ -151,10 +151,12 @@ impl TopicRegistry {
         if self.reserved.contains(&topic) {
             return Err(error("which is one of the connector's own topics".to_owned()));
         }
+
         let owners = self.owners.get(&topic).map_or(&[][..], Vec::as_slice);
         if owners.iter().any(|(owner, name)| owner == table && name == wanted) {
             return Ok(topic);
         }
+
         let mut others = owners.iter().filter(|(owner, _)| owner != table);
         if let Some((other, _)) = others.find(|(_, name)| is_debezium || name != wanted) {
             return Err(error(format!("which is already the topic of {other}")));

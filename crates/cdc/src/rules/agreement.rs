@@ -112,11 +112,13 @@ impl Test<'_> {
         let Some(source_type) = self.facts.and_then(|facts| facts.base_type.clone()) else {
             return self.check_type();
         };
+
         let base = Column { source_type, ..self.column.clone() };
         Test { column: &base, ..self }.check_type()?;
         if Comparison::of(self.column) != Comparison::Opaque {
             return Ok(());
         }
+
         // A description names only the domain, so its values are compared as text or as numbers.
         let is_canonical =
             || Uuid::try_parse(self.text()).is_ok_and(|it| it.to_string() == self.text());
@@ -176,6 +178,7 @@ impl Test<'_> {
         if value.is_boolean() {
             return require(self.is_in(Family::Collated) && !self.has_type(&["year"]), NUMBER);
         }
+
         let is_money = self.has_type(&["money"]);
         let digits = self.text().replace(|letter| is_money && matches!(letter, '$' | ','), "");
         let number: f64 = digits.parse().map_err(|_| NUMBER)?;
@@ -187,6 +190,7 @@ impl Test<'_> {
             let is_year = number >= 100.0 && number.fract() == 0.0 || *value == 0;
             return require(is_year, Doubt::Operand("a year of four digits"));
         }
+
         // PostgreSQL rounds an amount to cents, and MySQL compares FLOAT(M,D) within its scale.
         let scale = match self.column.source_type.split_once(',') {
             Some((_, rest)) if kind == Comparison::Float => {
@@ -200,6 +204,7 @@ impl Test<'_> {
         if kind != Comparison::Float || is_double {
             return Ok(());
         }
+
         // The database widens the column, so 0.1 differs from the value that is shown as 0.1. Only
         // PostgreSQL instead narrows an operand in quotes.
         let single = number as f32;
@@ -257,6 +262,7 @@ impl Test<'_> {
         if self.facts.is_none() && is_user_defined(self.column) {
             return require(!is_bound || value.is_number(), Doubt::Order);
         }
+
         require(!is_bound, Doubt::Order)?;
         let declared = &self.column.source_type;
         let is_declared = |label: &str| {

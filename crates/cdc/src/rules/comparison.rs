@@ -137,6 +137,7 @@ impl Decimal {
             // As in PostgreSQL, NaN is greater than every other value.
             return Some(Self { sign, exponent: i64::MAX, digits: text.to_owned() });
         }
+
         let amount = text.strip_prefix('$').map(|amount| amount.replace(',', ""));
         let text = amount.as_deref().unwrap_or(text);
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
@@ -146,6 +147,7 @@ impl Decimal {
         if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
+
         let significant = digits.trim_start_matches('0');
         Some(Self {
             sign: if significant.is_empty() { 0 } else { sign },

@@ -168,6 +168,7 @@ impl Rules {
                     )
                 }));
             }
+
             let named = || tables.iter().filter(|table| filter.applies_to(table));
             let is_unknown = |name: &&String| {
                 !named()
@@ -200,6 +201,7 @@ impl Rules {
         if rules(Action::Include).any(|(_, rule)| rule.filter.object_names.is_empty()) {
             return Vec::new();
         }
+
         let tables = existing(tables);
         let warning = |table: &&DescribedTable| {
             let name = table.description.table.as_str();
@@ -210,6 +212,7 @@ impl Rules {
             if is_excluded || included.iter().any(|(.., pattern)| has_name(pattern, table)) {
                 return None;
             }
+
             let (number, _, pattern) = included.iter().find(|(_, filter, pattern)| {
                 filter.table_names(name, aliases).any(|former| fits(pattern, former))
                     && tables.iter().any(|other| has_name(pattern, other))
@@ -306,6 +309,7 @@ impl Filter {
                 &format!("may contain only {}", OPERATION_TYPES.join(", ")),
             );
         }
+
         let conditions = Condition::parse_all(fields);
         let changed_columns = texts(fields, "changedColumns");
         let filter =
@@ -367,9 +371,11 @@ impl Filter {
                 .min(row.satisfies(&self.conditions, self.assumes_null(change)))
                 .min(row.changes_any(&self.changed_columns));
         }
+
         if kind == Match::No || self.column_values.is_empty() {
             return kind;
         }
+
         let images = [change.envelope.before, change.envelope.after].into_iter().flatten();
         let mut images =
             images.filter_map(Image::parse).map(|image| self.has_values(&image, change, aliases));

@@ -149,6 +149,7 @@ impl LateColumns {
                 histories.entry(&description.identity.id).or_default().push(description);
             }
         }
+
         let found = existing(tables).into_iter().filter_map(|table| {
             let DescribedTable { description, aliases } = table;
             let mut versions = histories.remove(&description.identity.id)?;

@@ -154,6 +154,7 @@ impl Lineage {
                 self.parent_names.entry(id.clone()).or_default().insert(parent.table.clone());
             }
         }
+
         let tables = self.parent_aliases(&description).chain([name.clone()]).collect();
         let mut version = Version::new(description, tables);
         version.followed = self.follow(&version.description);
@@ -168,6 +169,7 @@ impl Lineage {
             let relation = if is_same { Relation::SameTable } else { Relation::Replaced };
             named.inspect(|named| version.inherit(named, relation));
         }
+
         if let Some(root) = &root
             && own.is_none_or(|own| own.description.identity.parents != identity.parents)
         {
@@ -177,6 +179,7 @@ impl Lineage {
                 .flatten()
                 .for_each(|other| version.inherit(other, Relation::SameTree));
         }
+
         version.inherit_inputs();
 
         let version = Arc::new(version);
@@ -186,6 +189,7 @@ impl Lineage {
             }
             self.newest_by_id.insert(id, version.clone());
         }
+
         self.newest_by_tree.extend(root.map(|root| (root, version.clone())));
         // The name of a dropped table may already belong to another one.
         if !identity.is_dropped || self.has_name(&version) {
@@ -307,6 +311,7 @@ impl Lineage {
                 aliases.columns.insert(column.name.clone(), names);
             }
         }
+
         // A rule that is written today also meets the retained rows of this version.
         for (later, former) in newest.into_iter().flat_map(|newest| newest.each_column()) {
             if let Some(own) = version.name_of(later, former) {
@@ -353,6 +358,7 @@ impl Version {
             columns.insert(index, column);
             former.insert(index, FormerNames { possible, ..FormerNames::default() });
         }
+
         Self {
             description,
             tables,
@@ -404,6 +410,7 @@ impl Version {
         if relation != Relation::SameTree {
             self.tables.extend(earlier.tables.iter().cloned());
         }
+
         let old = &earlier.description;
         let new = &self.description;
         let origins: Vec<Option<usize>> =
@@ -416,6 +423,7 @@ impl Version {
         if relation != Relation::Replaced {
             self.departed.extend(earlier.departed.clone());
         }
+
         let mut vanished = Names::new();
         // A table that follows a dropped one is often unrelated, and ids from 0.2.0 prove nothing.
         if relation != Relation::SameTree && !old.identity.is_dropped && new.identity.id.is_some() {
@@ -427,6 +435,7 @@ impl Version {
                 }
             }
         }
+
         for ((column, names), origin) in self.columns.iter().zip(&mut self.former).zip(&origins) {
             let returned = column.id.as_ref().and_then(|id| self.departed.remove(id));
             names.possible.extend(returned.into_iter().flatten());

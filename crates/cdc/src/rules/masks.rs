@@ -155,6 +155,7 @@ impl Mask {
                 "must be qualified, such as public.customers; an unqualified name would mask nothing",
             );
         }
+
         let keep_last = fields.integer("keepLast", 0..=64, 0) as usize;
         let remove = fields.flag("remove", false);
         if remove && keep_last > 0 {
@@ -200,6 +201,7 @@ impl Mask {
         if tables.iter().any(covers) {
             return None;
         }
+
         let Self { table, column, .. } = self;
         let warning =
             format!("the mask for column {column} of table {table} matches no column {SO_FAR}");
@@ -209,6 +211,7 @@ impl Mask {
         let Some(names) = some_names(exposed.map(|table| table.table.as_str())) else {
             return Some(warning);
         };
+
         Some(format!(
             "{warning}; it does not hide that column in {names}; to hide it there, give the \
              mask only the column's name"

@@ -35,9 +35,11 @@ impl Review {
         for what in masks.unmatched(tables).into_iter().chain(of_rules) {
             review.warn(Warning::UNMATCHED, what);
         }
+
         for what in rules.ambiguous(tables) {
             review.warn(Warning::AMBIGUOUS, what);
         }
+
         for tested in rules.tested(tables) {
             review
                 .mistakes
@@ -123,6 +125,7 @@ impl Review {
             );
             return self.reject(filter, what);
         }
+
         let operands = filter.conditions.get(*name).into_iter().flat_map(|tests| tests.operands());
         let listed = filter.column_values.get(*name).filter(|_| !is_altered).into_iter().flatten();
         let results = operands.map(|operand| Test { column, facts, operand }.check());
@@ -249,6 +252,7 @@ impl Rules {
                 fixes.extend(found.map(|partial| partial.sql.as_deref()));
             }
         }
+
         let remedy = match fixes.into_iter().collect::<Option<Vec<_>>>() {
             Some(fixes) if fixes.is_empty() => return None,
             Some(fixes) => format!("run in the source database: {}", fixes.join("; ")),

@@ -37,6 +37,7 @@ impl TestedColumns {
                 self.used.entry(key(name)).or_default().insert(id);
             }
         }
+
         let actions = change.schema_change().ok()??.actions;
         let mut named = actions.into_iter().filter_map(|action| match action {
             SchemaAction::ColumnAdded { name, id, .. }

@@ -250,6 +250,7 @@ fn a_mask_hides_generated_copies_whole_also_in_versions_that_lack_the_inputs() {
         let found = history.resolve_generated("s.t", seen.clone(), inputs.clone(), (position, 0));
         assert_eq!((found.description.version, found.change), (version, None), "{position}");
     }
+
     lineage.add(history.by_id("t").unwrap());
     let masks = Masks::from_json(&json!([{"column": "card", "keepLast": 1}])).unwrap();
     for DescribedTable { aliases, .. } in lineage.all() {

@@ -208,6 +208,7 @@ fn partition_actions(before: &[Parent], after: &[Parent]) -> Vec<SchemaAction> {
         };
         return renamed.map(action).collect();
     }
+
     let detached =
         (!before.is_empty()).then(|| SchemaAction::PartitionDetached { parents: before.to_vec() });
     detached
@@ -282,6 +283,7 @@ fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
         let to = new.name.clone();
         actions.push(SchemaAction::ColumnRenamed { id, from, to });
     }
+
     for (old, new) in kept.iter().filter(|(old, new)| type_of(old) != type_of(new)) {
         let from = old.source_type.clone();
         let to = new.source_type.clone();
@@ -289,17 +291,20 @@ fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
         let name = new.name.clone();
         actions.push(SchemaAction::ColumnRetyped { id, name, from, to });
     }
+
     for (_, new) in kept.iter().filter(|(old, new)| old.nullable != new.nullable) {
         let id = new.id.clone();
         let name = new.name.clone();
         actions.push(SchemaAction::NullabilityChanged { id, name, nullable: new.nullable });
     }
+
     for new in after.iter().filter(|new| earlier(new).is_none()) {
         let id = new.id.clone();
         let name = new.name.clone();
         let source_type = new.source_type.clone();
         actions.push(SchemaAction::ColumnAdded { id, name, source_type });
     }
+
     let key = |columns: &[Column]| -> Vec<String> {
         columns.iter().filter(|column| column.key).map(|column| column.name.clone()).collect()
     };

@@ -151,6 +151,7 @@ impl SchemaHistory {
             let description = Arc::clone(description);
             return Resolved { description, fresh: false, before: None, change: None };
         }
+
         let stored = self.beginning(table, at).rfind(|known| fits(known, table, &seen)).cloned();
         let fresh = stored.is_none();
         let description =
@@ -415,6 +416,7 @@ fn carried(mut seen: ObservedColumns, before: Option<&TableDescription>) -> Obse
             column.nullable = known.nullable && !column.key;
         }
     }
+
     let dropped = &mut seen.identity.dropped_columns;
     dropped.extend_from_slice(&before.identity.dropped_columns);
     dropped.sort();

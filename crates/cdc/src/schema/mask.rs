@@ -97,6 +97,7 @@ impl Mask {
         if let Some(rest) = key.strip_prefix("column.truncate.to.") {
             return Some(length(rest, 1 << 30).map(Self::Truncate));
         }
+
         let rest = key.strip_prefix("column.mask.hash.")?;
         let second = rest.strip_prefix("v2.");
         let hash = second.unwrap_or(rest).split_once(".with.salt.").and_then(|(name, salt)| {

@@ -43,6 +43,7 @@ impl SchemaChange {
                 script.add(action);
             }
         }
+
         script.rename_columns(&mut renames);
         if !script.remarks.is_empty() {
             // A line break in a name would end the comment.
@@ -151,6 +152,7 @@ impl Script<'_> {
                 .sql
                 .push(format!("RENAME TABLE {current} TO {}", quote_table(dialect, to)));
         };
+
         if old_schema != schema {
             let schema = dialect.quote(schema);
             self.sql.push(match dialect {
@@ -159,6 +161,7 @@ impl Script<'_> {
             });
             current = format!("{schema}.{}", dialect.quote(old_name));
         }
+
         if old_name != name {
             self.sql.push(match dialect {
                 Dialect::SqlServer => sp_rename(&current, name),

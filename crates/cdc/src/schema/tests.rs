@@ -68,6 +68,7 @@ fn a_replay_finds_the_versions_and_changes_of_the_first_run() {
         assert!(!replay.fresh);
         assert_eq!((&first.description, &first.change), (&replay.description, &replay.change));
     }
+
     let actions = |step: usize| first[step].change.clone().map(|change| change.actions);
     let renamed = |from: &str| SchemaAction::TableRenamed { from: from.to_owned() };
     let replaced = SchemaAction::TableReplaced { id: Some("B".to_owned()) };

@@ -16,6 +16,7 @@ pub fn check_condition(condition: &str) -> Result<(), &'static str> {
     if condition.trim().is_empty() || condition.len() > MAX_CONDITION_BYTES {
         return Err("is empty or longer than 4000 bytes");
     }
+
     let mut depth = 0_u32;
     let mut quote = None;
     let mut before = ' ';

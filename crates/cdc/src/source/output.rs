@@ -416,6 +416,7 @@ impl Output {
             let appended = self.factory.records(&change, |_| Arc::clone(position), &mut records);
             appended.map_err(|error| self.settings.dialect.transient(error.to_string()))?;
         }
+
         if let Ok([SourceRecord { value: Some(delete), .. }, mut carrier]) =
             <[_; 2]>::try_from(records)
         {

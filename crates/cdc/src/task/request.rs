@@ -42,6 +42,7 @@ impl Arguments {
                 "specify a table, such as public.orders",
             ));
         }
+
         let checked = arguments.condition.as_deref().map_or(Ok(()), check);
         checked
             .map_err(|fault| invalid(format!("the condition {fault}"), "correct the condition"))?;
@@ -99,6 +100,7 @@ pub fn table_named<T>(
             "specify the schema and use the exact case",
         ));
     }
+
     let missing = || {
         invalid(
             format!("no captured table is named {asked}"),

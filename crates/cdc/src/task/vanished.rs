@@ -125,6 +125,7 @@ impl Search {
             let Some(key) = record.key.filter(&is_in_share) else {
                 return ControlFlow::Continue(());
             };
+
             let key = (record.partition, Bytes::copy_from_slice(&key));
             // Another table's record with an equal key does not replace this table's row.
             if !seen.contains(&key) && !self.is_foreign(record.value.as_deref(), header.as_deref())
@@ -140,6 +141,7 @@ impl Search {
                     Some(_) => drop(delivered.insert(key.1.slice_ref(payload(&key.1)))),
                 }
             }
+
             if bytes > PASS_BYTES && seen.len() > 1 {
                 ControlFlow::Break(())
             } else {

@@ -205,6 +205,7 @@ impl Hw {
         if wire.v > VERSION {
             return Err(HwError::Version(wire.v));
         }
+
         Ok(Self {
             generation: wire.g,
             lane: wire.lane,

@@ -148,6 +148,7 @@ impl Display for Action {
             Self::SetTopic { topic, .. } => write_each(f, " ", [topic])?,
             _ => write!(f, " {CONNECTOR_NAME}")?,
         }
+
         match self {
             Self::Update => f.write_str(" --file FILE"),
             Self::Patch(settings) => write_each(f, " ", settings),

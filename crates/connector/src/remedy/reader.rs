@@ -129,6 +129,7 @@ impl<'a> Command<'a> {
             let name = next_word(rest).filter(|name| !name.value.starts_with("--"))?;
             (command.name, rest) = (name.value, name.rest);
         }
+
         while let Some(word) = next_word(rest) {
             if word.value.starts_with("--") {
                 let has_value = FLAGS_WITH_VALUE.split(' ').any(|flag| flag == word.value);
@@ -145,6 +146,7 @@ impl<'a> Command<'a> {
                 break;
             }
         }
+
         // A pair that is not one shell word would be missing from the copied command.
         let is_cut = rest.split([' ', '\n']).nth(1).is_some_and(|word| word.contains('='));
         let is_bare = command.words.is_empty() && command.flags.is_empty();
@@ -241,6 +243,7 @@ pub fn pieces(text: &str) -> Vec<Piece<'_>> {
         let unquoted = if is_apostrophe { None } else { after_quotes(rest) };
         rest = unquoted.unwrap_or(&rest[letter.len_utf8()..]);
     }
+
     pieces.push(Piece { text: prose, kind: Kind::Prose });
     pieces.retain(|piece| !piece.text.is_empty());
     pieces
@@ -284,6 +287,7 @@ fn next_word(text: &str) -> Option<Parsed<'_, String>> {
             return Some(Parsed { value: placeholder.to_owned(), rest });
         }
     }
+
     // Inside the worker, a row's ID still has its marks.
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:=@,+⟦⟧".contains(letter);
     let mut value = String::new();

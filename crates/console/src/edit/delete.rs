@@ -58,6 +58,7 @@ async fn belongings(visit: &Visit) -> Result<Value, Failure> {
     if connector.kind == ConnectorKind::Sink {
         return Ok(data);
     }
+
     let config = visit.get_part(&connect(visit, "config")).await;
     if connector.class.is_some_and(|class| class.ends_with(".PostgresConnector")) {
         let is_known = config.get("connector.class").is_some();
@@ -67,6 +68,7 @@ async fn belongings(visit: &Visit) -> Result<Value, Failure> {
             "publication": name("publication.name", "dbz_publication"),
         });
     }
+
     let server: ServerOverview = visit.fetch(overview::route(visit)).await?;
     let is_own =
         |it: &PipelineOverview| it.sources.iter().any(|step| step.name == visit.param("name"));

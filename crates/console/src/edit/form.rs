@@ -69,11 +69,13 @@ impl Submission {
             };
             submission.patch.extend(change.map(|value| (key.to_owned(), value)));
         }
+
         for row in 1..=ADDED_ROWS {
             let [key, value] =
                 ["key", "value"].map(|part| text(fields, &format!("added-{part}-{row}")));
             submission.add(key.trim(), value);
         }
+
         for key in FIXED {
             if submission.patch.shift_remove(key).is_some() {
                 submission

@@ -188,6 +188,7 @@ async fn preview(
         let draft = keep(visit, drafts, Draft { patch, ..Draft::default() })?;
         return show_form(visit, &planned, Some(draft), failure).await;
     }
+
     let revision = planned.revision.clone();
     let needs_consent = consent != Some(revision.as_str())
         && !planned.new_addresses.is_empty()
@@ -199,6 +200,7 @@ async fn preview(
             Err(failure) => return offer_retry(visit, drafts, patch, failure).await,
         };
     }
+
     let draft = keep(visit, drafts, Draft { patch, revision, is_checked: !needs_consent })?;
     let data = json!({ "plan": planned, "draft": draft, "needs_consent": needs_consent });
     render(visit, "edit/preview.html", data, failure).await

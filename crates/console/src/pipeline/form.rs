@@ -39,6 +39,7 @@ fn difference(
     } else if !ticked.tables.iter().any(|table| table.is_selected) {
         return Err("no table is ticked");
     }
+
     for (old, new) in listed.tables.iter().zip(ticked.tables) {
         let columns = old.columns.iter().zip(new.columns);
         for (_, column) in columns.filter(|(old, new)| old.is_selected != new.is_selected) {
@@ -82,6 +83,7 @@ pub(super) fn addition(
     } else if form.url.is_some() && url.is_empty() {
         return Err("the destination has no URL");
     }
+
     let secret = Some(own("secret")).filter(|secret| !secret.is_empty());
     let is_webhook = !form.modes.is_empty();
     let new = build!(NewDestination {

@@ -145,6 +145,7 @@ async fn plan(Extension(drafts): SharedDrafts, visit: Visit) -> Page {
     let Some(Draft::Tables(listed)) = drafts.find(id, &owner(&visit), Instant::now()) else {
         return Err(expired(&visit));
     };
+
     let request = match action {
         "add" => form::addition(&visit.fields, &listed, &visit.console.forms),
         _ => form::selection(&visit.fields, &listed),

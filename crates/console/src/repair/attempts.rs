@@ -40,6 +40,7 @@ async fn render(visit: &Visit, status: StatusCode, outcome: Value) -> Page {
             }
         }
     }
+
     attempts.sort_by_cached_key(|attempt| Reverse(plain(&attempt["at"])));
     attempts.truncate(MAX_ATTEMPTS);
     data["may"]["read"] = may_read.into();

@@ -68,6 +68,7 @@ async fn requested(visit: &Visit, connector: &Value) -> Result<Offer, Failure> {
         let own = items(&report["findings"]).iter().filter(|it| it["subject"] == *subject);
         offers.extend(own.flat_map(|finding| offers_of(name, finding)));
     }
+
     offers.into_iter().find(is_requested).ok_or_else(|| {
         let what = "this action is no longer part of the connector's remedy";
         let remedy = "read the connector's current status";
@@ -175,6 +176,7 @@ async fn skip(visit: &Visit, row: &str) -> Result<Value, Failure> {
         let remedy = "ask an administrator";
         return Err(visit.fail(StatusCode::FORBIDDEN, "HTTP_NOT_ALLOWED", what, remedy));
     }
+
     let invalid = |what: &str, remedy: &str| {
         visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy)
     };

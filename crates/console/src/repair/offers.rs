@@ -197,6 +197,7 @@ pub(super) fn of_remedy(connector: &str, code: &str, remedy: &str) -> Vec<Button
             _ => {}
         }
     }
+
     let changes_settings =
         |action: &Button| matches!(action, Button::Edit { .. } | Button::Patch { .. });
     if !found.iter().any(changes_settings) && reference.has_form(&Action::Update) {

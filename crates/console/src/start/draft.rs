@@ -85,6 +85,7 @@ impl Draft {
             self.read_login(form.name, form.is_database, fields);
             form.variables.iter().for_each(|(name, _)| self.read_secret(name, fields));
         }
+
         self.step = step;
         self.revision += u64::from(step != Step::Destination);
         match step {
@@ -141,6 +142,7 @@ impl Draft {
             self.excluded_columns = names("excluded_columns");
             return;
         };
+
         let mut tables = Vec::new();
         let mut excluded = Vec::new();
         for (row, table) in catalog.iter().enumerate() {

@@ -79,6 +79,7 @@ async fn submit(Extension(drafts): Extension<Arc<Drafts<Draft>>>, visit: Visit) 
         // The route's own refusal names the missing permission.
         visit.call(Method::POST, Action::Create.path(), None).await?;
     }
+
     let noticed = |notice| Feedback { notice: Some(notice), ..Feedback::default() };
     let id = visit.field("draft");
     let step = Step::named(visit.field("step"));
@@ -99,6 +100,7 @@ async fn submit(Extension(drafts): Extension<Arc<Drafts<Draft>>>, visit: Visit) 
         let data = json!({ "result": result, "server": visit.origin() });
         return Ok(visit.page("start/done.html", &data));
     }
+
     let page = render(&visit, &id, &draft, Feedback { result, notice: None });
     drafts.put(id, visit.owner, draft, Instant::now());
     Ok(page)
@@ -156,6 +158,7 @@ fn view(outcome: &Outcome) -> Value {
         // The subject is a connector that the user has not named yet.
         finding["subject"] = "Source database".into();
     }
+
     if let Some(error) = &outcome.error {
         let remedy = &error.details.remedy;
         page["error"] = json!({

@@ -117,6 +117,7 @@ impl Editor<'_> {
             visit.call(Method::POST, &strict(name), Some(config)).await?;
             return Ok(format!("/console/streams/{}?done=create", segment(name)));
         }
+
         let name = visit.param("name");
         let current = version_of(&self.stored);
         if self.version != current {
@@ -125,6 +126,7 @@ impl Editor<'_> {
             let remedy = "compare your changes with the present values at the end of the form, and save again to replace them";
             return Err(visit.fail(StatusCode::CONFLICT, "CONFIG_CHANGED", &what, remedy));
         }
+
         let patch = form::patch(&self.stored, &config);
         let done = if patch.is_empty() { "nothing" } else { "edit" };
         visit.call(Method::PATCH, &strict(name), Some(patch.into())).await?;
@@ -146,6 +148,7 @@ impl Editor<'_> {
         if !visit.pass.allows(Operation::Read, Resource::Topic(topic)) {
             return json!({ "needs": "grant" });
         }
+
         let path = format!("/highwater/v1/topics/{}/stream-preview", segment(topic));
         let answer = async { visit.post::<StreamPreview>(&path, self.config()?).await };
         match answer.await {

@@ -116,6 +116,7 @@ impl StreamForm {
                 }
             };
         }
+
         if self.description != self.shown_description {
             set(
                 &mut config,
@@ -123,12 +124,14 @@ impl StreamForm {
                 json!(Some(&self.description).filter(|it| !it.is_empty())),
             );
         }
+
         config["qualityOfService"] = self.quality.as_str().into();
         config["cloudEventsFormat"] = self.cloud_events.into();
         set(&mut config, "requireGrants", json!(self.require_grants.then_some(true)));
         if self.typed_values != has_typed_values(stored) {
             config["encoding"]["json"]["typedValues"] = self.typed_values.into();
         }
+
         set(&mut config, "rules", list("rule", self.rules.iter().map(RuleForm::rule))?);
         set(&mut config, "masks", list("mask", self.masks.iter().map(MaskForm::mask))?);
         Ok(config)

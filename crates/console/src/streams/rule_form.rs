@@ -66,6 +66,7 @@ impl TestForm {
                 Err(format!("the value {value} has no column"))
             };
         }
+
         let (operator, operand) = match self.operator.as_str() {
             "isNull" | NOT_NULL if !value.is_empty() => {
                 return Err(format!("the test of {column} for NULL takes no value"));
@@ -127,9 +128,11 @@ impl RuleForm {
                 operands.map(|(operator, operand)| TestForm::of(column, operator, operand)),
             );
         }
+
         if tests.is_empty() {
             tests.push(TestForm::default());
         }
+
         let mut kept = Value::Null;
         set(&mut kept, "name", rule["name"].clone());
         set(&mut kept, "columnValues", filter["columnValues"].clone());
@@ -175,6 +178,7 @@ impl RuleForm {
         for test in &self.tests {
             test.add_to(&mut conditions)?;
         }
+
         let filter = &mut rule["filter"];
         set(filter, "objectNames", Name.parse_list(&self.tables)?.into());
         set(filter, "where", conditions);
@@ -185,6 +189,7 @@ impl RuleForm {
         if chosen != items(&filter["operationTypes"]).iter().map(plain).collect::<BTreeSet<_>>() {
             set(filter, "operationTypes", json!(chosen));
         }
+
         let is_empty = filter.as_object().is_none_or(Map::is_empty);
         rule["action"] = self.action.as_str().into();
         Ok((!is_empty).then_some(rule))
@@ -231,6 +236,7 @@ impl MaskForm {
         if table.is_empty() && column.is_empty() && keep_last.is_empty() {
             return Ok(None);
         }
+
         // A list would be one pattern that matches nothing, and so would hide nothing.
         let one = |text: &str| {
             match Name.parse_list(text)?.as_slice() {

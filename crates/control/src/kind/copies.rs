@@ -149,11 +149,13 @@ impl<'a> Refill<'a> {
             }
             return Ok(problems);
         };
+
         // The sink's offset can pass its checkpoint only by a transaction marker.
         if inventory.next_offset()? + 1 < offset.unwrap_or(0) {
             let tables = described_tables(api, names.source).await?;
             return Ok(tables.into_iter().map(|table| (table, Defect::CheckpointLost)).collect());
         }
+
         let omissions = inventory.omissions()?;
         let unfilled =
             Narrowing::unfilled(api, names.source, &self.sink_config, &omissions).await?;
@@ -182,6 +184,7 @@ impl TargetCheck for Refill<'_> {
             let captured: BTreeSet<_> = tables.iter().map(|table| qualified(&table.name)).collect();
             problems.retain(|table, _| captured.contains(table));
         }
+
         let kept: Vec<_> = problems.extract_if(.., |_, it| *it == Defect::KeptRows).collect();
         // Any other problem arose after this command began.
         problems.retain(|table, _| {
@@ -193,6 +196,7 @@ impl TargetCheck for Refill<'_> {
                 None => Ok(TargetState::Complete),
             };
         };
+
         let what = printable(format!("the copy of {first} {}", problem.text()).as_bytes());
         let tables: Vec<_> = problems.keys().cloned().collect();
         if !self.may_refill || self.refilled.is_some() {
@@ -209,12 +213,14 @@ impl TargetCheck for Refill<'_> {
             }
             return Err(incomplete(&what, printable(remedy.as_bytes())));
         }
+
         api.operator()
             .note(&format!("{what}; reading {} of the source's tables again", tables.len()));
         if problems.values().any(|problem| !matches!(problem, Defect::Recorded(_))) {
             // Otherwise the sink would notice the loss only when its next commit fails.
             api.call(Method::POST, &path(names.sink, "/restart?includeTasks=true"), None).await?;
         }
+
         match request_automatic_snapshots(api, names.source, &tables, SnapshotCause::Gap).await {
             Err(error) if !matches!(error.exit, Exit::Refused | Exit::NotFound) => {
                 return Err(error);

@@ -57,6 +57,7 @@ impl DefinitionReader {
             return Err(failed(Exit::Failed, "CONFIG_INVALID", "its password is not known")
                 .remedy(Remedy::password(variable, "the password")));
         };
+
         // The worker's own keys are unknown to the connector.
         let keys = self.connector.config();
         let is_own = |name: &str| keys.keys().iter().any(|key| key.covers(name));

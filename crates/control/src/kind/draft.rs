@@ -213,6 +213,7 @@ impl Draft {
                 &format!("to replace its target: highwater connector delete {name}"),
             ));
         }
+
         let mut config = stored.and_then(Value::as_object).cloned().unwrap_or_default();
         config.insert("name".to_owned(), name.as_str().into());
         config.insert("topics".to_owned(), self.trail.as_str().into());

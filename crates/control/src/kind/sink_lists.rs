@@ -71,6 +71,7 @@ impl Narrowing {
         if self.is_empty() {
             return Ok(());
         }
+
         if source.is_none() && self.0.is_blank() {
             operator.warn(
                 "the sink's lists cannot be checked before this source has described its tables; \
@@ -78,6 +79,7 @@ impl Narrowing {
             );
             return Ok(());
         }
+
         let columns = match source.filter(|_| self.0.selection().lists_columns()) {
             Some(source) => read_columns(source).await?,
             None => Columns::new(),
@@ -112,6 +114,7 @@ impl Narrowing {
             let own = columns.get(&table.name).into_iter().flatten();
             catalog.note_names(&names_of(table), own.map(|column| column.name.as_str()));
         }
+
         let is_stored = |key: &str, item: &String| {
             let stored = draft.stored_sink.as_ref().and_then(|sink| sink[key].as_str());
             patterns(stored.unwrap_or_default()).contains(item)
@@ -120,6 +123,7 @@ impl Narrowing {
         let Some((key, item)) = unmatched.find(|(key, item)| !is_stored(key, item)) else {
             return Ok(());
         };
+
         let (kind, form) = match *key {
             EXCLUDED_COLUMNS => ("column", "SCHEMA.TABLE.COLUMN"),
             _ => ("table", "SCHEMA.TABLE"),
@@ -153,6 +157,7 @@ impl Narrowing {
                 &format!("remove the column from {EXCLUDED_COLUMNS}, or leave out its table"),
             ));
         }
+
         for column in written {
             let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '_';
             let words: BTreeSet<_> = column.expression.split(is_separator).collect();

@@ -115,6 +115,7 @@ impl Narrowing {
         if !self.0.selection().lists_tables() {
             return tables;
         }
+
         // A partitioned table may have no description, but its partitions know its former names.
         let mut with_selected = BTreeSet::new();
         let mut with_others = BTreeSet::new();
@@ -123,6 +124,7 @@ impl Narrowing {
                 if self.selects_listed(table) { &mut with_selected } else { &mut with_others };
             parents.extend(table.ancestors.iter().cloned());
         }
+
         tables.retain(|table| {
             match (with_selected.contains(&table.name), with_others.contains(&table.name)) {
                 (true, false) => true,
@@ -151,6 +153,7 @@ pub async fn narrow_comparison(
             safe(&pipeline.sink.name)
         ));
     }
+
     for table in tables.iter() {
         for column in narrowing.hidden_columns(&qualified(&table.name)) {
             // A partition may be compared as a part of its partitioned table.

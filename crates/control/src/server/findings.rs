@@ -37,6 +37,7 @@ pub fn prerequisites_of(
                 .map(|it| format!("\n     fix: {it}")),
         );
     }
+
     let sql = errors.iter().filter_map(|finding| finding["sql"].as_str()).flat_map(str::lines);
     let sql: Vec<_> = sql.map(str::to_owned).collect();
     let fix = match sql.is_empty() {

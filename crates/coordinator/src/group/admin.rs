@@ -106,6 +106,7 @@ impl GroupRegistry {
             let error_code = ErrorCode::INVALID_GROUP_ID;
             return Pending::ready(OffsetDeleteResponse { error_code, ..Default::default() });
         }
+
         let log = self.log.clone();
         let exists = move |topic: &str, partition| log.partition(topic, partition).is_some();
         let choose = move |slot: &Slot| choose_offsets(slot, topics, exists);
@@ -137,6 +138,7 @@ impl GroupRegistry {
             });
             going.push(waiting);
         }
+
         for waiting in going {
             if let Some(Err(error)) = waiting.answer().await {
                 tracing::warn!(topic, %error, "could not remove the committed offsets of a deleted topic; they remain until they expire");
@@ -198,6 +200,7 @@ impl GroupRegistry {
         if let Err(error) = self.state.lock().check_ready() {
             return done(Err(error));
         }
+
         let chosen = Arc::new(Mutex::new(None));
         let choosing = {
             let groups = Arc::clone(self);
@@ -255,9 +258,11 @@ impl GroupRegistry {
             }
             return Err(error);
         }
+
         for (topic, partition) in &forget.offsets {
             slot.offsets.remove(topic, *partition);
         }
+
         if forget.group {
             state.forget(group_id);
         } else {
@@ -306,6 +311,7 @@ fn choose_offsets(
         _ if !slot.group.uses_consumer_protocol() => return Err(ErrorCode::NON_EMPTY_GROUP),
         _ => {}
     }
+
     let mut forget = Forget::default();
     let mut response = OffsetDeleteResponse::default();
     for OffsetDeleteRequestTopic { name, partitions } in topics {

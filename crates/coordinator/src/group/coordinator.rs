@@ -28,6 +28,7 @@ impl GroupCoordinator {
             // Without a topic there is nothing to load.
             groups.install(Loaded::default());
         }
+
         let loading = Arc::clone(&groups);
         let writing = async move {
             if !is_new {

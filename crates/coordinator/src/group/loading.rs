@@ -108,12 +108,14 @@ impl GroupRegistry {
             slot.is_stored = true;
             state.slots.insert(group_id, slot);
         }
+
         for (group_id, offsets) in loaded.offsets {
             if !offsets.is_empty() {
                 let slot = state.slot(&group_id, now);
                 (slot.offsets, slot.is_stored) = (offsets, true);
             }
         }
+
         state.open = loaded.open;
         let names: Vec<String> = state.slots.keys().cloned().collect();
         names.iter().for_each(|group_id| self.settle(&mut state, group_id));

@@ -165,6 +165,7 @@ impl State {
             self.forget(group_id);
             return None;
         }
+
         let next = slot.group.next_deadline();
         // A later deadline is picked up when the earlier one fires.
         let sooner = next.filter(|next| slot.due.is_none_or(|due| *next < due))?;
@@ -256,11 +257,13 @@ impl GroupRegistry {
                 let _ = waiting.send(answer);
             }
         }
+
         for (ticket, answer) in effects.synced {
             if let Some(waiting) = state.syncs.remove(&ticket) {
                 let _ = waiting.send(answer);
             }
         }
+
         for store in effects.stores {
             self.store(group_id, store);
         }

@@ -47,6 +47,7 @@ impl GroupRegistry {
                 ..Default::default()
             });
         }
+
         let group_id = request.group_id.clone();
         let named = request.group_instance_id.as_ref().unwrap_or(&caller.client_id);
         let named = &named[..named.floor_char_boundary(LONGEST_NAME)];
@@ -72,10 +73,12 @@ impl GroupRegistry {
         if request.group_id.is_empty() {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
+
         check_names(request)?;
         if !sessions.contains(&request.session_timeout_ms) {
             return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
         }
+
         match state.slots.get(&request.group_id) {
             Some(_)
                 if state.total.bytes + protocols_size(&request.protocols)
@@ -113,6 +116,7 @@ impl GroupRegistry {
             let error_code = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
             return Pending::ready(SyncGroupResponse { error_code, ..Default::default() });
         }
+
         let mut state = self.state.lock();
         let known = state.check_ready().and_then(|()| match &request.group_id {
             id if id.is_empty() => Err(ErrorCode::INVALID_GROUP_ID),
@@ -122,6 +126,7 @@ impl GroupRegistry {
         if let Err(error_code) = known {
             return Pending::ready(SyncGroupResponse { error_code, ..Default::default() });
         }
+
         let (sender, waiting) = Pending::channel();
         let ticket = state.sync_ticket(sender);
         let group_id = request.group_id.clone();
@@ -169,6 +174,7 @@ impl GroupRegistry {
             let members = request.members.into_iter().map(unknown).collect();
             return LeaveGroupResponse { members, ..Default::default() };
         }
+
         let left = self
             .step(&mut state, &request.group_id, |group, step| group.leave(request.members, step));
         match left.unwrap_or_else(|| Ok(Vec::new())) {

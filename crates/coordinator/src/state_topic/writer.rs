@@ -177,6 +177,7 @@ impl Writer {
             contents.push(batch.content);
             done.push(batch.done);
         }
+
         let topic = self.topic.clone();
         let append = move || contents.iter().map(|content| content.append(&topic, now)).collect();
         let written: Vec<_> = match spawn_blocking(append).await {

@@ -380,6 +380,7 @@ impl Shared {
         if let Some(entry) = ids.get(transactional_id) {
             return Ok(Arc::clone(entry));
         }
+
         self.check_room()?;
         if ids.len() >= self.config.max_ids {
             tracing::error!(
@@ -389,6 +390,7 @@ impl Shared {
             );
             return Err(ErrorCode::POLICY_VIOLATION);
         }
+
         let entry = Entry::new(transactional_id.to_owned(), TransactionalId::default());
         ids.insert(transactional_id.to_owned(), Arc::clone(&entry));
         Ok(entry)
@@ -411,6 +413,7 @@ impl Shared {
             if stands.state == TransactionState::Empty {
                 return Ok(stands.producer);
             }
+
             counters::fenced();
             self.complete_later(&entry);
             return Err(ErrorCode::CONCURRENT_TRANSACTIONS);

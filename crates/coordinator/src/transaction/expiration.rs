@@ -105,6 +105,7 @@ impl Shared {
                 self.abort(entry, now_ms).await;
             }
         }
+
         self.bytes.store(bytes, Ordering::Relaxed);
         for some in idle.chunks(FORGOTTEN_AT_ONCE) {
             self.forget(some).await;
@@ -140,6 +141,7 @@ impl Shared {
         if let Err(error) = &stored {
             refused(error);
         }
+
         let mut ids = self.ids.lock();
         for entry in idle {
             let mut slot = entry.slot.lock();

@@ -61,6 +61,7 @@ impl Shared {
                     Err(error) => failure = Some(error),
                 }
             }
+
             if let Some(reason) = failure.filter(|_| backoff.attempts() == QUIET_ROUNDS) {
                 let transactional_id = &entry.transactional_id;
                 tracing::warn!(
@@ -104,6 +105,7 @@ impl Shared {
                 Err(reason) => failure = Some(reason),
             }
         }
+
         for partition in offsets {
             match self.end_offsets(marker).await {
                 Ok(()) => entry.slot.lock().marked(&partition),

@@ -215,6 +215,7 @@ impl TransactionMetadata {
                 ..raised
             });
         }
+
         let next = Producer { epoch: current.epoch.saturating_add(1), ..current };
         match resumed {
             None => Ok(Self { producer: next, last_epoch: NO_EPOCH, ..raised }),
@@ -331,6 +332,7 @@ impl TransactionMetadata {
         if self.was_ended_by(producer) {
             return self.end(result, now_ms);
         }
+
         self.check_producer(producer)?;
         let start_ms = match (self.state, result) {
             (TransactionState::Ongoing, _) => self.start_ms,

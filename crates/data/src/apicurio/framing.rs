@@ -89,6 +89,7 @@ impl Framing {
         if last(self.encoding_header()).is_some_and(|encoding| encoding != BINARY.as_bytes()) {
             return Err(DataError::unfit("only Avro's binary encoding is supported"));
         }
+
         for kind in [IdKind::Content, IdKind::Global] {
             let name = self.id_header(kind);
             let Some(value) = last(name) else { continue };
@@ -96,6 +97,7 @@ impl Framing {
                 .map_err(|_| DataError::unfit(format!("header {name} does not have 8 bytes")))?;
             return Ok((SchemaId { kind, number: u64::from_be_bytes(digits) }, data));
         }
+
         let parts =
             data.strip_prefix(&[MAGIC]).and_then(|rest| rest.split_at_checked(self.id_bytes));
         let (digits, rest) = parts.ok_or_else(|| {

@@ -166,6 +166,7 @@ impl ApicurioConverter {
             let payload = self.json_writer.from_connect(Some(schema), value)?.unwrap_or_default();
             return Ok(Some(JsonRecord::write(id, &payload).into()));
         };
+
         let mut data = Vec::new();
         self.options.framing.write(id, headers, &mut data)?;
         avro.append(value, true, &mut data)?;
@@ -182,6 +183,7 @@ impl ApicurioConverter {
         if let Some(registered) = known {
             return Ok(registered);
         }
+
         let artifact = self.options.artifact(topic, schema);
         let registered = match self.options.registers() {
             true => self.register(&artifact, own).await?,
@@ -221,12 +223,14 @@ impl ApicurioConverter {
         if ids.is_none() {
             ids = self.client.ids_of(artifact).await?;
         }
+
         if let Some(id) = ids.map(|ids| ids.of_kind(self.options.framing.kind)) {
             let stored = self.stored(id).await?;
             if is_alike(stored.connect().as_ref(), own.connect().as_ref()) {
                 return Ok(Registered { id, stored });
             }
         }
+
         Err(DataError::RegistryRefused(format!(
             "artifact {} in group {} does not have the record's schema, and \
              apicurio.registry.auto-register is false",

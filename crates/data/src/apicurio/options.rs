@@ -214,6 +214,7 @@ impl Options {
                 return Err(vec![Problem::new(key, message)]);
             }
         }
+
         let config = ConfigDef::new(keys(language)).parse_known(given)?;
         // Version 2 sends these names in HTTP headers.
         let is_printable =
@@ -221,6 +222,7 @@ impl Options {
         if let Some(key) = [ARTIFACT, ARTIFACT_VERSION].into_iter().find(|key| !is_printable(key)) {
             return Err(vec![Problem::new(key, "must be ASCII text without spaces")]);
         }
+
         let api = match config.text(URL).trim().trim_end_matches('/').rsplit_once("/registry/") {
             Some((_, "v2")) => Version::Two,
             Some((_, "v3")) => Version::Three,

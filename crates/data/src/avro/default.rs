@@ -67,6 +67,7 @@ pub(super) fn to_json(schema: &Schema, value: &Value) -> Result<Json, DataError>
     if value.is_null() {
         return Ok(Json::Null);
     }
+
     let value = match Logical::of(schema) {
         Some(logical) => &logical.to_plain(schema, value)?,
         None => value,

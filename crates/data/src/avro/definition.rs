@@ -48,6 +48,7 @@ impl Names {
                         )))
                     };
                 }
+
                 self.defined.insert(full, schema.clone());
                 members.insert("type".into(), json!("record"));
                 members.insert("name".into(), json!(name));
@@ -67,6 +68,7 @@ impl Names {
                 members.insert("type".into(), json!(plain_name(kind)));
             }
         }
+
         describe(&mut members, schema)?;
         // A type without attributes is written as just its name.
         if members.len() == 1 {
@@ -111,6 +113,7 @@ impl Names {
             members.insert("values".into(), self.part(values)?);
             return Ok(());
         }
+
         let (namespace, name) = name_of(schema, MAP_ENTRY)?;
         let nothing = || DataError::unfit("Avro cannot represent a map that contains only null");
         let mut fields = Fields::default();
@@ -123,10 +126,12 @@ impl Names {
         if !namespace.is_empty() {
             entry.insert("namespace".into(), json!(namespace));
         }
+
         entry.insert("fields".into(), fields);
         if schema.name().is_some() {
             entry.insert("connect.internal.type".into(), json!(MAP_ENTRY));
         }
+
         let full = format!("{namespace}.{name}");
         if self
             .defined
@@ -137,6 +142,7 @@ impl Names {
                 "two maps named {full:?} have different entry types"
             )));
         }
+
         members.insert("type".into(), json!("array"));
         members.insert("items".into(), Json::Object(entry));
         Ok(())
@@ -188,6 +194,7 @@ fn describe(members: &mut Members<String, Json>, schema: &Schema) -> Result<(), 
         Type::Int16 => put("connect.type", json!("int16")),
         _ => {}
     }
+
     if let Some(logical) = Logical::of(schema) {
         let name = match logical {
             Logical::Decimal => {
@@ -203,6 +210,7 @@ fn describe(members: &mut Members<String, Json>, schema: &Schema) -> Result<(), 
         };
         put("logicalType", json!(name));
     }
+
     if let Some(doc) = schema.doc() {
         put("connect.doc", json!(&**doc));
     }

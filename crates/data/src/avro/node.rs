@@ -244,6 +244,7 @@ impl Parser {
             }
             parts.push(part);
         }
+
         let mut schema = schema(Type::Struct(fields), members)?;
         if schema.name().is_none() && full != format!("{NAMESPACE}.{DEFAULT_NAME}") {
             schema = schema.named(Some(full.into()));
@@ -254,6 +255,7 @@ impl Parser {
         if let Some(doc) = members.get("doc").and_then(Json::as_str) {
             schema = schema.parameter(format!("{NAMESPACE}.record.doc"), doc);
         }
+
         for (name, doc) in docs {
             schema = schema.parameter(format!("{NAMESPACE}.field.doc.{name}"), doc);
         }
@@ -284,6 +286,7 @@ impl Parser {
                         }
                     }
                 }
+
                 let name = Some(format!("{NAMESPACE}.Union").into());
                 let schema = Schema::new(Type::Struct(fields)).named(name).optional(optional);
                 Node::new(Shape::Union(parts), Some(schema))
@@ -369,6 +372,7 @@ fn schema(kind: Type, members: &Members<String, Json>) -> Result<Schema, DataErr
     if let Some(version) = members.get("connect.version").and_then(Json::as_i64) {
         schema = schema.versioned(i32::try_from(version).ok());
     }
+
     schema = schema.documented(text("connect.doc"));
     for (key, value) in
         members.get("connect.parameters").and_then(Json::as_object).into_iter().flatten()
@@ -377,6 +381,7 @@ fn schema(kind: Type, members: &Members<String, Json>) -> Result<Schema, DataErr
             value.as_str().ok_or_else(|| unfit(format!("parameter {key:?} is not a string")))?;
         schema = schema.parameter(key, value);
     }
+
     match members.get("connect.default") {
         None | Some(Json::Null) => Ok(schema),
         Some(json) => {

@@ -83,6 +83,7 @@ pub(super) fn adjusted(name: &str, mode: &str) -> String {
     if mode == "none" {
         return name.to_owned();
     }
+
     let unicode = mode == "avro_unicode";
     let mut out = String::new();
     // Debezium replaces each UTF-16 unit.

@@ -178,6 +178,7 @@ impl CloudEventsConverter {
         if !is_change {
             return Ok(None);
         }
+
         let Value::Struct(row) = value else {
             return Err(DataError::unfit(format!(
                 "CloudEventsConverter requires a struct, found {}; for an outbox, set \
@@ -185,6 +186,7 @@ impl CloudEventsConverter {
                 value.kind_name()
             )));
         };
+
         let part = |name: &str| {
             let part =
                 if self.from_headers.envelope { header(headers, name) } else { row.get(name) };
@@ -193,6 +195,7 @@ impl CloudEventsConverter {
         let Value::Struct(source) = part("source") else {
             return Err(DataError::unfit("the record's source is not a struct"));
         };
+
         let transaction = match part("transaction") {
             Value::Struct(transaction) => Some(&**transaction),
             _ => None,
@@ -270,6 +273,7 @@ impl CloudEventsConverter {
         if self.tracing {
             values.push(copied("traceparent")?);
         }
+
         if self.extensions {
             values.push(change.operation.clone());
             values.extend(source.entries().map(|(field, value)| {
@@ -280,6 +284,7 @@ impl CloudEventsConverter {
                 value.map(extension_value).unwrap_or_default()
             }));
         }
+
         values.extend(data.map(Value::Bytes));
         let event = filled(&schema, values)?;
         Ok((schema, event))
@@ -307,6 +312,7 @@ impl CloudEventsConverter {
                 }),
             );
         }
+
         fields.extend(is_avro.then(|| ("data".to_owned(), Type::Bytes.into())));
         let mut distinct = Fields::default();
         for (name, schema) in fields {

@@ -125,6 +125,7 @@ impl FromHeaders {
             }
             *from_header = Some(is(origin, "header"));
         }
+
         // Debezium accepts the next two cases, and then fails on every change event.
         let (Some(id), Some(event_type)) = (id, event_type) else {
             return Err(invalid("must set id and type, as in value,id:generate,type:generate"));

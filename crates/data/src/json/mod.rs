@@ -102,6 +102,7 @@ impl JsonConverter {
         if schema.is_none() && value.is_null() {
             return Ok(None);
         }
+
         let schema_text = match schema {
             Some(schema) if self.options.schemas_enable => Some(self.schema_text(schema)?),
             _ => None,

@@ -13,6 +13,7 @@ pub(super) fn schema(json: &Json, replace_null: bool) -> Result<Option<Schema>, 
     if json.is_null() {
         return Ok(None);
     }
+
     let text = |name: &str| json.get(name).and_then(Json::as_str).map(Arc::from);
     let optional = json.get("optional").and_then(Json::as_bool).unwrap_or(false);
     let mut schema = Schema::new(kind(json, replace_null)?)
@@ -28,6 +29,7 @@ pub(super) fn schema(json: &Json, replace_null: bool) -> Result<Option<Schema>, 
             schema = schema.parameter(key, value);
         }
     }
+
     match json.get("default") {
         None => Ok(Some(schema)),
         Some(default) => {

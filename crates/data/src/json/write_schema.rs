@@ -72,6 +72,7 @@ fn metadata(out: &mut Vec<u8>, schema: &Schema) {
     if let Some(version) = schema.version() {
         out.extend_from_slice(format!(",\"version\":{version}").as_bytes());
     }
+
     let mut member = |name: &str, value: Option<&str>| {
         if let Some(value) = value {
             out.extend_from_slice(format!(",\"{name}\":").as_bytes());

@@ -163,6 +163,7 @@ impl Apicurio {
             call.headers.extend(artifact.version.clone().map(|name| ("X-Registry-Version", name)));
             return self.json(&call).await;
         }
+
         let body = json!({
             "artifactId": artifact.id,
             "artifactType": self.artifact_type,

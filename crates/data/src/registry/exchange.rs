@@ -70,9 +70,11 @@ pub(super) async fn send(
     if body.is_some() {
         request = request.header(CONTENT_TYPE, *media_type);
     }
+
     for (name, value) in headers {
         request = request.header(*name, value);
     }
+
     let body = body.clone().unwrap_or_default();
     let request = request.body(body.into()).map_err(|error| error.to_string())?;
     let response = client.send(request).await.map_err(|error| match error {

@@ -121,6 +121,7 @@ impl Registry {
             if attempt > 0 {
                 backoff.wait().await;
             }
+
             for server in &self.servers {
                 let asked = format!("{} {}", call.method, call.path);
                 why = match exchange::send(&self.client, server, call).await {

@@ -128,6 +128,7 @@ impl From<ClientError> for ConnectorError {
             );
             return Self { remedy, ..Self::again(code::CONNECTION_LIMIT, ErrorKind::Source, what) };
         }
+
         let restart = RESTART.to_string();
         let (code, remedy) = match is_denied {
             _ if TRANSIENT.contains(&number) => return connection(what),
@@ -232,6 +233,7 @@ impl Connection {
         if first.len() < MAX_PACKET {
             return Ok(first);
         }
+
         let mut whole = BytesMut::from(first);
         while whole.len() <= MAX_MESSAGE {
             let next = self.packet().await?;

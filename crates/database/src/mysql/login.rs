@@ -156,6 +156,7 @@ impl Login {
         if !self.is_list() {
             return vec![self.clone()];
         }
+
         let count = u32::try_from(self.host.split(',').count()).unwrap_or(u32::MAX);
         let server = |entry: &str| {
             let (host, port) = match entry.trim().split_once("]:") {
@@ -285,6 +286,7 @@ impl Login {
         if greeting.server_version_str().contains("MariaDB") {
             opened.flavor = Flavor::MariaDb;
         }
+
         let mut capabilities =
             CAPABILITIES & (greeting.capabilities() | CapabilityFlags::CLIENT_LONG_PASSWORD);
         let has_tls = greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL);
@@ -374,6 +376,7 @@ impl Login {
             } else if let Some(data) = response.data() {
                 opened.send(data).await?;
             }
+
             match &opened.message().await?[..] {
                 [0, ..] => return Ok(()),
                 [0xFE, switch @ ..] => {

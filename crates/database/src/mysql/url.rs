@@ -71,6 +71,7 @@ pub(crate) fn resolve(
     } else if all.contains_key("option file") {
         return Err(needs_client("the name of an option file"));
     }
+
     all.retain(|_, value| !value.is_empty());
     check(&all)?;
     let text = |name: &str| all.get(name).cloned().unwrap_or_default();
@@ -81,6 +82,7 @@ pub(crate) fn resolve(
     if socket.is_some_and(|path| !path.starts_with('/')) {
         return Err("its socket is not an absolute path".to_owned());
     }
+
     let (host, port) = hosts(host, &text("port"))?;
     let [mut authority, mut certificate, key] = ["ssl-ca", "ssl-cert", "ssl-key"].map(text);
     // Prisma calls the server's CA file sslcert.
@@ -90,6 +92,7 @@ pub(crate) fn resolve(
     if certificate.is_empty() && !key.is_empty() {
         return Err("it has ssl-key without ssl-cert".to_owned());
     }
+
     let mode = ssl_mode(&all)?;
     let asks_as_go =
         url.parameters.iter().any(|(name, value)| name == "tls" && flag(value) == Some(true));
@@ -99,6 +102,7 @@ pub(crate) fn resolve(
     {
         warnings.push(UNVERIFIED.to_owned());
     }
+
     // The key encrypts the password only on a connection without TLS.
     if all.contains_key("server-public-key-path") && strength(&mode) < strength("required") {
         return Err(
@@ -107,6 +111,7 @@ pub(crate) fn resolve(
                 .to_owned(),
         );
     }
+
     let keys = connector_keys([
         ("hostname", socket.cloned().unwrap_or(host)),
         ("port", port.to_string()),
@@ -135,10 +140,12 @@ fn hosts(names: &str, ports: &str) -> Result<(String, u16), String> {
     if !names.contains(',') {
         return Ok((names.to_owned(), number(ports)?));
     }
+
     let ports: Vec<&str> = ports.split(',').collect();
     if ports.len() > 1 && ports.len() != names.split(',').count() {
         return Err("its lists of hosts and ports differ in length".to_owned());
     }
+
     let mut entries = Vec::new();
     let mut last = 0;
     for (entry, port) in names.split(',').zip(ports.iter().cycle()) {
@@ -182,6 +189,7 @@ fn of_url(url: &DatabaseUrl, is_pasted: bool) -> Result<Parameters, String> {
             None => ignore(url, name)?,
         }
     }
+
     // In MySQL, a schema is a database.
     if let Some(schema) = all.remove("schema")
         && *all.entry("database").or_insert_with(|| schema.clone()) != schema
@@ -203,6 +211,7 @@ fn add_client_defaults(
     if let Some(missing) = named.as_ref().filter(|file| !file.is_file()) {
         return Err(format!("the option file {} does not exist", missing.display()));
     }
+
     let is_wanted = all.get("no-defaults").is_none_or(|value| flag(value) == Some(false));
     let file = named.or_else(|| client.home_file(".my.cnf").filter(|_| is_wanted));
     let options = file.map(|file| option_file::read(client, file, warnings)).unwrap_or_default();
@@ -217,6 +226,7 @@ fn add_client_defaults(
     if is_other_user || all.contains_key("user") && client.variable("MYSQL_PWD").is_some() {
         defaults.remove("password");
     }
+
     for (name, variable) in [
         ("password", "MYSQL_PWD"),
         ("host", "MYSQL_HOST"),
@@ -227,6 +237,7 @@ fn add_client_defaults(
             defaults.entry(name).or_insert(value);
         }
     }
+
     // A default socket applies only to localhost, and a port in the URL selects TCP.
     let host = all.get("host").or(defaults.get("host"));
     if host.is_some_and(|host| host != "localhost") || all.contains_key("port") {
@@ -235,6 +246,7 @@ fn add_client_defaults(
     if all.contains_key("socket") {
         defaults.remove("protocol");
     }
+
     // A file that was written for a local server must not turn TLS off for every other server.
     defaults.retain(|name, value| !weakens_tls(name, value));
     check(&defaults).map_err(in_file)?;
@@ -243,6 +255,7 @@ fn add_client_defaults(
     if all.contains_key("ssl-mode") || strength(&own_mode) > strength(&file_mode) {
         defaults.retain(|name, _| !["ssl-mode", "ssl"].contains(name));
     }
+
     for (name, value) in defaults {
         all.entry(name).or_insert(value);
     }
@@ -268,6 +281,7 @@ fn of_options(
         if !may_use_tls && starts_with(&["ssl", "tls", "enablessl"]) {
             continue;
         }
+
         let setting = match key.as_str() {
             // MariaDB's client accepts this abbreviation.
             "pass" => Some("password"),
@@ -358,6 +372,7 @@ fn ssl_mode(all: &Parameters) -> Result<String, String> {
     if SslMode::NAMES.contains(&explicit.as_str()) {
         return Ok(explicit);
     }
+
     let switch = text("ssl").replace(' ', "");
     let mode = match (
         normalized(explicit.trim_start_matches("mysqlsslmode.")).as_str(),

@@ -63,6 +63,7 @@ impl HostList {
         if !addresses.is_empty() && addresses.split(',').count() != names.split(',').count() {
             return Err(format!("{prefix}hostaddr must have one address for each host"));
         }
+
         let mut addresses = addresses.split(',').map(str::trim);
         let host = |entry: &str| {
             let (name, port) = match names.contains(',') {
@@ -175,6 +176,7 @@ impl Login {
         if hosts.len() == 1 && matches!(wanted.as_str(), "" | "any" | "prefer-standby") {
             return Ok(self.clone());
         }
+
         // One share remains for the connection that follows.
         let share = self.connect_timeout / u32::try_from(hosts.len() + 1).unwrap_or(u32::MAX);
         let mut reasons = Vec::new();
@@ -210,10 +212,12 @@ impl Login {
             };
             reasons.push(reason);
         }
+
         // The full server may be the right one, so a lesser one does not hide the limit.
         if let Some(error) = connection_limit.filter(|_| best < Rating::Preferred) {
             return Err(LoginError::Server(error));
         }
+
         fallback.ok_or_else(|| {
             let wanted = if wanted.is_empty() { "any" } else { wanted };
             LoginError::Transport(connection(format!(

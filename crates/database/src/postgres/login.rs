@@ -135,6 +135,7 @@ impl Login {
         if !self.password.is_empty() {
             config.password(&self.password);
         }
+
         config.connect_raw(transport, Established).await.map_err(|error| {
             let cause = std::error::Error::source(&error);
             let is_method_rejected = cause.and_then(MethodNotAllowed::within).is_some();

@@ -109,6 +109,7 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
             _ => ignore(url, name)?,
         }
     }
+
     // The switch `ssl` can tighten a mode, and never weakens one.
     let explicit = normalized(all.get("sslmode").map_or("", String::as_str));
     let is_optional = explicit == "allow" || explicit == "prefer";

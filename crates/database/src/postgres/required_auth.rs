@@ -44,6 +44,7 @@ pub(super) fn allowed_methods(value: &str) -> Result<Vec<&'static str>, String> 
     if value.trim().is_empty() {
         return Ok(Vec::new());
     }
+
     let is_negated = value.trim().starts_with('!');
     let mut listed = Vec::new();
     for item in value.split(',').map(str::trim) {
@@ -56,6 +57,7 @@ pub(super) fn allowed_methods(value: &str) -> Result<Vec<&'static str>, String> 
         }
         listed.push(name);
     }
+
     let methods = METHODS.into_iter().map(|(method, _)| method);
     let allowed: Vec<_> =
         methods.filter(|method| listed.contains(&normalized(method)) != is_negated).collect();
@@ -94,6 +96,7 @@ impl AuthGuard {
                 self.remaining -= 1;
                 continue;
             }
+
             self.head.push(*byte);
             let number =
                 |at: usize| self.head.get(at..)?.first_chunk().copied().map(u32::from_be_bytes);

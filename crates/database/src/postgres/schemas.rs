@@ -71,6 +71,7 @@ fn names(search_path: &str) -> Vec<String> {
             _ => name.push(letter.to_ascii_lowercase()),
         }
     }
+
     names.push(name);
     names.retain(|name| !name.is_empty());
     names

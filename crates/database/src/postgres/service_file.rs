@@ -12,6 +12,7 @@ pub(crate) fn find(text: &str, service: &str) -> Result<Option<Vec<(String, Stri
     if !lines.any(|(line, _)| line.starts_with(&header)) {
         return Ok(None);
     }
+
     let parameter = |(line, number): (&str, usize)| match line.split_once('=') {
         Some((name, value)) if !name.starts_with("ldap") => {
             // libpq rejects a space before the = sign, and keeps one after it.

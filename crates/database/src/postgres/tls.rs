@@ -168,6 +168,7 @@ impl Tls {
             })?;
             config.dangerous().set_certificate_verifier(Arc::new(verifier));
         }
+
         // As in libpq: ALPN keeps a server of another protocol from accepting the connection.
         config.alpn_protocols = vec![b"postgresql".to_vec()];
         Ok(config)
@@ -186,6 +187,7 @@ impl Tls {
                 unusable("the system has no CA certificates; set database.sslrootcert".to_owned())
             });
         }
+
         let mut roots = RootCertStore::empty();
         for certificate in certificates("database.sslrootcert", &self.root).await? {
             roots.add(certificate).map_err(|error| {

@@ -86,10 +86,12 @@ impl Transport {
             let path = format!("{}/.s.PGSQL.{}", login.host, login.port);
             return Ok(Self::plain(UnixStream::connect(path).await.map_err(unreachable)?));
         }
+
         let tcp = tcp(login).await.map_err(unreachable)?;
         if login.tls.mode == SslMode::Disable {
             return Ok(Self::plain(tcp));
         }
+
         match Self::encrypt(login, tcp).await {
             // As in libpq, `prefer` falls back to an unencrypted connection. An unusable configured
             // file is still an error.
@@ -127,6 +129,7 @@ impl Transport {
                 Ok(Self::plain(tcp))
             };
         }
+
         let config = login.tls.config().await?;
         let name = ServerName::try_from(login.host.clone())
             .map_err(|_| connection(format!("{} is not a valid host name", login.host)))?;

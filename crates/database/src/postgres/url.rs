@@ -34,6 +34,7 @@ pub(crate) fn resolve(
     } else if let Some(name) = ["service", "passfile"].into_iter().find(|it| all.contains_key(it)) {
         return Err(needs_client(name));
     }
+
     all.retain(|_, value| !value.is_empty());
     parameters::check(&all)?;
     let text = |name: &str| all.get(name).cloned().unwrap_or_default();
@@ -48,6 +49,7 @@ pub(crate) fn resolve(
         let lines = lines.map_err(|warning| warnings.push(warning)).unwrap_or_default();
         password = stored_password(&lines, &hosts, &database, &user)?;
     }
+
     // The operating system's user without a password logs in through the local socket.
     let is_local = ["host", "hostaddr", "user"].iter().all(|name| !all.contains_key(name));
     if let ([host], true) = (&mut hosts[..], is_local && password.is_empty()) {
@@ -55,6 +57,7 @@ pub(crate) fn resolve(
             |folder: &&str| Path::new(&format!("{folder}/.s.PGSQL.{}", host.port)).exists();
         host.name = SOCKET_FOLDERS.into_iter().find(has_socket).unwrap_or("localhost").to_owned();
     }
+
     let options = Options::parse(&text("options"));
     warnings.extend(options.dropped.iter().map(|name| {
         format!("{name} in options is ignored, because Highwater sets it for its own sessions")
@@ -108,6 +111,7 @@ fn service(client: Client<'_>, name: &str, own: Option<PathBuf>) -> Result<Param
     if let Some(missing) = own.as_ref().filter(|file| !file.is_file()) {
         return Err(format!("the service file {} does not exist", missing.display()));
     }
+
     let folders = client
         .variable("PGSYSCONFDIR")
         .map_or_else(|| SYSTEM_FOLDERS.map(str::to_owned).to_vec(), |folder| vec![folder]);
@@ -141,6 +145,7 @@ fn hosts(all: &Parameters) -> Result<Vec<Host>, String> {
     if !fits(&names) || !fits(&addresses) || !fits(&ports) && ports.len() > 1 {
         return Err("its lists of hosts, addresses and ports differ in length".to_owned());
     }
+
     let host = |index: usize| {
         let item = |list: &[&str]| list.get(index).map_or("", |item| item.trim()).to_owned();
         let entry = item(&names);
@@ -229,6 +234,7 @@ fn tls_parts(
     if all.contains_key("sslaccept") && root.is_none() && key.is_none() {
         root = certificate.take();
     }
+
     let default = |name: &str| {
         let file = client?.home_file(".postgresql")?.join(name);
         file.is_file().then(|| file.display().to_string())
@@ -240,10 +246,12 @@ fn tls_parts(
     {
         certificate = certificate.or_else(|| default("postgresql.crt"));
     }
+
     key = key.or_else(|| default("postgresql.key").filter(|_| certificate.is_some()));
     if all.get("sslcertmode").is_some_and(|mode| mode == "disable") {
         (certificate, key) = (None, None);
     }
+
     // As in libpq, the password has no effect without a key.
     if key.is_some() && all.contains_key("sslpassword") {
         return Err(
@@ -252,6 +260,7 @@ fn tls_parts(
                 .to_owned(),
         );
     }
+
     let revoked = all.get("sslcrl").cloned().or_else(|| root.as_ref().and(default("root.crl")));
     let binding = all.get("channel_binding").map(|mode| mode.to_ascii_lowercase());
     Ok([

@@ -32,6 +32,7 @@ pub(super) fn parse(scheme: &str, text: &str) -> Result<DatabaseUrl, String> {
     for assignment in words.by_ref().take_while(|word| is_assignment(word)) {
         options.extend(assignment.split_once('=').map(|(name, value)| pair(name, value)));
     }
+
     while let Some(word) = words.next() {
         let (name, attached) = match (word.strip_prefix("--"), word.strip_prefix('-')) {
             (Some(long), _) => long.split_once('=').unwrap_or((long, "")),
@@ -59,6 +60,7 @@ pub(super) fn parse(scheme: &str, text: &str) -> Result<DatabaseUrl, String> {
             _ => options.push(pair(name, &value)),
         }
     }
+
     let mut operands = operands.into_iter();
     let database = operands.next().unwrap_or_default();
     options.extend(operands.next().filter(|_| is_psql).map(|user| pair("user", &user)));

@@ -168,10 +168,12 @@ impl DatabaseUrl {
         if addresses.contains(',') && scheme != "postgres" && !is_mysql_list {
             return Err("it lists several hosts; name the primary server only".to_owned());
         }
+
         let (hosts, ports): (Vec<_>, Vec<_>) = addresses.split(',').map(host_and_port).unzip();
         if ports.iter().any(|port| !port.is_empty() && port.parse::<u16>().is_err()) {
             return Err(INVALID_PORT.to_owned());
         }
+
         Ok(Self {
             scheme,
             user: decode(user)?,

@@ -162,6 +162,7 @@ impl<'a, S: Subject> Worker<'a, S> {
             if outcome.is_ok() && !self.running.as_ref().is_some_and(&is_done) {
                 continue;
             }
+
             let confirmed = self.running.as_ref().map_or(0, |running| running.confirmed);
             self.running.take_if(|_| outcome.is_err());
             self.check_bag(confirmed).await;

@@ -146,6 +146,7 @@ impl Narrower {
         if let Some(known) = find(version) {
             return Ok(Some(known));
         }
+
         self.reload().await?;
         let has_rows = event.envelope.before.or(event.envelope.after).is_some();
         match (find(version), change) {
@@ -184,6 +185,7 @@ impl Narrower {
         let Some(verdict) = self.verdict(&event, table, change.as_ref()).await? else {
             return Ok(Narrowed::whole(self.selector.lock().selects(table, &[])));
         };
+
         self.review();
         let mut narrowed = Narrowed::whole(self.selector.lock().admits(&verdict));
         if narrowed.is_selected {
@@ -195,6 +197,7 @@ impl Narrower {
             if let Some(change) = change.as_mut().filter(|_| is_new) {
                 change.actions.retain(|it| !matches!(it, SchemaAction::TableRenamed { .. }));
             }
+
             let has_statement = || {
                 self.selector.lock().selection().lists_columns()
                     && original.value.as_deref().and_then(record::statement_of).is_some()
@@ -204,6 +207,7 @@ impl Narrower {
                 narrowed.record = Some(SinkRecord::raw(record.ok_or_else(|| foreign(original))?));
             }
         }
+
         // The record of a direct copy stands for rows, which lack the hidden columns too.
         let is_direct = event.operation == Operation::Gap
             && headers.iter().any(|(name, _)| name == highwater_cdc::direct::HEADER);
@@ -253,6 +257,7 @@ impl Narrower {
                 )
             }));
         }
+
         warnings.extend(self.warnings.iter().take(MAX_WARNINGS).cloned());
         match facts.iter_mut().find(|(name, _)| *name == "warnings") {
             _ if warnings.is_empty() => {}

@@ -51,12 +51,14 @@ pub(super) fn narrowed(
     for image in [envelope.before, envelope.after].into_iter().flatten() {
         edits.push((image, narrowed_row(image, verdict)?));
     }
+
     // A statement can quote a column's default or a partition's bounds.
     edits.extend(envelope.ddl.map(|statement| (statement, b"null".to_vec())));
     edits.extend(statement_of(value).map(|statement| (statement, b"null".to_vec())));
     if let Some((json, change)) = envelope.schema_change.zip(change) {
         edits.push((json, serde_json::to_vec(&narrowed_change(change, verdict)).ok()?));
     }
+
     // Each part borrows from the value. All other bytes stay, because the sinks' parsers rely on them.
     edits.sort_by_key(|(part, _)| part.get().as_ptr().addr());
     let mut narrowed = Vec::with_capacity(value.len());
@@ -67,12 +69,14 @@ pub(super) fn narrowed(
         narrowed.extend(replacement);
         done = start + part.get().len();
     }
+
     narrowed.extend_from_slice(value.get(done..)?);
 
     let mut headers = record.headers.clone();
     for (_, json) in headers.iter_mut().filter(|(name, _)| name == defaults::HEADER) {
         *json = narrowed_defaults(json, verdict)?.into();
     }
+
     if !event.states.is_empty() {
         let kept =
             |names: &[String]| names.iter().filter(|it| !verdict.hides(it)).cloned().collect();
@@ -83,6 +87,7 @@ pub(super) fn narrowed(
             headers.push((STATES_HEADER.to_owned(), states.encode().into()));
         }
     }
+
     let from = record.from.clone();
     let key = record.key.clone();
     Some(LogRecord { from, key, value: Some(narrowed.into()), headers, ..*record })

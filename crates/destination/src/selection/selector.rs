@@ -93,6 +93,7 @@ impl Selector {
         if all.iter().filter(is_known).count() < self.versions.len() {
             *self = Self { steps: self.steps, ..Self::new(self.selection.clone()) };
         }
+
         let fresh = all.iter().filter(|table| !self.versions.contains_key(&table.key()));
         let fresh = in_order(fresh.cloned().map(Arc::new).collect());
         // A rule that was written after a rename must also cover the records from before it.
@@ -105,6 +106,7 @@ impl Selector {
                 }
             }
         }
+
         for table in fresh {
             let aliases = self.lineage.aliases(&table.key()).unwrap_or_default();
             let verdict = self.decide(table, aliases.former_tables, aliases.tables, &later);
@@ -159,6 +161,7 @@ impl Selector {
                 ));
             }
         }
+
         let verdict = Arc::new(Verdict { table, is_selected, hidden, former_names, warnings });
         self.by_id.insert(verdict.id().to_owned(), Arc::clone(&verdict));
         if !verdict.table.identity.is_displaced {
@@ -178,6 +181,7 @@ impl Selector {
         if !self.selection.lists_columns() {
             return (Vec::new(), Vec::new());
         }
+
         let mut identity = TableIdentity { hidden: Vec::new(), ..table.identity.clone() };
         let named = |column: &Column| {
             let others = identity.id.clone().zip(column.id.clone()).and_then(|ids| later.get(&ids));
@@ -383,6 +387,7 @@ impl Selector {
                 )
             }));
         }
+
         let lost =
             self.merged_partitions().filter(|(own, root)| own.is_selected && !root.is_selected);
         all.extend(lost.map(|(own, root)| {
@@ -424,11 +429,13 @@ fn in_order(mut tables: Vec<Arc<TableDescription>>) -> Vec<Arc<TableDescription>
         by_name.insert((&table.table, table.version, at));
         by_id.extend(table.identity.id.as_ref().map(|id| (id, table.identity.revision, at)));
     }
+
     for chain in [by_name, by_id] {
         for (before, after) in chain.iter().zip(chain.iter().skip(1)) {
             earlier[after.2].extend((before.0 == after.0).then_some(before.2));
         }
     }
+
     let mut sorted = Vec::new();
     let mut is_seen = vec![false; tables.len()];
     for first in 0..tables.len() {

@@ -89,6 +89,7 @@ impl Api {
         if authorization.is_some() && !secure && !origin_check::is_ours(host(&authority), &[]) {
             output::note("the credentials are sent unencrypted because --url uses http");
         }
+
         let url = url.trim_end_matches('/').to_owned();
         let headers = authorization.map(|it| (header::AUTHORIZATION, it)).into_iter().collect();
         let tls = secure.then_some(tls);
@@ -181,6 +182,7 @@ impl Api {
         if path.split(['/', '?']).any(|segment| matches!(segment, "." | "..")) {
             return Err(CommandError::usage("the names . and .. cannot be used in a URL"));
         }
+
         let is_change = !method.is_safe()
             && !path.contains("/config/validate")
             && !path.ends_with("/plan")
@@ -208,6 +210,7 @@ impl Api {
             self.has_changed.fetch_or(is_change, Ordering::Relaxed);
             return Ok(body);
         }
+
         let error = refusal(status, &body, &text);
         Err(match status.is_server_error() {
             // A proxy's timeout does not show whether the server behind it applied the change.
@@ -236,6 +239,7 @@ impl Api {
         if is_change && self.is_silent.load(Ordering::Relaxed) {
             return Err(self.silent("an earlier request timed out").kept(self.unchanged()));
         }
+
         let (response, is_silent) = tokio::select! {
             response = client.send(request) => {
                 let is_silent = matches!(response, Err(HttpError::ResponseTimeout));
@@ -400,6 +404,7 @@ fn parts(url: &str) -> Result<(Authority, bool), CommandError> {
     {
         return Ok((authority.clone(), scheme == "https"));
     }
+
     // Do not echo a URL that may contain a password.
     let shown = if url.contains('@') { "value" } else { url };
     let failure = CommandError::usage(format!("--url {shown} is not a valid server URL"));

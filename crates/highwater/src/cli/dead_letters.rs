@@ -124,6 +124,7 @@ async fn resolve(
             remaining = answer.body.remaining;
         }
     }
+
     progress.end();
     let document = json!({ "note": notes.first(), "results": sent });
     let text: Vec<_> = [results_text(&results)].into_iter().chain(notes).collect();
@@ -132,6 +133,7 @@ async fn resolve(
     if failed == 0 {
         return Ok(());
     }
+
     let what = format!("{failed} of {} dead letters could not be replayed", results.len());
     Err(CommandError::new(Exit::Failed, "DEAD_LETTERS_PENDING", what)
         .kept("the letters that failed")
@@ -151,6 +153,7 @@ fn results_text(results: &[LetterResult]) -> String {
             .or_default()
             .push(result.id.as_str());
     }
+
     let rows = groups.into_iter().map(|([state, detail], ids)| {
         let more = if ids.len() > NAMED { " …" } else { "" };
         vec![state, ids.len().to_string(), ids[..ids.len().min(NAMED)].join(" ") + more, detail]

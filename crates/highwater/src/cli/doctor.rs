@@ -67,6 +67,7 @@ fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
         findings.extend(OpenFiles::claim().few());
         return findings;
     }
+
     let looked = highwater_log::look(&RealFileSystem, &settings.data_dir);
     let mut findings = vec![unreachable(url, &settings, matches!(looked, Ok(Occupancy::InUse)))];
     match looked {
@@ -87,6 +88,7 @@ fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
             .about(format!("data folder {}", settings.data_dir.display())),
         ),
     }
+
     // Raise the open-file limit to the system's maximum first, as the server does.
     findings.extend(OpenFiles::claim().few());
     findings

@@ -64,6 +64,7 @@ impl Search<'_> {
             } else {
                 self.entries.extend_from_slice(items(&piece.json["entries"]));
             }
+
             left = left.saturating_sub(entries.len());
             continuation.clone_from(&piece.body.continuation);
             let [searched, total] = [&piece.body.searched, &piece.body.total].map(|it| grouped(it));
@@ -173,6 +174,7 @@ fn entry_text(entry: &HistoryEntry, topic: &str, arguments: &HistoryArguments) -
         let width = width.unwrap_or(0);
         lines.push(format!("  {name:<width$}  {values}{cut}"));
     }
+
     for (key, label) in [(&entry.old_key, "Earlier changes"), (&entry.new_key, "Later changes")] {
         let key: Vec<_> = key.iter().flatten().map(KeyValue::argument).collect();
         if !key.is_empty() {

@@ -63,6 +63,7 @@ impl Move<'_> {
         if self.resume || plan.running {
             command += " --resume";
         }
+
         let reason = match (self.reason, plan.direction == MoveDirection::Reset) {
             ("", true) => "start over",
             ("", false) => "planned move",
@@ -85,6 +86,7 @@ impl Move<'_> {
                 CommandError::unchanged(Exit::Refused, "REQUEST_INVALID", "--reason is missing");
             return Err(error.remedy(format!("add --reason TEXT, or see the plan: {dry_run}")));
         }
+
         let hash = match self.hash {
             Some(hash) => hash.to_owned(),
             None => or_dash(&self.plan(api).await?.body.hash),

@@ -52,12 +52,14 @@ async fn show(api: &Api, output: Output, name: &str) -> Result<(), CommandError>
         output::json(&answer)?;
         return Ok(());
     }
+
     let offsets = output::items(&answer["offsets"]);
     if offsets.is_empty() {
         output::line(&format!(
             "connector {name} has no stored offset, so it starts like a new connector"
         ))?;
     }
+
     for entry in offsets {
         let mut facts = vec![("partition", output::plain(&entry["partition"]))];
         for (key, value) in entry["offset"].as_object().into_iter().flatten() {

@@ -98,6 +98,7 @@ async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), Comma
     if report.missing.is_empty() && report.stale.is_empty() {
         return Ok(());
     }
+
     let what =
         format!("{} rows are missing and {} are stale", report.missing.len(), report.stale.len());
     Err(CommandError::unchanged(Exit::Failed, "SNOW_ROWS_MISSING", what)

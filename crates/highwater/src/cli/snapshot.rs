@@ -43,10 +43,12 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), Comm
         );
         return Ok(output::result(cli.output, &answer, &text)?);
     }
+
     if asked.status || asked.tables.is_empty() {
         let report = report(&api, name, servicenow.as_ref(), &asked.tables).await?;
         return Ok(output::result(cli.output, &report.json, &progress_text(&report.body))?);
     }
+
     let body = build!(SnapshotRequest {
         tables: asked.tables.clone(),
         condition: asked.condition.clone()
@@ -74,6 +76,7 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), Comm
         let request = Request { accepted, earlier, flags, taken: Vec::new() };
         return wait(&api, name, servicenow.as_ref(), request, cli.output).await;
     }
+
     let tables = accepted.tables.join(", ");
     let id = accepted.request;
     let text = format!("connector {name}: snapshot of {tables} requested as {id}; {see}");
@@ -94,6 +97,7 @@ async fn report(
     if let Some(source) = servicenow {
         return decode(&source.report(named).await?);
     }
+
     let mut report = fetch(api, &path(name)).await?;
     let is = |entry: &TableSnapshot, name: &str| {
         let table = entry.table.to_lowercase();
@@ -172,6 +176,7 @@ impl Request {
         if report.pending_requests.contains(id) {
             return RequestState::Running;
         }
+
         let mut ended = Vec::new();
         let mut unreported = None;
         let mut is_running = false;
@@ -187,6 +192,7 @@ impl Request {
                 _ => unreported = Some(table.clone()),
             }
         }
+
         match unreported {
             _ if is_running => RequestState::Running,
             Some(table) => RequestState::Unreported(table),
@@ -229,6 +235,7 @@ async fn wait(
             output::result(format, &result, &progress_text(&ended))?;
             return failure(name, &ended.tables, &request.flags).map_or(Ok(()), Err);
         }
+
         let parts = [&status["connector"], &status["tasks"][0]].into_iter();
         let states: Vec<_> =
             parts.chain(items(&status["tasks"])).map(|it| plain(&it["state"])).collect();
@@ -252,6 +259,7 @@ async fn wait(
                 .kept("the request, which continues when the connector runs")
                 .remedy(format!("highwater connector {command} {}", shell_word(name))));
         }
+
         let reading = report.body.tables.iter().find(|entry| entry.state == SnapshotState::Reading);
         progress.say(&reading.map_or_else(
             || "waiting for the snapshot".to_owned(),

@@ -94,6 +94,7 @@ fn text(url: &str, overview: &ServerOverview) -> String {
     if !rows.is_empty() {
         sections.push(output::columns(&["PIPELINE", "SOURCE", "TOPICS", "READERS"], &rows));
     }
+
     sections.push(output::table(
         &["CONNECTOR", "STATE", "RATE", "LAG", "BACKLOG", "SOURCE HOLDS", "DOING"],
         &connectors.iter().map(connector_row).collect::<Vec<_>>(),
@@ -103,6 +104,7 @@ fn text(url: &str, overview: &ServerOverview) -> String {
     if !rows.is_empty() {
         sections.push(output::columns(&["COPY", "AUDIT"], &rows));
     }
+
     let rows: Vec<_> = streams.iter().map(stream_row).collect();
     sections.push(output::table(&["STREAM", "TOPIC", "CLIENTS"], &rows, "no streams"));
     sections.join("\n\n")

@@ -157,6 +157,7 @@ fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), Comm
             why: "already has a token labelled",
         }));
     }
+
     let done = format!("user {name} has a token {label}");
     let mut document = json!({ "done": done, "users_file": file.path() });
     let text = match to_file {

@@ -139,6 +139,7 @@ fn dashboard_uses_only_documented_metrics() {
         assert_eq!(problems(&all, expression, legend), Vec::<String>::new(), "{expression}");
         seen += 1;
     }
+
     assert!(seen > 20, "{seen}");
     for variable in board["templating"]["list"].as_array().unwrap() {
         let query = variable["definition"].as_str().unwrap_or_default();
@@ -169,9 +170,11 @@ fn dashboard_has_a_valid_structure() {
         for cell in (x..x + w).flat_map(|x| (y..y + h).map(move |y| (x, y))) {
             assert!(taken.insert(cell), "{title} lies over another");
         }
+
         if panel["type"] == "row" {
             continue;
         }
+
         assert!(["timeseries", "stat"].contains(&panel["type"].as_str().unwrap()), "{title}");
         let targets = panel["targets"].as_array().unwrap();
         let of = |target: &Value| target["refId"].as_str().unwrap().to_owned();

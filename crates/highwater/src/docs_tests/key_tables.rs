@@ -16,10 +16,12 @@ pub(super) fn table(keys: &[ConfigKey]) -> String {
             None => rows.push_str(&row(key)),
         }
     }
+
     let mut text = format!("| key | values | default | description |\n|---|---|---|---|\n{rows}");
     if !ignored.is_empty() {
         text.push_str("\nAccepted and ignored:\n\n");
     }
+
     for Group { names, text: reason } in group_names(ignored) {
         text.push_str(&format!("- {names}: {reason}\n"));
     }

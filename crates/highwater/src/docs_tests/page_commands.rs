@@ -57,6 +57,7 @@ fn simple_commands(line: &str) -> Vec<Vec<String>> {
             _ => word.get_or_insert_default().push(letter),
         }
     }
+
     // A quote that continues on the next line still counts as one value.
     words.extend(word);
     commands.push(words);
@@ -99,6 +100,7 @@ fn examples(page: &str) -> Vec<Example> {
             Some(_) => found.extend(line.split("  ").flat_map(|column| calls(column, false))),
         }
     }
+
     for paragraph in prose.split("\n\n") {
         for code in paragraph.split('`').skip(1).step_by(2) {
             // Brackets mark an optional argument.

@@ -52,6 +52,7 @@ impl Reference {
                 paragraphs.push(self.abbreviate(paragraph, name));
             }
         }
+
         paragraphs.dedup();
         let help = paragraphs.join("\n\n");
         self.text.push_str(&format!("## {name}\n\n```text\n{}\n```\n\n", help.trim_end()));

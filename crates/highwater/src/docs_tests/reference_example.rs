@@ -80,6 +80,7 @@ fn example_keys_match_the_server_keys() {
             }
         }
     }
+
     found.sort();
     let mut known: Vec<_> = definition.keys().iter().map(|key| key.name.to_owned()).collect();
     known.sort();

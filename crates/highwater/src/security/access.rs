@@ -220,10 +220,12 @@ impl HttpAccess {
         if request.asked == RequiredAccess::Nothing {
             return Ok(None);
         }
+
         let pass = self.who(&request).await?;
         let RequiredAccess::Right(operation, target) = &request.asked else {
             return Ok(Some(Admitted { pass, caller: None }));
         };
+
         let who = pass.principal().clone();
         if !self.access.allow(&who, *operation, target.resource()) {
             tracing::warn!(%who, %operation, target = target.text(), "request denied");
@@ -232,6 +234,7 @@ impl HttpAccess {
                 target.text()
             )));
         }
+
         if !request.method.is_safe() && self.access.everybody().is_none() {
             tracing::info!(%who, method = %request.method, path = request.path, "request authorized");
         }
@@ -277,6 +280,7 @@ impl HttpAccess {
             );
             return Err(Denial::MaySpeakForNobody);
         }
+
         let name = name.to_str().map(roles::decoded).unwrap_or_default();
         let user = Principal::user(&name);
         if self.access.is_gone(&user) {
@@ -319,6 +323,7 @@ impl HttpAccess {
             count(scheme, "throttled");
             return Err(Denial::Throttled);
         }
+
         let who = match said {
             Ok(Authorization::Bearer(token)) => Session::of_token(&self.access, &token),
             Ok(Authorization::Basic(name, password)) => {
@@ -332,6 +337,7 @@ impl HttpAccess {
             count(scheme, "done");
             return Ok(who);
         }
+
         attempts.failed(peer.ip(), Instant::now());
         drop(turn);
         count(scheme, "failed");

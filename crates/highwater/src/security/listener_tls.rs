@@ -157,6 +157,7 @@ impl ListenerTls {
                      certificate; the previous one stays in use");
             }
         }
+
         let [failed, ends] = self.listener.gauges();
         gauge!(failed).set(f64::from(u8::from(self.tls.fault().is_some())));
         #[allow(clippy::cast_precision_loss, reason = "seconds fit a double for ages")]

@@ -116,10 +116,12 @@ pub(crate) fn check<B>(
     if !host.is_some_and(|host| is_ours(&host, &allowed.hosts) || is_monitoring(path, &host)) {
         return Err(Refusal::Host);
     }
+
     let origin = text(headers, header::ORIGIN);
     if opens_stream && allowed.origins.iter().any(|it| Some(it.as_str()) == origin) {
         return Ok(());
     }
+
     let upgrade = headers.contains_key(header::UPGRADE);
     let safe = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
     if (upgrade || !safe) && is_foreign(headers, &allowed.hosts) {

@@ -412,6 +412,7 @@ mod tests {
         {
             assert_eq!(of(method, &format!("/highwater/v1/topics/t/{route}")), read, "{route}");
         }
+
         let on_connector =
             |operation| RequiredAccess::Right(operation, Target::Connector("c".to_owned()));
         assert_eq!(

@@ -38,6 +38,7 @@ impl Listing {
         if method != Method::GET {
             return None;
         }
+
         let segments = segments(path);
         Some(match Vec::from_iter(segments.iter().map(String::as_str)).as_slice() {
             ["connectors"] => Self::Connectors,
@@ -75,6 +76,7 @@ impl Listing {
                 .filter(|line| shows_series(line, pass))
                 .collect());
         }
+
         let mut document: Value = serde_json::from_str(body)?;
         let sees_stream = |item: &Value| describes(pass, Resource::Stream(text(&item["name"])));
         match self {

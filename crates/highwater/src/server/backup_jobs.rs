@@ -109,6 +109,7 @@ impl BackupJobs {
             let remedy = "wait until it finishes; GET /highwater/v1/backup shows the progress";
             return http_error(StatusCode::CONFLICT, "BACKUP_RUNNING", &what, remedy);
         }
+
         let job = Job { dir, progress: Arc::default(), ended: Arc::default() };
         *slot(&mut jobs) = Some(job.clone());
         drop(jobs);

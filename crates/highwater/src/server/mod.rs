@@ -81,6 +81,7 @@ pub(crate) async fn run(flags: &ServerFlags, registry: &Registry) -> Result<(), 
         }
         return Ok(());
     }
+
     serve(&settings, registry, async |places, _| {
         // The server continues even if its output is closed.
         let _ = output::line(&banner::text(places));
@@ -226,6 +227,7 @@ impl Server {
         if let Some(log) = &log {
             tokio::spawn(full_log::follow(log.clone(), worker.clone()));
         }
+
         let sampled = embedded.as_ref().map(|own| {
             highwater_reports::EmbeddedLog::new(own.log.clone(), own.coordinator.clone())
         });

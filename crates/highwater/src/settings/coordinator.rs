@@ -96,6 +96,7 @@ pub(crate) fn config(config: &Config) -> Result<CoordinatorConfig, Problem> {
         let message = format!("must not be greater than {LONGEST_SESSION}");
         return Err(Problem::new(LEAST_SESSION, message));
     }
+
     groups.initial_rebalance_delay_ms = number(DELAY);
     groups.max_size = count(SIZE);
     groups.offsets_retention_ms = config.int(RETENTION).saturating_mul(60_000);

@@ -119,6 +119,7 @@ impl DistributedSettings {
         if settings.heartbeat_interval * 3 > settings.session_timeout {
             return Err(Problem::new(HEARTBEAT, format!("must be at most a third of {SESSION}")));
         }
+
         let topics = [&settings.configs_topic, &settings.offsets_topic, &settings.status_topic];
         if topics.into_iter().collect::<BTreeSet<_>>().len() < topics.len() {
             return Err(Problem::new(
@@ -126,6 +127,7 @@ impl DistributedSettings {
                 format!("{OFFSETS} and {STATUS} must be three different topics"),
             ));
         }
+
         if topics.iter().any(|topic| topic.is_empty()) {
             return Err(Problem::new(CONFIGS, format!("{OFFSETS} and {STATUS} must not be empty")));
         }

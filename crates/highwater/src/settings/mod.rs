@@ -421,6 +421,7 @@ fn settings(
         check_listener("--kafka-listen", kafka_listen, kafka_advertise.as_deref(), guarded)?;
         check_ports(kafka_listen, http_listen)?;
     }
+
     let sharing = DistributedSettings::of(&config).map_err(one)?;
     let mut allowed_hosts: Vec<String> =
         config.list("http.allowed_hosts").into_iter().map(str::to_owned).collect();
@@ -431,6 +432,7 @@ fn settings(
     if !http_listen.ip().is_loopback() && !http_listen.ip().is_unspecified() {
         allowed_hosts.push(http_listen.ip().to_string());
     }
+
     Ok(Settings {
         data_dir: config.text("data_dir").into(),
         apache,
@@ -523,6 +525,7 @@ fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CommandErro
             None => Ok(None),
         };
     };
+
     let idle = values.keys().filter(|key| is_embedded(key)).map(String::as_str);
     let idle: Vec<&str> = idle.collect();
     if !idle.is_empty() {
@@ -532,6 +535,7 @@ fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CommandErro
         ))
         .remedy("remove these keys, or remove --kafka"));
     }
+
     let config = given("kafka.config").map(Path::new);
     cluster::bootstrap("--kafka", addresses, config)
         .map(Some)
@@ -612,12 +616,14 @@ fn check_listener(
     if address.ip().is_loopback() {
         return Ok(());
     }
+
     if !allowed {
         return Err(invalid(&format!(
             "{flag} {address} is not a loopback address, and the listener does not have both TLS and authentication"
         ))
         .remedy(guard_it(flag)));
     }
+
     if address.ip().is_unspecified() && advertise.is_none() {
         let advertise_flag = flag.replace("listen", "advertise");
         return Err(invalid(&format!(

@@ -14,6 +14,7 @@ pub(super) fn check(class: &str, config: &Config) -> Option<LoginCheck> {
     if !class.ends_with(".SqlSinkConnector") && !class.ends_with(".JdbcSinkConnector") {
         return None;
     }
+
     let mut url = DatabaseUrl::parse(config.given("connection.url")?).ok()?;
     let login = [
         ("connection.user", "user"),
@@ -23,6 +24,7 @@ pub(super) fn check(class: &str, config: &Config) -> Option<LoginCheck> {
     for (key, parameter) in login {
         url.parameters.extend(config.given(key).map(|it| (parameter.to_owned(), it.to_owned())));
     }
+
     let address = Address::of(&ConnectionSettings::for_server(&url).ok()?).ok()?;
     Some(Box::pin(async move {
         let session = ReadOnlySession::connect(&address, "target", STATEMENT_TIMEOUT).await;

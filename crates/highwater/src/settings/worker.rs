@@ -78,6 +78,7 @@ impl ConverterKeys {
             };
             options.insert(key.trim().to_owned(), value.trim().to_owned());
         }
+
         let named = |problem: Problem| match problem.key.as_str() {
             "" => Problem { key: self.class.to_owned(), ..problem },
             option => Problem {

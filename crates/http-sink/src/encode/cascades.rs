@@ -17,6 +17,7 @@ pub(super) fn reached_tables<'a>(
     {
         return Vec::new();
     }
+
     let old = cells(change.envelope.before, parent);
     let new = (change.operation == Operation::Update).then(|| cells(change.envelope.after, parent));
     let index_of =

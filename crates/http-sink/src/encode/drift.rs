@@ -30,6 +30,7 @@ impl Drift {
         if is_row && is_selected && !was_sent {
             self.sent_tables.insert(table.to_owned());
         }
+
         let may_have_rows =
             || was_sent || is_selected && self.is_resumed && !is_baseline(&record.headers);
         let lacks_values = is_selected && !change.states.unchanged.is_empty();
@@ -56,6 +57,7 @@ impl Drift {
         if row::is_replaced_by_snapshot(change) {
             self.warn(format!("the source could not deliver some changes of {table}"));
         }
+
         let actions = change.schema_change().ok().flatten().map(|change| change.actions);
         for action in actions.into_iter().flatten() {
             let what = match action {

@@ -143,6 +143,7 @@ impl Encoder {
         let Some(change) = self.settings.reads_changes().then(|| decode(original)).flatten() else {
             return Ok(vec![self.of_other(record, topic_id).map_err(EncodeError::BadRecord)?]);
         };
+
         let aliases = match topics {
             Some(topics) => self
                 .schemas
@@ -209,6 +210,7 @@ impl Encoder {
                  incomplete or that the rules exclude"
             ));
         }
+
         if self.settings.is_per_row() {
             let replacement = match &selected {
                 Selected::Replacement(record) => decode(record),
@@ -254,12 +256,14 @@ impl Encoder {
         else {
             return;
         };
+
         if self.without_ddl.is_none() && change.server().is_some_and(|trail| trail != topic) {
             self.without_ddl = Some(format!(
                 "topic {topic} is not a trail and has no records of schema changes, so the receiver \
                  may differ after one; for a copy, read a source with topic.routing=trail"
             ));
         }
+
         let rules = &self.settings.rules;
         if let Some(column) = self.tested.note(rules, change, aliases, self.drift.is_resumed) {
             self.drift.warn(format!(
@@ -372,6 +376,7 @@ impl Encoder {
         if settings.rewrites() && aliases.is_none() && change.table_key().is_some() {
             return Err("has no table description, which masks and typed values require".to_owned());
         }
+
         let parts = row::parts(change, settings)?;
         let is_hidden = |column: &str| settings.masks.find(table, aliases, column).is_some();
         if let Some((path, key)) = settings.path.as_ref().zip(key_image(change.key))
@@ -379,6 +384,7 @@ impl Encoder {
         {
             return Err(format!("has a masked key column, which cannot identify a row in {PATH}"));
         }
+
         let messages = parts.into_iter().map(|part| {
             let rewritten = (settings.rewrites() || part.old_key.is_some()).then(|| {
                 let key = part.old_key.as_ref().map(String::as_bytes).or(change.key);
@@ -390,10 +396,12 @@ impl Encoder {
             if part.is_notice(settings) {
                 return Ok(message.into_notice(&settings.url));
             }
+
             message.route = self.route(&shown.original, table, part.is_delete())?;
             if rewritten.is_some() {
                 message.stand_for(original);
             }
+
             if settings.body == Body::Row {
                 message.json = part.body(change, format)?.into();
                 message.route.headers = part.headers(change);

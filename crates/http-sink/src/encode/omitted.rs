@@ -69,12 +69,14 @@ impl PartialRows {
         ) {
             return None;
         }
+
         let row = Image::parse(change.envelope.after?)?;
 
         let seen = self.tables.entry(table.to_owned()).or_default();
         if seen.version != change.hw.table_version {
             *seen = SeenColumns { version: change.hw.table_version, names: BTreeSet::new() };
         }
+
         for (name, _) in &row.0 {
             if !seen.names.contains(&**name) {
                 seen.names.insert(name.to_string());
@@ -86,6 +88,7 @@ impl PartialRows {
             let names = seen.names.iter().map(String::as_str);
             omitted.extend(names.filter(|name| row.value(name).is_none()));
         }
+
         omitted.retain(|column| is_sent(column));
         if omitted.is_empty() {
             return None;

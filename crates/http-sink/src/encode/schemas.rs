@@ -72,12 +72,14 @@ impl Schemas {
         else {
             return Ok(None);
         };
+
         let table = TableKey { table: name.to_owned(), version };
         let lookup =
             Lookup { topic: Arc::clone(topic), table, is_row: change.table_key().is_some() };
         if let Some(known) = self.cache.get(&lookup) {
             return Ok(known.clone());
         }
+
         let prefixes = change.server().map_or_else(|| prefixes(topic), |prefix| vec![prefix]);
         if self
             .lineage(&prefixes)
@@ -85,6 +87,7 @@ impl Schemas {
         {
             self.load(&prefixes, topics).await?;
         }
+
         let aliases = self.lineage(&prefixes).and_then(|lineage| match name {
             TOMBSTONES => Some(lineage.merged_aliases()),
             _ if matches!(

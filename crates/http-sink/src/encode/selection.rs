@@ -98,6 +98,7 @@ fn of_update(
     if !rules.filters_values() && change.states.unchanged.is_empty() {
         return Some(Selected::Record);
     }
+
     let before = change.envelope.before.map(RawValue::get);
     let (after, states) = completed_row(change)?;
     let with_states = |mut record: LogRecord| {
@@ -113,6 +114,7 @@ fn of_update(
     if let Some(old_key) = row::old_key(change) {
         delete.key = Some(old_key.into());
     }
+
     // A row that a rule cannot test counts as selected, so at worst an absent row is deleted.
     let shows = |record| decode(record).map(|change| rules.show(&change, aliases));
     Some(match (shows(&delete)?, shows(&insert)?) {

@@ -67,6 +67,7 @@ fn only_a_change_of_one_known_row_may_overtake() {
     for (op, before) in [("u", "null"), ("u", r#"{"a":2,"id":1}"#), ("d", KEY), ("r", "null")] {
         assert_eq!(order(KEY, &change(op, "t", before)), row, "{op} {before}");
     }
+
     let wrapped = |json: &str| format!(r#"{{"schema":{{}},"payload":{json}}}"#);
     assert_eq!(order(KEY, &wrapped(&change("c", "t", "null"))), row);
     for other in
@@ -74,6 +75,7 @@ fn only_a_change_of_one_known_row_may_overtake() {
     {
         assert!(other.is_some() && other != row);
     }
+
     for (key, value) in [
         (KEY, change("u", "t", r#"{"id":2}"#)),
         (KEY, change("u", "t", r#"{"a":2}"#)),

@@ -94,6 +94,7 @@ impl Model {
             let idle = self.pending.iter().find(|it| self.may_send(**it, &[]));
             return assert!(idle.is_none(), "{idle:?} could be sent");
         };
+
         let bytes = 1 + batch.iter().map(|it| it.json.len() + 1).sum::<usize>();
         assert!(batch.len() <= limits.batch_records);
         assert!(batch.len() == 1 || bytes <= limits.batch_bytes);

@@ -100,16 +100,19 @@ impl FileCatalog {
         if !self.storage.publish(&metadata_location, serde_json::to_vec(&metadata)?.into())? {
             return Ok(None);
         }
+
         // Unless this writer has stalled, its version is the newest, which saves one listing.
         let is_prompt = number > 1 && began.elapsed() < PROMPT;
         if is_prompt {
             self.storage.replace(&self.hint_file(name), number.to_string().into())?;
         }
+
         let versions = self.update_hint(name, is_prompt.then_some(number))?;
         // S3 has no lock, so a stalled writer can recreate a version that was already removed.
         if versions.last().is_none_or(|newest| *newest > number + PREVIOUS_VERSIONS) {
             return Err(overtaken(name));
         }
+
         for old in versions.into_iter().filter(|old| old + PREVIOUS_VERSIONS < number) {
             if let Err(error) = self.storage.delete(&self.version_file(name, old)) {
                 tracing::warn!("an old metadata file could not be removed: {error}");

@@ -49,6 +49,7 @@ impl OAuth2 {
         for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
             form += &format!("&{name}={}", url_encode(value));
         }
+
         let request =
             Request::post(&self.url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let mut request = request.body(form.into())?;
@@ -67,6 +68,7 @@ impl OAuth2 {
                 Error::Rejected(what)
             });
         };
+
         let lifetime = body["expires_in"].as_u64().map_or(Duration::MAX, Duration::from_secs);
         let renew_at = Instant::now() + lifetime.min(MAX_TOKEN_LIFETIME) * 9 / 10;
         Ok(AccessToken { value: token.to_owned(), renew_at })

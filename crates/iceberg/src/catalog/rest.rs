@@ -62,6 +62,7 @@ impl RestCatalog {
         if !warehouse.is_empty() {
             url += &format!("?warehouse={}", url_encode(warehouse));
         }
+
         let config: Value = client.send(&Method::GET, &url, None)?.json()?;
         let uri = base_url(config["overrides"]["uri"].as_str().unwrap_or(uri))
             .map_err(|why| Error::Rejected(format!("the URL that the catalog announces {why}")))?;
@@ -110,6 +111,7 @@ impl RestCatalog {
                 return reply.success().map(|_| None);
             }
         }
+
         let described: Value = reply.json().unwrap_or_default();
         Ok(described["properties"]["location"]
             .as_str()
@@ -206,6 +208,7 @@ impl Catalog for RestCatalog {
         if !design.sort.is_empty() {
             body["write-order"] = json!(design.order());
         }
+
         let reply = self.send_creation(name, body)?;
         // Not every catalog vends credentials with a new table.
         if reply.status == StatusCode::CONFLICT
@@ -243,6 +246,7 @@ impl Catalog for RestCatalog {
         {
             return Ok(Commit::Conflict);
         }
+
         let reply = match self.client.send_once(&Method::POST, &self.table_url(name), Some(&body)) {
             Ok(reply) => reply,
             Err(error) => return Ok(Commit::Unknown(error)),
@@ -252,6 +256,7 @@ impl Catalog for RestCatalog {
                 .loaded(name, reply)
                 .map_or_else(Commit::Unknown, |table| outcome(table, added)));
         }
+
         // A gateway may have repeated the request, which then conflicts with its own result.
         match self.load(name) {
             Err(error) => Ok(Commit::Unknown(error)),

@@ -101,6 +101,7 @@ impl RestClient {
         if let Some(token) = &secret {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
+
         let mut request = request.body(body.map(Value::to_string).unwrap_or_default().into())?;
         request.headers_mut().extend(self.headers.clone());
         if let Login::SigV4 { service } = &self.login {
@@ -108,11 +109,13 @@ impl RestClient {
             let token = request.headers().get("x-amz-security-token");
             secret = token.and_then(|token| token.to_str().ok()).map(str::to_owned);
         }
+
         let response = block_on(self.http.send(request))?;
         let status = response.status();
         if status.is_success() {
             return Ok(Reply { status, body: Ok(response.into_body()) });
         }
+
         let mut what = format!("the catalog responded to {method} {url} with {status}");
         let headers =
             self.headers.values().filter(|value| value.is_sensitive() && !value.is_empty());

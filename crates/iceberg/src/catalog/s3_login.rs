@@ -36,6 +36,7 @@ fn credentials(
     if config.given(KEY_ID).is_none() {
         reject(config, &[SECRET_KEY, SESSION_TOKEN], &format!("has no effect without {KEY_ID}"))?;
     }
+
     if let Some(role) = secret(config, ROLE_ARN)? {
         let url = url(config, STS_ENDPOINT)?.unwrap_or_else(|| amazon_token_service(region));
         check_allowed(STS_ENDPOINT, &url, allowed)?;
@@ -43,10 +44,12 @@ fn credentials(
             token_file(config, allowed)?.ok_or_else(|| missing(TOKEN_FILE, ROLE_ARN))?;
         return Ok(Some(Credentials::WebIdentity { url, role, token_file }));
     }
+
     reject(config, &[STS_ENDPOINT], &format!("has no effect without {ROLE_ARN}"))?;
     if let Some(url) = allowed_url(config, CONTAINER_ENDPOINT, allowed)? {
         return Ok(Some(Credentials::Container { url, token_file: token_file(config, allowed)? }));
     }
+
     reject(
         config,
         &[TOKEN_FILE],

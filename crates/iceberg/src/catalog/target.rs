@@ -217,6 +217,7 @@ impl Target {
                 format!("is required unless one of {} is set", ROLE_KEYS.join(", ")),
             ));
         }
+
         let tls = tls_config(config, &kind)?;
         Ok(Self {
             kind,
@@ -385,6 +386,7 @@ fn login(config: &Config, catalog: &str, allowed: &Allowed) -> Result<Login, Pro
             scope: config.text(OAUTH2_SCOPE).to_owned(),
         }));
     }
+
     reject(config, &[OAUTH2_URI], &format!("has no effect without {CREDENTIAL}"))?;
     if let Some(token) = secret(config, TOKEN)? {
         reject(config, &[SIGV4_SERVICE], &format!("cannot be combined with {TOKEN}"))?;

@@ -91,6 +91,7 @@ impl TargetUrl {
             }
             Some(_) => return Err(FORMS.to_owned()),
         }
+
         if let Some(Ok(Location::Local(folder))) = target.get(WAREHOUSE).map(Location::parse) {
             target.folders = vec![folder.to_owned()];
         } else if target.get(ENDPOINT).is_none() {
@@ -124,6 +125,7 @@ impl TargetUrl {
             url += &format!("{separator}{name}={}", utf8_percent_encode(value, RESERVED));
             keys.push(key);
         }
+
         let parsed = Self::parse(&url).ok()?.settings;
         let is_exact = parsed.len() == keys.len()
             && parsed.iter().all(|(key, value)| settings.get(key) == Some(value));
@@ -187,6 +189,7 @@ impl TargetUrl {
                     names.join(", ")
                 ));
             };
+
             let value = percent_decode_str(value).decode_utf8_lossy().into_owned();
             if [ENDPOINT, METADATA_ENDPOINT, OAUTH2_URI, STS_ENDPOINT, CONTAINER_ENDPOINT]
                 .contains(&key)
@@ -194,6 +197,7 @@ impl TargetUrl {
                 self.urls
                     .push(base_url(&value).map_err(|why| format!("the parameter {name} {why}"))?);
             }
+
             if value.is_empty() || self.settings.insert(key.to_owned(), value).is_some() {
                 return Err(format!("the parameter {name} needs exactly one value"));
             }

@@ -84,6 +84,7 @@ fn round_up(bound: Vec<u8>, kind: &Type) -> Option<Vec<u8>> {
     if bound.len() <= MAX_BOUND_BYTES {
         return Some(bound);
     }
+
     let mut prefix = round_down(bound, kind);
     match kind {
         Type::String => {

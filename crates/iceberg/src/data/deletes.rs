@@ -40,6 +40,7 @@ pub(crate) fn write_deletes(
     for size in batch_sizes.clone() {
         column.typed::<ByteArrayType>().write_batch(&paths[..size], None, None)?;
     }
+
     column.close()?;
 
     let mut column = next_column(&mut group)?;
@@ -48,6 +49,7 @@ pub(crate) fn write_deletes(
         let batch: Vec<_> = positions.by_ref().take(size).collect();
         column.typed::<Int64Type>().write_batch(&batch, None, None)?;
     }
+
     column.close()?;
     group.close()?;
 

@@ -78,6 +78,7 @@ impl RowReader {
         if stored.iter().any(|column| !column.get_basic_info().has_id()) {
             return Err(Error::Invalid(format!("{path} has a column without a field id")));
         }
+
         let rows = u32::try_from(metadata.num_rows())
             .map_err(|_| Error::Invalid(format!("{path} has too many rows")))?;
         let mut columns = Vec::new();
@@ -88,6 +89,7 @@ impl RowReader {
             let number = stored.iter().position(|column| column.get_basic_info().id() == field.id);
             columns.push(Column { field: field.clone(), number, reader: None });
         }
+
         Ok(Self {
             path: path.to_owned(),
             parquet,
@@ -149,6 +151,7 @@ impl RowReader {
             self.group_end += rows as usize;
             self.next_group += 1;
         }
+
         let group = self.parquet.get_row_group(self.next_group - 1)?;
         for column in &mut self.columns {
             column.reader =
@@ -217,6 +220,7 @@ impl<'a, Cells: ExactSizeIterator<Item = &'a mut Value>> ColumnBatch<'a, Cells> 
         if skipped != self.skip || read != count {
             return Err(missing_rows());
         }
+
         let invalid = || Error::Invalid(format!("column {} has an invalid value", self.field.name));
         let mut values = values.into_iter();
         for (row, cell) in self.cells.enumerate() {

@@ -143,6 +143,7 @@ pub(super) fn finish_file(parquet: SerializedFileWriter<Writer>, path: String) -
             *file.column_sizes.entry(id).or_default() += chunk.compressed_size();
         }
     }
+
     // Parquet reports a failure of its last flush only as text, which would hide that it can be retried.
     let writer = parquet.into_inner().map_err(|error| match Error::from(error) {
         Error::Invalid(cause) => Error::Unavailable(cause),

@@ -75,6 +75,7 @@ impl TableMetadata {
         if !metadata.schemas.iter().any(|schema| schema.schema_id == metadata.current_schema_id) {
             return Err(Error::Invalid("the metadata lacks the current schema".to_owned()));
         }
+
         // Java writes -1 for a table without a snapshot, and older writers omit `refs`.
         let main = metadata.refs.get(MAIN_BRANCH).map(|main| main.snapshot_id);
         metadata.current_snapshot_id = metadata.current_snapshot_id.filter(|id| *id != -1).or(main);

@@ -162,6 +162,7 @@ impl Run {
             if !self.filter.may_contain(hash) {
                 continue;
             }
+
             // Equal hashes can begin in the previous block, and fill several more.
             let next = self.block_starts.partition_point(|start| *start < prefix(hash));
             let blocks = (next.saturating_sub(1)..self.block_starts.len())

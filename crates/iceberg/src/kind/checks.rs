@@ -55,6 +55,7 @@ pub(super) async fn warn_of_columns(
     if source.engine != Engine::Postgres {
         return Ok(());
     }
+
     let tables: BTreeSet<_> =
         draft.tables.iter().flatten().map(|table| qualified(&table.name)).collect();
     let selected = |columns: Vec<(String, String)>| -> Vec<_> {
@@ -73,10 +74,12 @@ pub(super) async fn warn_of_columns(
             printable(generated.join(", ").as_bytes())
         ));
     }
+
     let given = &draft.options.sink_settings;
     if draft.stored_sink.is_some() {
         return Ok(());
     }
+
     let strings = given.get(STRING_COLUMNS).map(plain).unwrap_or_default();
     let has_default = given.contains_key(DEFAULT_DECIMAL);
     let unchosen = format!("{DECIMAL_DOMAIN} OR NOT {has_default} AND ({UNBOUNDED})");

@@ -96,6 +96,7 @@ impl LakeTarget {
                 operator.variable(secret.variable).map(|value| (secret.key.to_owned(), value)),
             );
         }
+
         settings.extend(given.iter().map(text).filter(is_usable));
         settings.extend(self.url.settings.clone());
         let open = || match &self.allowed {

@@ -30,6 +30,7 @@ fn duckdb(url: &TargetUrl, table: &TableName) -> String {
         statements
             .push(format!("SET s3_url_style = 'path'; SET s3_use_ssl = {};", scheme == "https"));
     }
+
     statements.extend(
         url.settings.get(REGION).map(|region| format!("SET s3_region = {};", literal(region))),
     );
@@ -61,9 +62,11 @@ fn python(url: &TargetUrl, table: &TableName) -> String {
         // Without a region, PyIceberg asks Amazon for the bucket's.
         properties.insert("s3.region".to_owned(), "us-east-1".into());
     }
+
     for (name, key) in names {
         properties.extend(url.settings.get(key).map(|value| (name.to_owned(), json!(value))));
     }
+
     let opened = match location {
         Some(location) => {
             let more = if properties.is_empty() {

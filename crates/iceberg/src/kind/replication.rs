@@ -68,6 +68,7 @@ async fn rename_settings(
     ) {
         return draft.settings_for_names();
     }
+
     // The sink cannot request a read from a source that skips deletes.
     let skipped = plain(&draft.source_config["skipped.operations"]);
     let is_archive = skipped.split(',').any(|operation| operation.trim() == "d");
@@ -78,6 +79,7 @@ async fn rename_settings(
     {
         return Ok(Map::new());
     }
+
     let class = segment(&plain(&draft.source_config["connector.class"]));
     let keys = api.get(&format!("/connector-plugins/{class}/config")).await?;
     let is_known = items(&keys).iter().any(|key| key["name"] == FOLLOW_IDS_KEY);
@@ -269,6 +271,7 @@ impl IcebergTarget {
             {
                 continue;
             }
+
             for secret in login {
                 config.shift_remove(secret.key);
                 let value = operator.variable(secret.variable).map(|value| {

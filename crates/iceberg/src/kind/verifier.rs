@@ -58,6 +58,7 @@ impl LakeVerifier {
             return Err(CommandError::usage(what)
                 .remedy("verify a target whose sink has write.mode=mirror"));
         }
+
         let lake = self.target.open(operator, &sink, &self.given)?;
         let began = Instant::now();
         while began.elapsed() < PUBLICATION_WAIT

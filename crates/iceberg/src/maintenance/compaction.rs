@@ -81,6 +81,7 @@ pub(crate) fn plan_compaction(
         let is_due = files.len() > TINY_MAX_FILES || deleted > TINY_MAX_DELETED_ROWS;
         return files.iter().filter(|_| is_due).map(|file| file.id).collect();
     }
+
     let threshold = match activity {
         Activity::Busy => BUSY_DELETED_PERCENT,
         Activity::Idle => IDLE_DELETED_PERCENT,
@@ -93,6 +94,7 @@ pub(crate) fn plan_compaction(
     if activity == Activity::Busy && small.len() <= BUSY_MAX_SMALL_FILES {
         small.retain(|file| file.bytes < target_bytes / 16);
     }
+
     small.sort_by_key(|file| Reverse(file.bytes));
     let sizes: Vec<_> = small.iter().map(|file| file.bytes.max(SMALL_FILE_BYTES)).collect();
     let tier = &small[tier_start(&sizes).unwrap_or(small.len())..];

@@ -51,6 +51,7 @@ impl Retention {
                 min_count,
             };
         }
+
         let follows_table = age.is_some() && self.max_age.is_none();
         Limits {
             max_age: self.max_age.or(age).unwrap_or(self.default_age),
@@ -131,6 +132,7 @@ fn beyond(
             replaced_ms = snapshot.timestamp_ms;
         }
     }
+
     let is_expired = |it: &&Snapshot| {
         !kept.contains(&it.snapshot_id)
             && (on_branch.contains(&it.snapshot_id) || age(it.timestamp_ms, now_ms) >= main_age)
@@ -199,6 +201,7 @@ mod tests {
         ] {
             assert_eq!(plan_expiry(&table(properties, refs), Retention::default(), NOW), expected);
         }
+
         let generous = table(json!({}), json!({"main": {MAX_AGE: NOW, MIN_COUNT: 9}}));
         let by_age = Retention { max_age: Some(Duration::ZERO), ..Retention::default() };
         assert_eq!(plan_expiry(&generous, by_age, NOW).len(), 5);

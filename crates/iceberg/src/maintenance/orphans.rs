@@ -57,6 +57,7 @@ impl References {
         if snapshots == self.examined {
             return Ok(());
         }
+
         let mut lists = Vec::new();
         for snapshot in &metadata.snapshots {
             match self.read_list(storage, names, &snapshot.manifest_list) {
@@ -66,6 +67,7 @@ impl References {
                 Err(error) => return Err(error),
             }
         }
+
         let current = metadata.current_snapshot().map(|it| name_hash(&it.manifest_list));
         let in_use = self.reachable_from(Vec::from_iter(current));
         let is_new = |hash| !in_use.contains(&hash) && !self.recorded.contains(&hash);
@@ -75,6 +77,7 @@ impl References {
             storage.write(&names.expired(), serde_json::to_vec(&replaced)?)?;
             self.recorded.extend(replaced.iter().map(|path| name_hash(path)));
         }
+
         self.retain(&self.reachable_from(lists));
         self.examined = snapshots;
         Ok(())
@@ -97,6 +100,7 @@ impl References {
         for snapshot in &metadata.snapshots {
             roots.push(self.read_list(storage, names, &snapshot.manifest_list)?);
         }
+
         let reachable = self.reachable_from(roots);
         self.retain(&reachable);
         self.has_left_files = false;
@@ -114,6 +118,7 @@ impl References {
                 orphans.push(file.location);
                 continue;
             }
+
             // No expiry has followed a list that a crash truncated.
             let paths: Vec<String> =
                 serde_json::from_slice(&storage.read(&file.location)?).unwrap_or_default();
@@ -132,10 +137,12 @@ impl References {
                     is_needed = true;
                 }
             }
+
             if !is_needed {
                 recorded.push(file.location);
             }
         }
+
         let removed: HashSet<_> = recorded.iter().map(|path| name_hash(path)).collect();
         others.retain(|file| !removed.contains(&name_hash(&file.name)));
         self.stray = oldest_stray(others, names);
@@ -173,10 +180,12 @@ impl References {
             self.folders = folders.map(String::clone);
             self.children.clear();
         }
+
         let hash = self.register(names, path);
         if self.children.contains_key(&hash) {
             return Ok(hash);
         }
+
         let manifests =
             decode_manifest_list(&storage.read(path)?).map_err(|error| error.context(path))?;
         let children = manifests

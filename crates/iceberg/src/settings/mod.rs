@@ -131,6 +131,7 @@ impl Settings {
                 format!("has a placeholder other than {SOURCE_SCHEMA}"),
             ));
         }
+
         let state_namespace = config
             .given(STATE_NAMESPACE)
             .ok_or_else(|| Problem::new(STATE_NAMESPACE, "must not be empty"))?;
@@ -141,9 +142,11 @@ impl Settings {
                 format!("has {entry}, which is not SCHEMA.TABLE.COLUMN"),
             ));
         }
+
         if config.int(SNAPSHOT_COUNT) == 0 {
             return Err(Problem::new(SNAPSHOT_COUNT, "must be -1, or at least 1"));
         }
+
         let age = |key| (config.int(key) >= 0).then(|| config.millis(key));
         let is_history = config.text(WRITE_MODE) == "history";
         let isolates_tables = config.text(FAILURE_SCOPE) == "table";

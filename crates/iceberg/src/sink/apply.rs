@@ -100,6 +100,7 @@ impl Applier {
         if !matches!(event.operation, Operation::Insert | Operation::Update | Operation::Delete) {
             self.run_cascades()?;
         }
+
         let code = event.envelope.code.as_deref();
         match (event.operation, change) {
             // The snapshot that follows has the effect of those changes.
@@ -196,6 +197,7 @@ impl Applier {
         if servicenow::is_plain_record(change.record) {
             return self.layout_of_plain_row(change);
         }
+
         let version = change.event.hw.table_version;
         let has_row_id = row_id(change.event).is_some();
         if let Some(known) = self.layouts.get(change.table)
@@ -204,6 +206,7 @@ impl Applier {
         {
             return Ok(Arc::clone(known));
         }
+
         let description = self.describe(change, version)?.filter(|found| !found.columns.is_empty());
         let description = description
             .ok_or_else(|| bad_record("the schema topic describes no columns for it"))?;
@@ -240,6 +243,7 @@ impl Applier {
             self.lake.discard(change.table)?;
             self.lake.state.ledger.entry(change.table).note(Defect::Lost, change.record.offset);
         }
+
         if let Err(error) = self.lake.open(change.table, Some(layout)) {
             // Those records can also lack a newly chosen partition column. The snapshot replaces them.
             let entry = self.lake.state.ledger.entry(change.table);
@@ -252,10 +256,12 @@ impl Applier {
                 return Err(error);
             }
         }
+
         if self.lake.mirrors.get(change.table).is_some_and(|it| it.checkpoint.doubt == Some(-1)) {
             // Only a barrier after the table's first record covers its first snapshot.
             self.doubt(change)?;
         }
+
         let entry = self.lake.state.ledger.entry(change.table);
         entry.table_id.clone_from(&layout.description.identity.id);
         entry.is_split = false;
@@ -346,6 +352,7 @@ impl Applier {
             mirror.writer.refresh()?;
             mirror.note_incidents(entry, change.record.offset - 1);
         }
+
         let Some(mirror) = self.admit(change, None)? else { return Ok(()) };
         mirror.checkpoint.read_time_us = change.event.commit_time_us();
         // A first copy ends with this snapshot, while a barrier would wait for all tables.
@@ -355,6 +362,7 @@ impl Applier {
         if mirror.checkpoint.is_history {
             return Ok(());
         }
+
         mirror.is_migrating = true;
         mirror.writer.begin_snapshot()?;
         mirror.empty_snapshot = Some(change.record.offset);
@@ -374,6 +382,7 @@ impl Applier {
             entry.end_snapshot(offset);
             return Ok(());
         };
+
         mirror.settle(entry, offset)?;
         mirror.is_disposable = false;
         let begin = entry.snapshot_from;
@@ -390,6 +399,7 @@ impl Applier {
         if let Some(kept) = &kept {
             tracing::warn!("{}", kept.report(change.table));
         }
+
         entry.kept = kept;
         if mirror.checkpoint.doubt < begin
             && !mirror.checkpoint.needs_barrier

@@ -105,15 +105,18 @@ impl Destination for LakeDestination {
             round.note_change();
             round.allow_early_commit();
         }
+
         let pause = CHECK_INTERVAL.max(self.check_cost * CHECK_PAUSE_FACTOR);
         if self.checked.elapsed() < self.commit_interval.max(pause) {
             return Ok(());
         }
+
         let began = Instant::now();
         let applied = round.checkpoints()[&self.partition].clone();
         if self.run(move |writer| writer.check(&applied, traffic == Traffic::CaughtUp)).await? {
             round.note_change();
         }
+
         self.checked = Instant::now();
         self.check_cost = began.elapsed();
         if round.changed().is_empty() { self.maintain().await } else { Ok(()) }

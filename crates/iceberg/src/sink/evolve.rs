@@ -177,6 +177,7 @@ impl<'a> Planner<'a> {
         for column in &description.columns {
             self.add_column(&mut plan, column);
         }
+
         if self.is_same_table() {
             let is_kept = |old: &MappedColumn| plan.schema.field(old.field).is_some();
             let left = self.mapping.columns.iter().filter(|old| !is_kept(old));
@@ -187,6 +188,7 @@ impl<'a> Planner<'a> {
             plan.mapping.withheld =
                 left.chain(&self.mapping.withheld).filter(may_return).cloned().collect();
         }
+
         let reserved = if self.is_history { &HISTORY_COLUMNS[..] } else { &[] };
         let mut taken: HashSet<_> = reserved.iter().map(|(name, _)| (*name).to_owned()).collect();
         // A suffix must not give a field the name of a later column.
@@ -257,6 +259,7 @@ impl<'a> Planner<'a> {
             kind =
                 chosen.or(kept).or(self.choices.default_decimal.as_ref()).cloned().unwrap_or(kind);
         }
+
         // A chosen scale has added zeros that the source's text lacks.
         let may_convert = !(self.is_history || was_unbounded && kind == Type::String);
         let is_key = column.key && !self.is_history;

@@ -90,6 +90,7 @@ impl Lake {
         if self.mirrors.contains_key(source) || self.stopped.contains_key(source) {
             return Ok(());
         }
+
         let found = self.catalog.load(&self.settings.table_name(source))?;
         let is_new = found.is_none();
         let table = match (found, layout) {
@@ -110,6 +111,7 @@ impl Lake {
                 checkpoint.defects.insert(Defect::Repeated, -1);
             }
         }
+
         let last_offset = ledger.next_offset.unwrap_or(0) - 1;
         let entry = ledger.entry(source);
         // A copy in a namespace that is used again can have any number of commits.
@@ -123,6 +125,7 @@ impl Lake {
         if has_returned && entry.defects.remove(&Defect::Lost).is_some() {
             entry.note(Defect::Unfilled, last_offset);
         }
+
         entry.copy_id = copy_id.or(entry.copy_id.take());
         if is_other || checkpoint.commits < entry.commits {
             tracing::warn!(
@@ -133,12 +136,14 @@ impl Lake {
         } else if checkpoint.commits > entry.commits {
             checkpoint.defects.iter().for_each(|(defect, offset)| entry.note(*defect, *offset));
         }
+
         entry.commits = checkpoint.commits;
         entry.kept.clone_from(&checkpoint.kept);
         let Some(table) = table else {
             entry.pending_since_ms = None;
             return Ok(());
         };
+
         let writer = TableWriter::open(
             Arc::clone(&self.catalog),
             table,
@@ -150,6 +155,7 @@ impl Lake {
         if lacks_field && !writer.has_draft() {
             entry.note(Defect::ChangedOutside, last_offset);
         }
+
         let mut mirror = Mirror::new(writer, checkpoint, Arc::clone(&self.settings));
         mirror.is_disposable =
             is_new && entry.defects.contains_key(&Defect::Lost) && !self.settings.is_history;
@@ -164,6 +170,7 @@ impl Lake {
         if mirror.writer.has_draft() && !has_lost {
             mirror.drop_unmapped()?;
         }
+
         mirror.note_incidents(entry, last_offset);
         mirror.note_pending(entry);
         self.mirrors.insert(source.to_owned(), mirror);

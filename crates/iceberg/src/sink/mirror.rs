@@ -152,6 +152,7 @@ impl Mirror {
         if self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout)) {
             return Ok(false);
         }
+
         let plan = self.plan(layout);
         self.check_partitions(&plan.schema)?;
         let Checkpoint { mapping, is_history, has_rows, .. } = &self.checkpoint;
@@ -168,6 +169,7 @@ impl Mirror {
         if plan.loses_key {
             self.truncate()?;
         }
+
         self.writer.alter(plan.schema, plan.key, &plan.conversions)?;
         self.checkpoint.mapping = plan.mapping;
         self.checkpoint.generation = Some(generation);
@@ -183,6 +185,7 @@ impl Mirror {
         if has_dropped {
             self.drop_unmapped()?;
         }
+
         // A hold must not keep the column readable, even if it has to end with an incomplete table.
         let is_held = self.is_migrating && !exposed.is_empty();
         if is_held
@@ -240,6 +243,7 @@ impl Mirror {
             }
             _ => return Err(bad_record("it lacks the old or the new row")),
         }
+
         self.checkpoint.has_rows = true;
         self.empty_snapshot = None;
         self.has_streamed |= event.operation != Operation::SnapshotRow;
@@ -435,6 +439,7 @@ impl Mirror {
             checkpoint.next_offset = next_offset;
             checkpoint.newest_timestamp = newest_timestamp;
         }
+
         checkpoint.commits += 1;
         checkpoint.defects.clone_from(&entry.defects);
         checkpoint.kept.clone_from(&entry.kept);
@@ -443,6 +448,7 @@ impl Mirror {
         if !self.is_migrating {
             checkpoint.mapping.retired.clear();
         }
+
         checkpoint.is_unchecked = self.first_stamped.is_some();
         let mut properties = checkpoint.properties()?;
         properties
@@ -452,6 +458,7 @@ impl Mirror {
         } else {
             self.writer.commit(properties)?;
         }
+
         entry.commits = checkpoint.commits;
         self.note_pending(entry);
         self.note_incidents(entry, next_offset - 1);

@@ -52,9 +52,11 @@ impl State {
             ledger.clusters.retain(|cluster| *cluster != own);
             ledger.clusters.push(own);
         }
+
         if ledger.pass.is_empty() {
             ledger.begin_pass();
         }
+
         ledger.owner = Uuid::new_v4().simple().to_string();
         Ok(Self {
             stored: ledger.clone(),

@@ -169,6 +169,7 @@ impl<'a> Status<'a> {
                 overdue.push(name.as_str());
             }
         }
+
         self.facts.push(("tables_held", hidden.join(", ")));
         let unchecked = lake.mirrors.iter().filter(|(_, it)| it.unchecked().is_some());
         let unchecked: Vec<_> = unchecked.map(|(name, _)| name.as_str()).collect();

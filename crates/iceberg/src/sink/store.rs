@@ -75,6 +75,7 @@ fn claim(
         );
         return Err(stop(NOT_A_TRAIL, what, remedy));
     }
+
     let mut applied = ledger.applied();
     if Handle::current().block_on(applied.identify_topic(context, partition))? {
         ledger.begin_pass();
@@ -119,6 +120,7 @@ impl Store for IcebergStore {
                 "the sink reads only one partition, but {partition} is a further one"
             )));
         }
+
         let settings = Arc::clone(&self.settings);
         let shared = Arc::clone(context);
         let claimed = partition.clone();

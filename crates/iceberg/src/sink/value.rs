@@ -190,6 +190,7 @@ mod tests {
                 assert_eq!(parse(&kind, None, text).err(), Some(Unfit::OutOfRange), "{text}");
             }
         }
+
         assert_eq!(timestamp(b"1969-12-31 23:59:59.9999999"), Some(Err(Unfit::TooPrecise(-1))));
         assert_eq!(timestamp(b"1969-12-31 23:59:59.9999990"), Some(Ok(-1)));
         assert_eq!(unscaled("0.000", 2, 2), Some(0));

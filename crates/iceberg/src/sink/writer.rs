@@ -53,6 +53,7 @@ impl Writer {
             self.applier.lake.state.ledger.begin_at(first.record.offset);
             self.has_begun = true;
         }
+
         let mut has_snapshot_end = false;
         for (at, Entry { record, hw, item, .. }) in entries.iter_mut().enumerate() {
             if let Item::Apply { starts_generation } = *item {
@@ -69,6 +70,7 @@ impl Writer {
             }
             self.newest_timestamp = self.newest_timestamp.max(record.timestamp);
         }
+
         self.applier.run_cascades()?;
         self.applier.lake.limit_memory()?;
         Ok(Outcome { entries, written: Written::All, has_snapshot_end })
@@ -111,6 +113,7 @@ impl Writer {
         } else if event.server() != Some(&from.topic) || !is_default_format {
             return Err(foreign());
         }
+
         self.is_trail = true;
         if let Err(error) = self.applier.apply(record, &event)
             && let written @ Written::Until(_) = self.handle(error, record, &event)?
@@ -121,6 +124,7 @@ impl Writer {
         if let Some(time) = event.hw.commit_time_us.filter(|_| event.hw.lane.is_some()) {
             self.applier.lake.state.ledger.source_time_us = Some(time);
         }
+
         *has_snapshot_end |= event.operation == Operation::SnapshotEnd;
         *hw = Some(event.hw);
         Ok(Written::All)
@@ -141,10 +145,12 @@ impl Writer {
             };
             error = rejection;
         }
+
         let Some(table) = table.filter(|_| self.applier.lake.settings.isolates_tables) else {
             // A bad record changes no row, so the earlier ones can still commit.
             return if is_bad { Ok(Written::Until(error)) } else { Err(error) };
         };
+
         self.applier.lake.stop_table(table, error)?;
         // The record can also concern other tables, through a rename or a foreign key.
         match self.applier.apply(record, event) {
@@ -165,10 +171,12 @@ impl Writer {
                 None => stored.remove(&table),
             };
         }
+
         let departed = self.reporter.departed_tables();
         if !self.is_partial {
             self.applier.lake.release(&departed, applied.next_offset.unwrap_or(0) - 1);
         }
+
         self.applier.remove_late_rows()?;
         self.applier.compare_stamps(applied.next_offset.unwrap_or(0));
         // A barrier that is already pending may precede the last change.
@@ -179,6 +187,7 @@ impl Writer {
                 &departed,
             )?;
         }
+
         self.applier.lake.commit(applied, self.newest_timestamp, &|| self.reporter.step())?;
         if !self.applier.lake.stopped.is_empty() {
             self.reporter.stop_confirming();

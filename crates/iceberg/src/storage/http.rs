@@ -71,6 +71,7 @@ impl Http {
         if let Some(end) = pause.filter(|end| *end > started) {
             sleep_until(end).await;
         }
+
         let mut sends = 0;
         loop {
             let response = self.send_once(request.clone()).await?;
@@ -87,6 +88,7 @@ impl Http {
                     .or_insert(end);
                 sleep_until(end).await;
             }
+
             if !repeats || sends == THROTTLED_SENDS || started.elapsed() >= MAX_PAUSE {
                 return Ok(response);
             }

@@ -24,6 +24,7 @@ impl<'a> Location<'a> {
             }
             return Ok(Self::S3 { bucket, key: key.trim_end_matches('/') });
         }
+
         let path = text.strip_prefix("file://").or(text.strip_prefix("file:")).unwrap_or(text);
         if path.starts_with('/') {
             Ok(Self::Local(Path::new(path)))

@@ -63,6 +63,7 @@ impl Reader {
         if range.start > range.end || range.end > self.size {
             return Err(Error::Invalid(format!("{} is truncated or damaged", self.location)));
         }
+
         let mut content = vec![0; (range.end - range.start) as usize];
         let read = match &*self.source {
             Source::Local(file) => {

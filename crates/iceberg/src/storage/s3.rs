@@ -219,6 +219,7 @@ impl HttpService for Transport {
         if let Peer::Fixed(url) = &self.peer {
             head.uri = url.clone();
         }
+
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
         let response = self.http.send(request).await;
         let is_denied = response.as_ref().is_ok_and(refuses_keys);
@@ -256,11 +257,13 @@ fn check_status(response: Response<Bytes>) -> Result<Response<Bytes>> {
     if status.is_success() {
         return Ok(response);
     }
+
     let code = error_code(&response);
     let mut what = format!("S3 responded with {status}");
     if !code.is_empty() {
         what += &format!(" ({code})");
     }
+
     match (status.as_u16(), code.as_str()) {
         (_, "NoSuchBucket") | (501, _) => Err(Error::Rejected(what)),
         (408 | 429 | 500.., _)

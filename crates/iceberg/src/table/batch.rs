@@ -58,6 +58,7 @@ impl Batch {
         if self.changes.is_empty() {
             return Ok(());
         }
+
         let is_key = contents.identity.is_key;
         let mut replay = Replay::new(&self.changes, sweep.is_some());
         let only_appends =
@@ -71,6 +72,7 @@ impl Batch {
                 })
             })?;
         }
+
         if let Some(sweep) = sweep.as_ref().filter(|_| !is_key) {
             sweep
                 .find(&replay.hashes, |slot, count| replay.slots[slot].confirmed_before += count)?;
@@ -90,6 +92,7 @@ impl Batch {
             }
             sweep.flush()?;
         }
+
         for location in replay.deleted {
             contents.files.delete(location);
         }
@@ -214,6 +217,7 @@ impl Replay {
             }
             self.slots[slot].confirmed_now -= 1;
         }
+
         if let Some(HashedRow { hash, row }) = change.new {
             let index = self.slot(hash);
             let slot = &mut self.slots[index];
@@ -260,6 +264,7 @@ fn write_rows(
         }
         contents.append(&row)?;
     }
+
     waiting.sort_unstable_by_key(|waiting| waiting.base);
     let mut fetched_bytes = 0;
     for group in waiting.chunk_by_mut(|left, right| left.base.file == right.base.file) {
@@ -278,6 +283,7 @@ fn write_with_old_values(
     if contents.is_output(file) {
         contents.close_output()?;
     }
+
     let columns: Vec<_> = (0..contents.schema.fields.len())
         .filter(|column| group.iter().any(|waiting| waiting.row[*column] == Value::Unchanged))
         .collect();

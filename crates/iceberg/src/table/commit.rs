@@ -51,12 +51,14 @@ impl TableWriter {
         if !self.catalog.loads_in_commit() {
             self.refresh()?;
         }
+
         self.flush()?;
         if purpose == Purpose::Draft {
             self.contents.merge_new_files()?;
         } else if self.has_draft() {
             self.contents.check_new_files()?;
         }
+
         for _ in 0..MAX_ATTEMPTS {
             if self.contents.options.rewrite_files && purpose != Purpose::Draft {
                 let mut ids = self.contents.files.ids();
@@ -90,6 +92,7 @@ impl TableWriter {
         if let Some(mark) = properties.get(COMPLETE).or(self.metadata().properties.get(COMPLETE)) {
             staged.snapshot.summary.insert(COMPLETE.to_owned(), mark.clone());
         }
+
         let state = self.next_state(&staged.snapshot, is_draft)?;
         properties.insert(PROPERTY.into(), state.encode()?);
         updates.push(Update::AddSnapshot(staged.snapshot.clone()));
@@ -99,11 +102,13 @@ impl TableWriter {
         if State::read(&current)? != state {
             return Ok(Outcome::Overtaken(Box::new(current)));
         }
+
         let snapshot = staged.snapshot.clone();
         if !is_draft {
             staged.adopt(&mut self.contents.files);
             self.moved_rows = MovedRows::ByIdentity;
         }
+
         self.expected_rows = state.rows;
         self.state = state;
         self.has_changes = false;
@@ -113,6 +118,7 @@ impl TableWriter {
         if current.metadata.schema().fields != expected.fields {
             return Err(self.changed_outside("has another schema than the one that was committed"));
         }
+
         // After a lost answer, others may already have committed on top.
         self.advance(Some(&snapshot), current)?;
         Ok(Outcome::Committed)
@@ -135,6 +141,7 @@ impl TableWriter {
         if !is_draft {
             self.date_erasable(now_ms());
         }
+
         Ok(State {
             version: if is_draft { DRAFT_VERSION } else { VERSION },
             epoch: self.contents.names.epoch,

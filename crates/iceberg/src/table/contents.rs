@@ -127,6 +127,7 @@ impl Contents {
         if self.output.as_ref().is_some_and(|output| output.partition != *partition) {
             self.finish_file()?;
         }
+
         let output = match &mut self.output {
             Some(output) => output,
             None => {
@@ -147,11 +148,13 @@ impl Contents {
         if let Some(index) = &mut self.index {
             index.push(Entry { hash: self.identity.hash_row(row), value }, merge)?;
         }
+
         for PartialIndex { identity, runs } in
             self.partial_index.iter_mut().chain(&mut self.reference_indexes)
         {
             runs.push(Entry { hash: identity.hash_row(row), value }, merge)?;
         }
+
         output.next.row += 1;
         if output.writer.written_bytes() >= self.options.target_file_bytes
             || output.next.row == output.max_rows

@@ -124,11 +124,13 @@ impl TableWriter {
         if draft.last_column_id != metadata.last_column_id {
             return Err(Error::Invalid("another engine has added a column".to_owned()));
         }
+
         let mut contents =
             Contents::new(storage, options, names, metadata, draft.schema, &draft.key)?;
         for file in draft.files {
             contents.files.add(file.restore()?);
         }
+
         contents.check_new_files()?;
         rebase(&mut contents, metadata, draft.moved_rows)?;
         self.contents = contents;

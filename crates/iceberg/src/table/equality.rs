@@ -56,6 +56,7 @@ impl<'a> EqualityDeletes<'a> {
         {
             return Ok(false);
         }
+
         let mut reader = file.open(storage, &self.identity.fields)?;
         let mut has_match = false;
         for row in 0..file.rows {

@@ -223,10 +223,12 @@ impl Files {
                 }
                 continue;
             }
+
             if let Some(known) = known.remove(path) {
                 *targets = known;
                 continue;
             }
+
             for (target, mut rows) in read_deletes(storage, path)? {
                 if current
                     .get(&target)
@@ -272,6 +274,7 @@ fn read_manifests(
     {
         return Err(Error::Invalid(format!("{list} is truncated")));
     }
+
     for file in files {
         if let Some(index) =
             known.iter().position(|known| known.file.manifest_path == file.manifest_path)

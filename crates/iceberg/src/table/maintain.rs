@@ -77,6 +77,7 @@ impl TableWriter {
         if self.has_changes {
             return Ok(());
         }
+
         self.renew_search()?;
         // Only a writer that has committed may delete files, and the table may never change again.
         if self.maintenance.last_commit.is_none()
@@ -87,9 +88,11 @@ impl TableWriter {
         {
             self.fence()?;
         }
+
         let Some(last_commit) = self.maintenance.last_commit else {
             return self.record_known_files();
         };
+
         let has_run = std::mem::replace(&mut self.maintenance.has_run_since_commit, true);
         let activity = if has_run && last_commit.elapsed() >= IDLE_AFTER {
             Activity::Idle
@@ -160,6 +163,7 @@ impl TableWriter {
         if !is_due || self.has_draft() {
             return Ok(());
         }
+
         self.refresh()?;
         let mut ids = self.contents.files_to_compact(activity, |_| true);
         if self.is_erasure_due() {
@@ -167,6 +171,7 @@ impl TableWriter {
             ids.sort_unstable();
             ids.dedup();
         }
+
         self.contents.rewrite(&ids, &[])?;
         match self.attempt(Properties::new(), Purpose::Compaction)? {
             Outcome::Committed => self.counts.files_compacted += ids.len() as u64,
@@ -336,6 +341,7 @@ impl TableWriter {
                 listed.extend(files.unwrap_or_default());
             }
         }
+
         self.check_files_exist(&listed)?;
         self.maintenance.searched.get_or_insert_with(SystemTime::now);
         let earlier_stray = self.maintenance.references.stray.clone();

@@ -66,6 +66,7 @@ impl Staged {
         if purpose != Purpose::Draft {
             staged.write_changes(contents, metadata)?;
         }
+
         let kept = contents
             .files
             .manifests
@@ -80,6 +81,7 @@ impl Staged {
                 staged.snapshot.summary.remove(name);
             }
         }
+
         let list: Vec<_> = manifests.map(|manifest| manifest.file.clone()).collect();
         contents.storage.write(
             &staged.snapshot.manifest_list,
@@ -118,6 +120,7 @@ impl Staged {
                 self.removed.insert(path.clone());
             }
         }
+
         let mut written = Vec::new();
         for id in changed {
             if let Some(file) = remaining(id).filter(|file| !file.deleted.is_empty()) {
@@ -150,6 +153,7 @@ impl Staged {
             {
                 continue;
             }
+
             self.merged.insert(old.file.manifest_path.clone());
             entries.extend(old.entries.iter().cloned().map(|mut entry| {
                 if is_removed(&entry) {
@@ -164,6 +168,7 @@ impl Staged {
                 }
             }));
         }
+
         entries.extend(added.into_iter().map(|data_file| ManifestEntry {
             status: Status::Added,
             snapshot_id,
@@ -248,6 +253,7 @@ fn summarize<'a>(
             added.add(&entry.data_file);
         }
     }
+
     let operation = if purpose == Purpose::Compaction {
         "replace"
     } else if removed.data_files + removed.delete_files + added.delete_files == 0 {

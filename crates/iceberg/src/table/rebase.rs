@@ -36,12 +36,14 @@ pub(super) fn rebase(
     if has_revived || !added.is_empty() {
         contents.drop_secondary_indexes();
     }
+
     if moved == MovedRows::All {
         for id in added {
             contents.files.data.entry(id).and_modify(TrackedFile::delete_all);
         }
         return Ok(());
     }
+
     removed.retain(|file| !file.pending.is_empty());
     if moved == MovedRows::ByAllColumns {
         contents.index = None;
@@ -66,6 +68,7 @@ pub(super) fn rebase(
             }
         }
     }
+
     delete_one_each(hashes, &added_index, &mut contents.files)?;
     if let Some(index) = &mut contents.index {
         index.runs.append(&mut added_index.runs);

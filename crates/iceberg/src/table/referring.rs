@@ -74,6 +74,7 @@ impl Contents {
             if self.is_output(file) {
                 self.close_output()?;
             }
+
             let mut reader =
                 self.files.data[&file].open_for(&self.storage, &read.fields, positions.len())?;
             for position in positions {

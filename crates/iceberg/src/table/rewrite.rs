@@ -100,6 +100,7 @@ impl Contents {
                 && (order.is_none() || file.sort_order_id == order);
             groups.entry(is_arranged.then(|| file.partition.clone())).or_default().push(*id);
         }
+
         for (partition, ids) in groups {
             if let Some(partition) = partition.as_ref().filter(|_| order.is_some()) {
                 ids.chunks(MERGE_WIDTH)
@@ -131,6 +132,7 @@ impl Contents {
             let Some(mut input) = self.take_rows(*id, conversions)? else { continue };
             heads.extend(input.next_row()?.map(<[Value]>::to_vec).map(|row| (row, input)));
         }
+
         while let Some(least) =
             (0..heads.len()).min_by(|a, b| self.arrangement.compare(&heads[*a].0, &heads[*b].0))
         {

@@ -102,9 +102,11 @@ impl Contents {
                 None => uncovered.push(*id),
             }
         }
+
         if new_ids.is_empty() || saved.fields != self.hashed_fields() {
             return Err(Error::Invalid("the index is outdated".to_owned()));
         }
+
         let translate = |packed| {
             let Location { file, row } = Location::unpack(packed);
             Some(Location { file: *new_ids.get(&file)?, row }.pack())

@@ -88,6 +88,7 @@ impl State {
         if options.accepts_rollback || descends_from(&table.metadata, self.sequence) {
             return Ok(());
         }
+
         let Self { snapshot, .. } = self;
         Err(ConnectorError::stop(
             ROLLED_BACK,

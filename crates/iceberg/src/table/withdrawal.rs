@@ -21,6 +21,7 @@ pub(crate) fn withdraw_fields(
     if needed.any(|id| fields.contains(&id)) {
         return Ok(None);
     }
+
     schema.fields.retain(|field| !fields.contains(&field.id));
     let order = metadata.sort_order_for(&schema).map(Update::SetSortOrder);
     let mut updates = vec![Update::SetSchema(schema)];

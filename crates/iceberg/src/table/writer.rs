@@ -207,6 +207,7 @@ impl TableWriter {
         if old.iter().chain(&new).any(|row| row.len() != self.schema().fields.len()) {
             return Err(self.invalid_change("has the wrong number of columns"));
         }
+
         self.has_changes = true;
         if self.key.is_empty()
             && let Some(partial) = old.take_if(|old| old.contains(&Value::Unchanged))
@@ -218,6 +219,7 @@ impl TableWriter {
                 return Ok(());
             }
         }
+
         let identity = &mut self.contents.identity;
         if let (Some(old), Some(new)) = (&mut old, &mut new) {
             for &column in &identity.columns {
@@ -225,11 +227,13 @@ impl TableWriter {
                 inherit(&mut old[column..=column], &new[column..]);
             }
         }
+
         let lacks_key =
             |row: &Row| identity.columns.iter().any(|column| row[*column] == Value::Unchanged);
         if identity.is_key && old.iter().chain(&new).any(lacks_key) {
             return Err(self.invalid_change("lacks a value of its key"));
         }
+
         self.batch.push(Change {
             confirms,
             old: old.map(|row| identity.hash_row(&row)),
@@ -325,6 +329,7 @@ impl TableWriter {
         if schema == *self.schema() && key == self.key {
             return Ok(());
         }
+
         for new in &schema.fields {
             if let Some(old) =
                 self.schema().field(new.id).filter(|old| !old.kind.widens_to(&new.kind))
@@ -335,6 +340,7 @@ impl TableWriter {
                 )));
             }
         }
+
         let identity = Identity::new(&schema, &key)?;
         self.flush()?;
         if !identity.matches(&self.contents.identity) {
@@ -345,6 +351,7 @@ impl TableWriter {
             self.contents.index = None;
             self.moved_rows = self.moved_rows.max(MovedRows::ByAllColumns);
         }
+
         self.contents.drop_secondary_indexes();
         self.contents.schema = schema;
         self.contents.follow_settings(&self.table.metadata)?;
@@ -354,6 +361,7 @@ impl TableWriter {
         if conversions.is_empty() {
             return Ok(());
         }
+
         self.moved_rows = MovedRows::All;
         self.contents
             .rewrite(&self.contents.files.ids(), conversions)

@@ -170,6 +170,7 @@ async fn describe(
     if told.error_code == ErrorCode::GROUP_ID_NOT_FOUND || told.group_state == "Dead" {
         return Ok(None);
     }
+
     coordinator.check(told.error_code, || format!("describe group {group}")).await?;
     let members = told.members.into_iter().map(member).collect();
     Ok(Some(GroupDescription {
@@ -210,6 +211,7 @@ async fn delete_offsets(
     if answer.error_code != ErrorCode::GROUP_ID_NOT_FOUND {
         coordinator.check(answer.error_code, what).await?;
     }
+
     for told in answer.topics.iter().flat_map(|topic| &topic.partitions) {
         // The offsets of a deleted topic were deleted with it.
         if told.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {

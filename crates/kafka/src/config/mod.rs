@@ -141,6 +141,7 @@ impl Settings {
             };
             self.problems.push(problem);
         }
+
         if more > 0 {
             self.wrong(format!("{more} more settings are unknown"));
         }
@@ -198,6 +199,7 @@ impl Settings {
         for user in ["sasl.username", "sasl.password"] {
             self.refuse_both("sasl.jaas.config", user);
         }
+
         let named = self.given("sasl.mechanism").or_else(|| self.given("sasl.mechanisms"));
         let named = named.unwrap_or("GSSAPI").to_ascii_uppercase();
         let mechanism = Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == named);
@@ -206,6 +208,7 @@ impl Settings {
             self.wrong(format!("sasl.mechanism must be one of {names}"));
             return None;
         };
+
         let (username, password) = match self.given("sasl.jaas.config") {
             Some(text) => match jaas::parse(text) {
                 Ok(login) if login.fits(mechanism) => (login.username, login.password),
@@ -247,6 +250,7 @@ impl Settings {
                 ));
             }
         }
+
         self.check_type("ssl.truststore.type", "ssl.truststore.location");
         self.check_type("ssl.keystore.type", "ssl.keystore.location");
         let authorities = self.pem(&[
@@ -275,6 +279,7 @@ impl Settings {
             }
             return Some((both.clone(), both));
         }
+
         let chain = self.pem(&[
             ("ssl.keystore.certificate.chain", false),
             ("ssl.certificate.location", true),
@@ -452,6 +457,7 @@ mod tests {
         ] {
             assert!(problems(text).contains(part), "{text}: {}", problems(text));
         }
+
         let text = format!("security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n{SCRAM}");
         assert!(problems(&text).contains("does not match sasl.mechanism"));
         assert!(problems("sasl.password=s3cret\\u00").contains("line 1 has an invalid \\u"));

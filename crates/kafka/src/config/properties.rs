@@ -43,11 +43,13 @@ pub fn entries(text: &str) -> Result<Vec<Entry>, String> {
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
+
         while goes_on(&line) {
             line.pop();
             let (next, _) = lines.next().unwrap_or_default();
             line.push_str(next.trim_start_matches(BLANK));
         }
+
         let (key, value) = split(&line);
         // The error omits the line's text, which may be a password.
         let wrong = || format!("line {number} has an invalid \\u escape");

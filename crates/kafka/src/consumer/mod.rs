@@ -129,6 +129,7 @@ impl Consumer {
             self.member.join().await;
             self.phase = Phase::Joining;
         }
+
         loop {
             if let Some(event) = self.member.try_event() {
                 self.take(event);
@@ -136,6 +137,7 @@ impl Consumer {
             if let Some(polled) = self.told()? {
                 return Ok(polled);
             }
+
             let due = match &self.phase {
                 Phase::Assigned(assigned) => {
                     let assigned = assigned.clone();

@@ -259,6 +259,7 @@ impl<P: GroupProtocol> MemberTask<P> {
                 Ok(assigned) => self.tell(GroupEvent::Assigned(assigned)),
                 Err(error) => return self.fail(error, &mut orders).await,
             }
+
             if let Some(order) = self.hold(&mut orders).await {
                 return self.leave(order).await;
             }
@@ -304,6 +305,7 @@ impl<P: GroupProtocol> MemberTask<P> {
             answer = self.beating(self.ask_to_join(&protocols)).await?;
             next = self.identity.joined(&answer);
         }
+
         match next {
             Next::Go => self.sync(answer).await,
             Next::Rejoin | Next::Lost => Ok(None),

@@ -247,6 +247,7 @@ impl Connection {
             tokio::spawn(async move { connection.renew().await });
             return Ok(None);
         }
+
         let Ok(_shared) = self.line.try_read() else { return Ok(None) };
         let place = match self.outgoing.try_reserve() {
             Ok(place) => place,

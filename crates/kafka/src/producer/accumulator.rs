@@ -170,6 +170,7 @@ impl Accumulator {
         {
             return Ok(*count);
         }
+
         let cluster = &self.cluster;
         let began = Instant::now();
         let count = cluster.persist(|| async {

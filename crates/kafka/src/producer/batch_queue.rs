@@ -196,6 +196,7 @@ impl BatchQueue {
             filling.builder.reserve((2 * previous).min(self.limit + FRAMING));
             self.filling.push_back(filling);
         }
+
         if let Some(filling) = self.filling.back_mut() {
             filling.push(record, book, sequence);
         }
@@ -277,6 +278,7 @@ impl BatchQueue {
         if !self.is_ready(now, linger) {
             return Ok(None);
         }
+
         if self.sealed.iter().all(|batch| batch.sent)
             && let Some(filling) = self.filling.pop_front()
         {
@@ -286,6 +288,7 @@ impl BatchQueue {
             self.last_size = batch.size;
             self.sealed.push_back(batch);
         }
+
         let Some(batch) = self.sealed.iter_mut().find(|batch| !batch.sent) else { return Ok(None) };
         batch.sent = true;
         self.in_flight += 1;

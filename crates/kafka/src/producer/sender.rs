@@ -182,9 +182,11 @@ impl Sender {
                 self.seek(queue, topic, partition);
                 return Some(now + LOOK_AGAIN);
             };
+
             if producer.transactional && !its.enlisted {
                 return Some(now + LOOK_AGAIN);
             }
+
             match its.next(producer, now, self.linger) {
                 Ok(Some((sequence, batch))) => {
                     let topic = its.topic.to_string();
@@ -350,6 +352,7 @@ impl Sender {
                 state.fail(&topic, code.map(|code| code.0), detail);
             }
         }
+
         let quiet = state.queues.get(queue).is_some_and(BatchQueue::is_quiet);
         drop(state);
         if quiet && matches!(self.routes.get(queue), Some((Route::Wrong, _))) {
@@ -380,6 +383,7 @@ impl Sender {
         if self.enlisting || !waits {
             return;
         }
+
         let joining = state.queues.iter().enumerate().filter(|(_, queue)| queue.is_to_enlist());
         let partition =
             |queue: &BatchQueue| TopicPartition::new(Arc::clone(&queue.topic), queue.partition);
@@ -470,6 +474,7 @@ impl Sender {
             self.fail(queue, error.code(), &error.to_string());
             return false;
         }
+
         let mut state = self.shared.state();
         let its = queue.and_then(|queue| state.queues.get_mut(queue)).map(|its| &mut its.trouble);
         match its {
@@ -532,6 +537,7 @@ fn verdict(
             "the broker's response is for a different partition".to_owned(),
         );
     };
+
     match told.error_code {
         // An offset record must name the tail (rule P2), so the offset has to be known.
         ErrorCode::NONE if told.base_offset >= 0 => ProduceOutcome::Stored(told.base_offset),
@@ -600,6 +606,7 @@ mod tests {
         for code in [ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::REQUEST_TIMED_OUT] {
             assert!(matches!(judged(code, -1, false), ProduceOutcome::Again(_)), "{code}");
         }
+
         for code in [ErrorCode::INVALID_RECORD, ErrorCode::INVALID_PRODUCER_EPOCH] {
             let broken = judged(code, -1, true);
             assert!(
@@ -607,6 +614,7 @@ mod tests {
                 "{code}"
             );
         }
+
         let large = judged(ErrorCode::MESSAGE_TOO_LARGE, -1, false);
         assert!(matches!(large, ProduceOutcome::TooLarge(ErrorCode::MESSAGE_TOO_LARGE, _)));
         let lost = verdict(Err(CallError::Lost("cut".to_owned())), "trail", 3, false);

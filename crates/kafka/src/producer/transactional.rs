@@ -87,6 +87,7 @@ impl Transactional {
         if !aborted && !fenced.into_iter().any(|code| error.is(code)) {
             return error;
         }
+
         let TransactionSettings { id, timeout } = &self.transactions;
         let transactional_id = id.clone();
         let detail = error.to_string();

@@ -320,9 +320,11 @@ impl Poll {
                 }
             }
         }
+
         if !answer.error_code.is_ok() {
             failed = partitions.iter().map(|(key, _)| key.clone()).collect();
         }
+
         self.find_again(failed.iter()).await;
         if news {
             PollOutcome::Some
@@ -378,6 +380,7 @@ fn request(partitions: &[(Partition, i64)]) -> FetchRequest {
             ..Default::default()
         });
     }
+
     let topics = topics
         .into_iter()
         .map(|(topic, partitions)| FetchTopic { topic: topic.to_owned(), partitions })

@@ -174,6 +174,7 @@ pub(super) fn committed(
             break;
         }
     }
+
     if !any && !found.rest().is_empty() {
         // A broker sends the first batch whole at any size (KIP-74). Fetching again would loop
         // forever.
@@ -198,11 +199,13 @@ fn take(
         transactions.mark(header.producer_id, header.last_offset(), marker(batch)?);
         return Ok(0);
     }
+
     let aborted = header.is_transactional()
         && transactions.is_aborted(header.producer_id, header.last_offset());
     if aborted || header.last_offset() < offset {
         return Ok(0);
     }
+
     let all = batch.records(DECOMPRESSED_MAX)?;
     let size = all.body_size();
     for record in all {

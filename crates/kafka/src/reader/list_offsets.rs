@@ -61,6 +61,7 @@ pub(super) async fn list(
         let what = format!("an offset lookup at the negative time {at}");
         return Err(Failure::Final(KafkaError::Unsupported { what }));
     }
+
     let leader = cluster.leader(topic, partition).await?;
     let version = cluster.version::<ListOffsetsRequest>(&leader).await?;
     if version < spec.needs() {
@@ -70,11 +71,13 @@ pub(super) async fn list(
         );
         return Err(unsupported(spec, &format!(": {spoken} by {}", leader.address)));
     }
+
     let answer = cluster.ask(&leader, &list_request(topic, partition, spec)).await?;
     let found = listed(answer, topic, partition)?;
     if found.error_code == ErrorCode::UNSUPPORTED_VERSION {
         return Err(unsupported(spec, ""));
     }
+
     cluster
         .check(&leader, found.error_code, || format!("look up {spec:?} of {topic}-{partition}"))?;
     Ok((found.offset >= 0).then(|| ListedOffset {

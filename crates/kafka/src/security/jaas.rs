@@ -37,6 +37,7 @@ pub(crate) fn parse(text: &str) -> Result<Login, String> {
     if !["required", "requisite", "sufficient", "optional"].contains(&flag) {
         return Err("must have the flag required after the login module".to_owned());
     }
+
     let mut username = None;
     let mut password = None;
     while !rest.trim_start().is_empty() {
@@ -50,6 +51,7 @@ pub(crate) fn parse(text: &str) -> Result<Login, String> {
         }
         rest = behind;
     }
+
     let username = username.filter(|name| !name.is_empty()).ok_or("has no username")?;
     let password = Password::from(password.ok_or("has no password")?);
     Ok(Login { username, password, scram })
@@ -70,6 +72,7 @@ fn option(text: &str) -> Result<(&str, String, &str), String> {
         }
         return Ok((name, value.to_owned(), behind));
     };
+
     let mut value = String::new();
     let mut chars = rest.char_indices().skip(1);
     while let Some((at, char)) = chars.next() {
@@ -135,6 +138,7 @@ mod tests {
             let wrong = login(options).unwrap_err();
             assert!(wrong.contains(part) && !wrong.contains("s3cret"), "{wrong}");
         }
+
         assert!(parse("x required").unwrap_err().contains("semicolon"));
         let other = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true;";
         assert!(parse(other).unwrap_err().contains("neither"));

@@ -99,6 +99,7 @@ impl Begun {
         if server_nonce.len() <= nonce.len() || !server_nonce.starts_with(&nonce) {
             return Err(ScramError::Nonce);
         }
+
         let mut salted = vec![0; hash.digest.output_len()];
         pbkdf2::derive(hash.pbkdf2, rounds, &salt, password.as_bytes(), &mut salted);
         let client_key = hash.sign(&salted, b"Client Key");

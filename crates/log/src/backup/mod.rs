@@ -101,6 +101,7 @@ impl Log {
             let topic = target.copy(cluster_id, &instant, plans, &mut copied, progress)?;
             topics.push(topic);
         }
+
         let summary = BackupSummary {
             topics: topics.len(),
             partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
@@ -309,6 +310,7 @@ impl Target {
             if !ours || (depth == 2 && kept) {
                 continue;
             }
+
             if entry.is_dir {
                 self.clear_below(&path, depth + 1, named)?;
                 if !kept {
@@ -347,6 +349,7 @@ impl Plan {
             let next = segments.get(number + 1).map(|next| next.base_offset);
             extracts.extend(extract(segment, next, end)?);
         }
+
         let first = extracts.first().map(SegmentRange::base_offset);
         let log_start = first.map_or(end, |first| first.max(now.log_start));
         let next_offset = extracts.last().map_or(end, |last| last.next_offset);

@@ -46,6 +46,7 @@ impl BackupReader {
         if exists(backup::UNFINISHED)? {
             return Err(CopyError::Unfinished { path: dir.to_owned() });
         }
+
         let path = dir.join(archive::FILE);
         if manifest::read::<Owner>(fs.as_ref(), &path)?.is_none() {
             return Err(CopyError::Missing { path: dir.to_owned() });

@@ -54,6 +54,7 @@ pub fn restore(
     let Kind::Backup { cluster_id, producer_ids } = &backup.kind else {
         return Err(CopyError::Foreign { path: from.to_owned(), wanted: "backup" });
     };
+
     check_target(fs.as_ref(), data_dir)?;
     backup.verify(&backup.topics, progress)?;
     make_private_dir(fs.as_ref(), data_dir)?;
@@ -72,6 +73,7 @@ pub fn restore(
         put_partitions(&backup, topic, place, progress)?;
         stored.push((topic.topic.clone(), ready(topic, topic.topic_id)));
     }
+
     catalog.put_all(stored)?;
     data_dir::make(fs.as_ref(), data_dir, cluster_id, *producer_ids)?;
     atomic_file::remove_if_there(fs.as_ref(), &marker)?;
@@ -170,11 +172,13 @@ impl Inner {
             let _ = catalog.abandon(name).and_then(|()| self.discard(&mut catalog, name, &stored));
             return Err(error);
         }
+
         let topic = self.topic(info);
         for partition in &topic.partitions {
             partition.open(ShutdownKind::Uncleanly, now_ms());
             partition.abort_open();
         }
+
         self.topics.write().insert(name.to_owned(), topic);
         drop(catalog);
         self.pass_known_producers();
@@ -257,9 +261,11 @@ fn put_partition(
     for copy in &partition.segments {
         put_back(fs, copy, from, &place.dir, progress)?;
     }
+
     if partition.segments.is_empty() {
         Segment::create(fs, &place.dir, partition.next_offset)?;
     }
+
     let mut epochs = LeaderEpochs::from_entries(partition.epochs.clone())
         .map_err(|reason| CopyError::damaged(from, reason))?;
     epochs.cut_start(partition.log_start);
@@ -271,6 +277,7 @@ fn put_partition(
     if partition.compacted_to > 0 {
         place.raise_compaction_point(partition.compacted_to)?;
     }
+
     // The data was verified, so it has no torn tail. If recovery finds less, it must report damage
     // and not truncate.
     place.put_recovery_point(partition.next_offset)?;

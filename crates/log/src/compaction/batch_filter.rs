@@ -83,10 +83,12 @@ impl<'a> BatchFilter<'a> {
         if goes {
             return Ok(self.emptied(batch, is_last));
         }
+
         let selection = batch.select(DECOMPRESSED_MAX, |record| self.keeps(header, record))?;
         if selection.is_empty() {
             return Ok(self.emptied(batch, is_last));
         }
+
         let waits = selection.has_tombstone() || marker_may_go;
         let horizon = (waits && header.delete_horizon().is_none())
             .then(|| self.now_ms.saturating_add(self.delete_retention_ms));
@@ -268,6 +270,7 @@ mod tests {
         let FilteredBatch::Written(bytes) = filter.keep(&batch, false).unwrap() else {
             panic!("it went")
         };
+
         let empty = Batch::parse(&bytes).unwrap();
         assert_eq!((empty.header.record_count, empty.header.last_offset()), (0, 11));
         assert_eq!((empty.header.base_sequence, empty.header.max_timestamp), (30, 9));
@@ -297,6 +300,7 @@ mod tests {
         let FilteredBatch::Written(bytes) = keep(&marker, NOW) else {
             panic!("no horizon was set")
         };
+
         let waiting = Batch::parse(&bytes).unwrap();
         assert_eq!(waiting.header.delete_horizon(), Some(NOW + RETENTION));
         assert_eq!(records(&waiting), records(&marker));

@@ -54,6 +54,7 @@ impl Partition {
         if !config.cleanup.compact {
             return Ok(None);
         }
+
         self.check_usable()?;
         let (segments, positions) = {
             let segments = self.segments.read();
@@ -121,6 +122,7 @@ impl Partition {
         if covered.len() == all.len() {
             covered.pop();
         }
+
         let Some(map) = self.map(&covered, cleanable, &aborted, means)? else { return Ok(false) };
         covered.retain(|segment| segment.base_offset < map.end());
         let Some(last) = covered.last() else { return Ok(true) };
@@ -306,10 +308,12 @@ fn note(
         map.reach(header.next_offset());
         return Ok(true);
     }
+
     if transactions.meets_batch(header) {
         map.reach(header.next_offset());
         return Ok(true);
     }
+
     let mut fits = true;
     let noted = batch.each_record(DECOMPRESSED_MAX, |record| {
         if let Some(key) = record.key.filter(|_| fits && record.offset >= start) {

@@ -45,6 +45,7 @@ impl Partition {
             self.place.remove_cleaned(base);
             return Ok(false);
         };
+
         self.place.begin_swap(base)?;
         let replaced: Vec<i64> = old.iter().map(|segment| segment.base_offset).collect();
         let fs = self.place.fs.as_ref();
@@ -145,6 +146,7 @@ impl PartitionDir {
         for name in names().filter(|name| name.ends_with(CLEANED)) {
             atomic_file::remove_if_there(self.fs.as_ref(), &self.dir.join(name))?;
         }
+
         let bases = |name: &str| file_name::parse(name).map(|(base, _)| base);
         for base in names().filter_map(|name| name.strip_suffix(SWAP)).filter_map(bases) {
             let end = self.swap_end(base)?;

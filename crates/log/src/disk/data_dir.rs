@@ -205,6 +205,7 @@ fn parse_meta(path: &Path, text: &str) -> Result<String, LogError> {
     if text.trim().is_empty() {
         return Err(LogError::damaged(path, "the file is empty"));
     }
+
     let value = |name: &str| {
         text.lines().filter_map(|line| line.split_once('=')).find(|(known, _)| *known == name)
     };

@@ -133,6 +133,7 @@ impl Reserve {
         if state.loans > 0 {
             return;
         }
+
         // The half that only cleanup may use is filled first.
         for (name, allocated) in FILES.iter().zip(&mut state.allocated).rev() {
             let path = self.dir.join(name);
@@ -153,11 +154,13 @@ impl Reserve {
         if *allocated >= self.file_bytes {
             return Ok(());
         }
+
         for spare in spares(path) {
             if !self.fs.exists(&spare)? {
                 self.fs.open(&spare, OpenMode::Create)?;
             }
         }
+
         // `Create` would give up the blocks of an existing file.
         let mode = if self.fs.exists(path)? { OpenMode::Write } else { OpenMode::Create };
         let file = self.fs.open(path, mode)?;

@@ -24,6 +24,7 @@ impl Log {
         if !(stored.partitions + 1..=MAX_PARTITIONS).contains(&count) {
             return Err(LogError::InvalidPartitions { asked: count, most: MAX_PARTITIONS });
         }
+
         self.inner.clear_growth(&mut catalog, name, &mut stored)?;
         let info = TopicInfo { partitions: count, ..stored.info(name)? };
         let added = self.inner.grow(&mut catalog, &info, &mut stored).inspect_err(|_| {
@@ -33,6 +34,7 @@ impl Log {
         for partition in &added {
             now_open(partition);
         }
+
         let mut topics = self.inner.topics.write();
         let topic = topics.get_mut(name).ok_or_else(|| unknown(name))?;
         topic.info.partitions = count;

@@ -37,6 +37,7 @@ impl Inner {
                 *text = hold::broken_text(text, now_ms);
             }
         }
+
         let config = Arc::new(TopicConfig::parse(overrides)?);
         self.put_config(&mut catalog, topic, &config)?;
         for hold in broken {

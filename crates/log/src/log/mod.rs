@@ -266,11 +266,13 @@ impl Log {
         if !(1..=MAX_PARTITIONS).contains(&partitions) {
             return Err(LogError::InvalidPartitions { asked: partitions, most: MAX_PARTITIONS });
         }
+
         let mut catalog = self.inner.catalog.lock();
         self.inner.check_open()?;
         if self.inner.restoring.lock().contains(name) {
             return Err(LogError::TopicExists { name: name.to_owned() });
         }
+
         match catalog.topics().get(name).cloned() {
             Some(left) if left.stage == Stage::Unfinished => {
                 catalog.abandon(name)?;
@@ -279,6 +281,7 @@ impl Log {
             Some(_) => return Err(LogError::TopicExists { name: name.to_owned() }),
             None => {}
         }
+
         let info = TopicInfo {
             name: name.to_owned(),
             id: Uuid::new_v4(),
@@ -307,6 +310,7 @@ impl Log {
         if self.inner.stored(&catalog, name).is_ok() {
             return noted;
         }
+
         let removed = self.inner.topics.write().remove(name);
         // The partitions are dropped here, because an open file keeps its blocks.
         for partition in removed.into_iter().flat_map(|topic| topic.partitions) {
@@ -467,6 +471,7 @@ impl Log {
         if *closed {
             return Ok(());
         }
+
         *closed = true;
         drop(closed);
         self.inner.stop_threads();
@@ -477,6 +482,7 @@ impl Log {
                 log_ends.insert(partition.place.name(), log_end);
             }
         }
+
         let reserve = &self.inner.space.reserve;
         if let Err(error) = reserve.spend(Purpose::Control, || catalog.merge()) {
             tracing::warn!(%error, "the topic catalog keeps its change files");

@@ -26,6 +26,7 @@ pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, every: Duration) {
             log.flush_due(now_ms());
             flushed = Instant::now();
         }
+
         let since = retained.elapsed();
         if since >= AT_LIMIT && log.space.take_refusal() {
             log.make_room(now_ms());

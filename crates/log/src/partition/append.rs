@@ -168,6 +168,7 @@ impl Partition {
         if self.is_full.swap(full, Ordering::Relaxed) == full {
             return;
         }
+
         let partition = self.place.name();
         match appended {
             Err(error) => {
@@ -239,6 +240,7 @@ impl Partition {
             at.offset = batch.header.next_offset();
             at.position += batch.bytes.len() as u64;
         }
+
         if let Some(marker) = marker {
             if let Some(ended) = ended {
                 self.unstable.lock().end(ended.entry.aborted.first_offset, before.next_offset);
@@ -246,6 +248,7 @@ impl Partition {
             let time = stamped.first().map_or(now_ms, |batch| batch.header.max_timestamp);
             writer.producers.end(marker, before.next_offset, time, now_ms);
         }
+
         // Do this last: a reader that sees the new log end must also see the unstable transactions
         // below it.
         self.move_log_end();
@@ -289,6 +292,7 @@ impl Partition {
         if aborted.is_some() {
             segment.transactions.reserve(self.place.fs.as_ref())?;
         }
+
         let before = segment.state();
         let written = match aborted {
             Some(entry) => segment.append_aborting(stamped, config.index_interval_bytes, entry),
@@ -398,6 +402,7 @@ fn check_header(batch: &Batch, config: &TopicConfig, origin: Origin) -> Result<(
     if header.is_transactional() && header.producer_id < 0 {
         return Err(refuse("a transactional batch requires a producer id"));
     }
+
     let unnumbered = header.base_sequence < 0 && origin != Origin::Coordinator;
     if header.producer_id >= 0 && (unnumbered || header.producer_epoch < 0) {
         return Err(refuse("a batch with a producer id requires a sequence number and an epoch"));

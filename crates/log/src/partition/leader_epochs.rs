@@ -118,6 +118,7 @@ impl LeaderEpochs {
         if lines.next() != Some("0") {
             return Err("the first line is not version 0".to_owned());
         }
+
         let count: usize = lines
             .next()
             .and_then(|line| line.parse().ok())

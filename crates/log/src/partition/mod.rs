@@ -338,10 +338,12 @@ impl Partition {
         if !gone {
             *fault = Some(error);
         }
+
         drop(fault);
         if state == PartitionState::Gone {
             self.share.set(0);
         }
+
         let mut stopped = None;
         self.change(|positions| {
             if !gone {

@@ -195,6 +195,7 @@ fn extent(
     if limit.0 - position <= most {
         return Ok(Some((limit.0 - position, limit.1)));
     }
+
     // Start at the last indexed batch within the size limit, so that few headers are read.
     let mut end = segment.offset_index.floor_position(position + most)?.max(position);
     loop {

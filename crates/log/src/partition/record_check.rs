@@ -94,6 +94,7 @@ pub(super) fn check_records(
     if terms.keyless && times.iter().all(|time| terms.time_fault(*time).is_none()) {
         return Ok(());
     }
+
     let mut index = 0;
     let mut first = None;
     let mut named = Vec::new();

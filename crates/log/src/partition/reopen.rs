@@ -55,6 +55,7 @@ impl Partition {
         let Some(segment) = after.checked_sub(1).and_then(|at| segments.get(at)) else {
             return Ok(None);
         };
+
         let before = Cell::new(segment.base_offset);
         // Start early enough that the scan also sees the previous batch.
         let from = segment.offset_index.position_before(offset - 1)?;

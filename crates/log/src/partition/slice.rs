@@ -70,6 +70,7 @@ impl Slice {
         if self.is_empty() {
             return Ok(0);
         }
+
         let sent = match self.segment.file().descriptor() {
             Some(file) => {
                 let most = usize::try_from(self.len).unwrap_or(usize::MAX);

@@ -30,6 +30,7 @@ pub(crate) fn encode(producers: &ProducerStateManager) -> Vec<u8> {
         body.put_i32(kept.coordinator_epoch);
         body.put_i64(kept.open.unwrap_or(-1));
     }
+
     let mut out = Vec::with_capacity(HEADER + body.len());
     out.put_i16(VERSION);
     out.put_u32(crc_fast::crc32_iscsi(&body));
@@ -87,6 +88,7 @@ mod tests {
                 open,
             });
         }
+
         let nothing = ProducerSnapshotEntry {
             producer_id: 1,
             last_sequence: -1,

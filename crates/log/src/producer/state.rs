@@ -182,6 +182,7 @@ impl Producer {
             let reason = "the producer has an open transaction, but the batch is not transactional";
             return Err(invalid_state(batch.producer_id, reason));
         }
+
         if let Origin::Verified { at } = origin
             && self.open.is_none()
             && self.marker.is_some_and(|marker| marker >= at)

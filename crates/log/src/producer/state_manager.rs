@@ -277,6 +277,7 @@ mod tests {
                 }
             );
         }
+
         assert!(matches!(
             check(&producers, &sent[1]),
             Err(LogError::OutOfOrderSequence { expected: 14, found: 2, .. })
@@ -441,6 +442,7 @@ mod tests {
         for id in 1..most {
             producers.record(plain(id), id);
         }
+
         assert_eq!(producers.kept().len(), MAX_TRACKED_PRODUCERS);
         producers.record(plain(5), most);
         assert_eq!(producers.kept().len(), MAX_TRACKED_PRODUCERS, "it is known");

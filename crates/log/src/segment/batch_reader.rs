@@ -36,10 +36,12 @@ impl<'a> BatchReader<'a> {
             self.position += batch.bytes.len() as u64;
             return Ok(Some(batch));
         }
+
         let left = self.end.saturating_sub(self.position);
         if left == 0 {
             return Ok(None);
         }
+
         let one = self.segment.header_at(self.position)?.size() as u64;
         if one > left {
             return Err(damaged(

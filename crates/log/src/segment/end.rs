@@ -71,6 +71,7 @@ impl SegmentEnd {
                 position: Some(position),
             };
         }
+
         self.size += header.size() as u64;
         self.next_offset = header.next_offset();
         if position - self.indexed_to <= interval {

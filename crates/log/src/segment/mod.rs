@@ -127,6 +127,7 @@ impl Segment {
         let (Some(offset_index), Some(time_index)) = (offset_index, time_index) else {
             return Ok(None);
         };
+
         Ok(Some(Self {
             base_offset,
             path: log_path,
@@ -167,6 +168,7 @@ impl Segment {
         if size + bytes <= allocated {
             return Ok(());
         }
+
         let extend = |more| {
             let extended = self.log.allocate(allocated, more);
             extended.map(|()| more).map_err(LogError::io("extend", &self.path))

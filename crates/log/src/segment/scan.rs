@@ -66,6 +66,7 @@ impl<'a> Scan<'a> {
         if left == 0 {
             return Ok(Step::End);
         }
+
         let front = self.bytes(position, left.min(HEADER_SIZE as u64))?;
         let header = match BatchHeader::parse(front) {
             Ok(header) => header,

@@ -240,6 +240,7 @@ mod tests {
             index.reserve(&RealFileSystem).unwrap();
             index.push(entry).unwrap();
         }
+
         assert!(index.is_whole(0, 61).unwrap());
         assert!(!index.is_whole(10, 61).unwrap() && !index.is_whole(0, 60).unwrap());
         let find = |from, to| {

@@ -55,6 +55,7 @@ impl Hold {
         if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(legal) {
             return None;
         }
+
         let words: Vec<&str> = text.split_whitespace().collect();
         let ends = |word: &&str| matches!(*word, "until" | "broken");
         let offsets = words.iter().position(ends).unwrap_or(words.len());
@@ -155,6 +156,7 @@ pub(crate) fn check_new(
         if hold.broken_ms.is_some() {
             continue;
         }
+
         for (index, start) in (0..).zip(log_starts) {
             if hold.from.of(index).is_some_and(|from| from < *start) {
                 return refuse(format!(

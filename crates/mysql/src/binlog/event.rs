@@ -110,6 +110,7 @@ impl Payload {
                 _ => {}
             }
         }
+
         body.advance(body.len() - reader.0.len());
         let decoder = Decoder::new().map_err(|_| DAMAGED)?;
         let input = Bytes::new();
@@ -144,9 +145,11 @@ impl Payload {
                     }));
                 }
             }
+
             if self.input.is_empty() && !self.has_output {
                 return Ok(None);
             }
+
             let start = self.plain.len();
             let room = self.expected.min(64 << 10) as usize;
             self.plain.resize(start + room, 0);
@@ -216,6 +219,7 @@ impl EventReader {
             None if is_first && is_last => arriving.event.body = body,
             None => arriving.kept.extend_from_slice(&body),
         }
+
         let checksum =
             if self.has_checksums || arriving.event.kind == kind::FORMAT { CHECKSUM } else { 0 };
         if !is_first || !is_last {
@@ -227,6 +231,7 @@ impl EventReader {
             packet = arriving.kept.split_off(arriving.kept.len().saturating_sub(checksum)).freeze();
             arriving.event.body = arriving.kept.split().freeze();
         }
+
         let Arriving { event, missing, hasher, .. } = arriving;
         if event.kind == kind::FORMAT {
             self.has_checksums = event.body.last() == Some(&1);
@@ -250,6 +255,7 @@ impl EventReader {
             // The checksum is computed as if the file were closed.
             header[17] &= !IN_USE;
         }
+
         hasher.update(&header);
         let checksum = if self.has_checksums || event.kind == kind::FORMAT { CHECKSUM } else { 0 };
         let missing = (event.size as usize).checked_sub(HEADER + checksum);

@@ -79,6 +79,7 @@ impl Writer<'_> {
         if depth > MAX_DEPTH || self.out.len() > self.limit {
             return Err(INVALID);
         }
+
         let is_object = match node {
             Node::Stored(kind @ 4.., data) => return self.scalar(*kind, Reader(data)),
             Node::Stored(kind, _) => *kind < 2,
@@ -132,6 +133,7 @@ impl Writer<'_> {
             253 => return self.string(data.0),
             _ => self.out.push('"'),
         }
+
         match column_type {
             10 => value::date(self.out, value::packed_date(data.le(8)?)),
             11 => value::packed_time(data.le(8)?.cast_signed(), 6, self.out),
@@ -219,6 +221,7 @@ fn edit<'a>(
     if path.is_empty() || depth > MAX_DEPTH {
         return new.filter(|_| path.is_empty()).map(|new| *node = new).ok_or(NO_PLACE);
     }
+
     node.open()?;
     let (key, place, rest) =
         match (&*node, path.strip_prefix('[').and_then(|rest| rest.split_once(']'))) {

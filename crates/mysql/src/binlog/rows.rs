@@ -84,6 +84,7 @@ impl<'a> Rows<'a> {
             let extra = reader.le(2)?.saturating_sub(2);
             reader.take(extra as usize)?;
         }
+
         let width = reader.packed()? as usize;
         let first = reader.take(width.div_ceil(8))?;
         let second = if action == Action::Update { reader.take(first.len())? } else { first };
@@ -118,6 +119,7 @@ impl<'a> Rows<'a> {
         if self.action != Action::Insert {
             image(storage, self.present[0], reader, before)?;
         }
+
         if self.action != Action::Delete {
             let is_json = |column: &Storage| matches!(column, Storage::Json { .. });
             let partial = match self.is_partial && reader.packed()? & 1 == 1 {
@@ -131,6 +133,7 @@ impl<'a> Rows<'a> {
             for (_, at) in documents.enumerate().filter(|(nth, _)| bit(partial, *nth)) {
                 after[at] = edited(&before[at], &after[at]);
             }
+
             // An update leaves out only columns that it did not change.
             for (new, old) in
                 after.iter_mut().zip(&*before).filter(|(new, _)| **new == Field::Absent)
@@ -138,6 +141,7 @@ impl<'a> Rows<'a> {
                 new.clone_from(old);
             }
         }
+
         if reader.0.len() == length {
             Err(Malformed("it has a row without columns"))
         } else {

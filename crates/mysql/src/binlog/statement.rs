@@ -44,6 +44,7 @@ impl<'a> Query<'a> {
         if !matches!(event.kind, kind::QUERY | kind::COMPRESSED_QUERY | kind::LOAD_QUERY) {
             return Ok(None);
         }
+
         let mut reader = Reader(&event.body);
         let thread = reader.le(4)?;
         let _seconds = reader.le(4)?;

@@ -177,6 +177,7 @@ impl Assembler {
             let is_stale = ahead > u32::MAX / 2;
             self.at.offset = self.at.offset.saturating_add(if is_stale { 0 } else { ahead.into() });
         }
+
         match event.kind {
             // An unfinished transaction at the end of a file was rolled back in crash recovery.
             kind::FORMAT => (self.file_created, self.open) = (Some(event.time), None),
@@ -260,6 +261,7 @@ impl Assembler {
         if event.kind != kind::TABLE_MAP {
             return Ok(true);
         }
+
         let head = MapHead::read(&event.body)?;
         let is_wanted = self.answers.get(head.names).copied().unwrap_or_else(|| {
             if self.answers.len() > 100_000 {

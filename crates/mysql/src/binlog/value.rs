@@ -64,6 +64,7 @@ pub(crate) fn decimal(bytes: &[u8], precision: u8, scale: u8, out: &mut String) 
             (number, is_first) => digits(out, number, if is_first { 0 } else { 9 }),
         }
     }
+
     out.extend((out.len() == start).then_some('0'));
     out.extend((scale > 0).then_some('.'));
     for count in nines(scale).chain([scale % 9]).filter(|count| *count > 0) {

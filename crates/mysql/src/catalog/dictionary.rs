@@ -122,6 +122,7 @@ pub(crate) async fn definitions(
         if opens && !probe_all(session, group).await? {
             continue;
         }
+
         show_generated_keys(session).await?;
         let (Some(tables), Some(columns), Some(parts), Some(children)) = (
             rows_by_table(session, group, [TABLE, "TABLES", ""]).await?,
@@ -131,6 +132,7 @@ pub(crate) async fn definitions(
         ) else {
             continue;
         };
+
         for name in group {
             let table = tables.get(&name.table).and_then(|rows| rows.first());
             let table = table.filter(|it| matches!(it.text(0), "BASE TABLE" | "SYSTEM VERSIONED"));
@@ -213,10 +215,12 @@ fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Defi
             None => definition.add_implicit_period(),
         }
     }
+
     let mut indexes: HashMap<&str, Vec<&Row>> = HashMap::new();
     for part in parts.iter().filter(|part| Some(part.text(1)) != definition.row_end.as_deref()) {
         indexes.entry(part.text(0)).or_default().push(part);
     }
+
     let hashed = indexes
         .values()
         .filter(|parts| is_mariadb && parts[0].text(3) == "HASH" && table.text(1) != "MEMORY");
@@ -294,6 +298,7 @@ pub(crate) async fn load_charsets(
             .names
             .extend(rows.iter().map(|row| (row.number(0), charset_name(row.text(1)).to_owned())));
     }
+
     for name in names {
         if charsets.get(&name).is_none() {
             let table = code_table(session, &name).await?;

@@ -77,6 +77,7 @@ impl Lookahead {
         let Some(query) = Query::read(event).map_err(|why| unreadable(at, why))? else {
             return Ok(None);
         };
+
         let charset = self
             .charsets
             .name(query.collation)
@@ -91,6 +92,7 @@ impl Lookahead {
             )
             .await?;
         }
+
         let decoded = || self.charsets.get(&charset).unwrap_or_default().lossy(&query.text);
         let text = query.generated_text().map_or_else(decoded, str::to_owned);
         let effects = query.effects(&text, endpoint.folds_case);
@@ -148,6 +150,7 @@ impl Lookahead {
         if found.is_empty() {
             return Ok(outlooks);
         }
+
         let from = self.advance(start);
         self.scan_to_end(endpoint, session, start).await?;
         for (name, mut current) in found {
@@ -211,6 +214,7 @@ impl Lookahead {
         if keys.is_empty() {
             return;
         }
+
         let all = self
             .effects
             .iter()
@@ -246,6 +250,7 @@ impl Lookahead {
         if matches!(&start, Start::File(from, _) if *from >= end) {
             return Ok(());
         }
+
         let mut dump = endpoint.scan(&start).await?;
         while let Some(transaction) = dump.next_transaction().await? {
             for (_, event) in transaction.body.events.iter().flatten() {
@@ -267,6 +272,7 @@ impl Lookahead {
                 }
             }
         }
+
         // A server that skips every transaction by its GTID need not say how far it got.
         let at = dump.assembler.at.clone();
         self.scanned = Some(if matches!(start, Start::After(_)) { at.max(end) } else { at });

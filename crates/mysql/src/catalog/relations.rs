@@ -40,6 +40,7 @@ pub(crate) async fn foreign_keys(
     if session.flavor == Flavor::MariaDb {
         return Ok(shown_table(session, name).await?.map(|table| table.added_keys));
     }
+
     let [database, table] = [&name.database, &name.table].map(|name| Engine::MySql.literal(name));
     let sql = format!(
         "SELECT CONSTRAINT_NAME, k.REFERENCED_TABLE_SCHEMA, k.REFERENCED_TABLE_NAME, COLUMN_NAME, \
@@ -66,6 +67,7 @@ pub(crate) async fn foreign_keys(
         key.columns.push(row.text(3).to_owned());
         key.parent_columns.push(row.text(4).to_owned());
     }
+
     keys.retain(|_, key| key.has_action());
     if !keys.is_empty() && logs_cascades(session).await? {
         keys.clear();

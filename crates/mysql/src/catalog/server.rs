@@ -78,6 +78,7 @@ pub(crate) async fn server_log(session: &mut Connection) -> Result<ServerLog> {
         let rows = session.optional(&format!("SELECT BINLOG_GTID_POS({file}, 4)")).await?;
         before_oldest = rows.and_then(|mut rows| rows.pop()?.0.pop()??.parse().ok());
     }
+
     Ok(ServerLog {
         server: session.server.clone(),
         files,

@@ -97,6 +97,7 @@ impl Delivery<'_> {
             if let Some(window) = self.window.as_mut().filter(|window| window.table == child) {
                 window.has_cascades = true;
             }
+
             // In a cycle, the action passes through rows that a new consumer may not have yet.
             let is_cycle = key.table_id == key.parent_id
                 || Some(&key.table_id) == layout.definition.id.as_ref();
@@ -106,6 +107,7 @@ impl Delivery<'_> {
                     .jobs
                     .fail_baseline(&child, "a foreign key changed its rows while it was read");
             }
+
             let job = self.cx.jobs.job(&child);
             let is_complete = has_parents && job.is_none_or(|job| !job.is_first);
             let has_rows = job.is_none_or(|job| job.cursor.reach != Reach::Nothing);

@@ -111,6 +111,7 @@ impl LogReader {
         {
             Box::pin(self.check_sequence(cx, tracker, next)).await?;
         }
+
         let body = self.prepared.committed_body(&mut tracker.catalog, &mut transaction).await?;
         let body = body.filter(|body| body.events.as_ref().is_none_or(|events| !events.is_empty()));
         let mut open = None;
@@ -119,6 +120,7 @@ impl LogReader {
             let window = self.window.as_mut();
             Delivery { cx, tracker, window, open, maps: Vec::new() }.deliver(body).await?;
         }
+
         self.progress.commit(&mut cx.offset, &transaction);
         self.progress.advance(&mut cx.offset, &self.dump.assembler);
         self.is_busy = true;

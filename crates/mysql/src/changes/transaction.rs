@@ -45,6 +45,7 @@ impl Delivery<'_> {
             }
             return Ok(());
         }
+
         // The transaction was too large to keep, so it is read again.
         let start = Start::File(body.start.clone(), None);
         let mut again = Box::pin(self.tracker.catalog.endpoint.scan(&start)).await?;
@@ -82,6 +83,7 @@ impl Delivery<'_> {
             }
             (other, _) => return Err(unknown_event(self.open, other)),
         }
+
         if self.cx.is_full() {
             self.open.send(self.cx).await?;
         }
@@ -95,6 +97,7 @@ impl Delivery<'_> {
         let Some((_, mapped)) = self.maps.iter().find(|(number, _)| *number == id) else {
             return Ok(());
         };
+
         let mapped = Arc::clone(mapped);
         let layout = match &mapped.rows {
             MappedRows::Decoded(layout) => layout,
@@ -125,6 +128,7 @@ impl Delivery<'_> {
                 self.during_snapshot(&mapped.name, layout, change);
                 change = change.map(|image| image.filter(|image| is_reached(reach, layout, image)));
             }
+
             let first = self.cx.output.records.len();
             self.row(&mapped, layout, change, event, row)?;
             let is_delivered =
@@ -132,6 +136,7 @@ impl Delivery<'_> {
             if !is_delivered {
                 note_merged(self.cx, &mapped.name);
             }
+
             if !mapped.cascades.is_empty() {
                 if !rows.checks_foreign_keys || !is_delivered {
                     let header = (NO_CASCADE_HEADER, "1".into());
@@ -140,6 +145,7 @@ impl Delivery<'_> {
                         .filter(|record| record.hw.is_some())
                         .for_each(|record| record.headers.push(header.clone()));
                 }
+
                 if rows.checks_foreign_keys && !self.cx.shared().is_per_table {
                     self.note_cascades(&mapped.cascades, layout, logged);
                     if !self.cx.jobs.is_idle() {
@@ -152,6 +158,7 @@ impl Delivery<'_> {
                     }
                 }
             }
+
             if is_signal {
                 let [_, inserted] = &images;
                 self.signal(layout, inserted);
@@ -176,6 +183,7 @@ impl Delivery<'_> {
         if let Some(window) = self.window.as_mut().filter(|window| window.table == *name) {
             window.add(layout, change);
         }
+
         // A row that moves out of the unread keys is never read, and a minimal image does not replace it.
         let [Some(before), Some(after)] = change else { return };
         if self.cx.jobs.job(name).is_some_and(|job| job.cursor.reach != Reach::Nothing)
@@ -214,6 +222,7 @@ impl Delivery<'_> {
         if is_skipped {
             return Ok(());
         }
+
         let table = if let Some(table) = mapped.table.get() {
             table
         } else {

@@ -107,6 +107,7 @@ impl Window {
         if self.changes.is_empty() {
             return rows;
         }
+
         let key = |row: &OwnedRow| key_of(layout, row).unwrap_or_default();
         let mut places: HashMap<Vec<String>, usize> = rows.iter().map(key).zip(0..).collect();
         let mut rows: Vec<Option<OwnedRow>> = rows.into_iter().map(Some).collect();
@@ -121,18 +122,21 @@ impl Window {
                 places.insert(new_key.clone(), rows.len());
                 rows.push(None);
             }
+
             // A minimal image lacks columns, which the query's row may have.
             for (field, earlier) in new.iter_mut().zip(old.or(seen).into_iter().flatten()) {
                 if *field == Field::Absent {
                     *field = earlier;
                 }
             }
+
             if let Some(place) =
                 places.get(&new_key).filter(|_| in_range.is_some() || before.is_some())
             {
                 rows[*place] = Some(new);
             }
         }
+
         let mut rows: Vec<(Vec<String>, OwnedRow)> =
             rows.into_iter().flatten().map(|row| (key(&row), row)).collect();
         if in_range.is_some() {

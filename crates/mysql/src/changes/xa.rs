@@ -92,10 +92,12 @@ impl Prepared {
                     Ending::Commit => {}
                 }
             }
+
             let has_wanted = unfinished.contains_key(wanted);
             for (xid, body) in unfinished {
                 self.bodies.entry(xid).or_insert(body);
             }
+
             if has_wanted {
                 break;
             }

@@ -96,6 +96,7 @@ impl Dump {
                 .ok_or_else(|| self::connection("the server sent no binary log"))?;
             dump.assemble(event)?;
         }
+
         match start {
             Start::File(location, Some(created))
                 if dump.assembler.file_created != Some(*created) =>
@@ -115,6 +116,7 @@ impl Dump {
             let Some((mut packet, is_last)) = self.connection.buffered_piece() else {
                 return Ok(None);
             };
+
             if !self.events.is_inside_event() {
                 match packet.first() {
                     Some(0) => packet.advance(1),

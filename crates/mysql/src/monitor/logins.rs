@@ -36,6 +36,7 @@ impl Logins {
         if let Some((_, error)) = &*rejected {
             return Err(error.clone());
         }
+
         let opened = login.connect_to(&self.server).await;
         if let Err(error) = &opened
             && error.code == crate::error::code::LOGIN

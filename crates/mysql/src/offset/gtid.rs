@@ -235,6 +235,7 @@ impl Gtids {
             self.domains.push(Reached { domain, server, sequence: parts.next()?.parse().ok()? });
             return Some(());
         };
+
         let uuid = Uuid::try_parse(uuid.trim()).ok()?;
         let mut tag = String::new();
         for part in rest.split(':').map(str::trim) {
@@ -284,6 +285,7 @@ impl fmt::Display for Gtids {
                 if first == last { write!(f, ":{first}") } else { write!(f, ":{first}-{last}") }?;
             }
         }
+
         self.domains.iter().try_for_each(|Reached { domain, server, sequence }| {
             write!(f, "{}{domain}-{server}-{sequence}", std::mem::replace(&mut comma, ","))
         })

@@ -144,6 +144,7 @@ impl ServerLog {
                 }
             }
         }
+
         let place = offset.position_text();
         let history = &self.history;
         let Some(gtids) = gtids else {
@@ -151,6 +152,7 @@ impl ServerLog {
                 self.other_server(offset, "either the offset has no GTIDs or gtid_mode is not ON")
             );
         };
+
         if !gtids.is_executed(history) || gtids.is_empty() && !is_same {
             return Err(match (is_same, gtids.shares_history(history)) {
                 (true, _) => reset(&format!("it lacks transactions of {gtids}, and has {history}")),
@@ -160,6 +162,7 @@ impl ServerLog {
                 }
             });
         }
+
         // Whatever was read is in the offset's file or an earlier one, and all of those are purged.
         let before_oldest =
             if self.mode.is_some() { Some(&self.purged) } else { self.before_oldest.as_ref() };
@@ -170,6 +173,7 @@ impl ServerLog {
         if !self.purged.is_within(gtids) {
             return Err(purged(&format!("the position is {place}, and {} is purged", self.purged)));
         }
+
         match location {
             _ if self.mode.is_none() => Ok(Start::After(gtids.clone())),
             None if !gtids.is_empty() => Ok(Start::After(gtids.clone())),

@@ -95,6 +95,7 @@ impl Offset {
                 "it has version {version}, and this release reads version {VERSION}"
             ));
         }
+
         let location = match (text("file")?.filter(|file| !file.is_empty()), number("pos")?) {
             (Some(file), Some(pos)) => {
                 Some(Location::new(file, pos.unsigned_abs().max(Location::FIRST)))
@@ -106,6 +107,7 @@ impl Offset {
         if location.is_none() && gtids.is_none() {
             return Err("it has neither file and pos nor gtids".to_owned());
         }
+
         let is_copying =
             present("snapshot").is_some_and(|value| *value != false && *value != "INCREMENTAL");
         Ok(Self {

@@ -204,6 +204,7 @@ impl<'a> Shape<'a> {
         for (_, (column, _)) in listed.clone() {
             inputs.add(column.id.as_ref(), &column.inputs);
         }
+
         let listed = listed.map(|(index, (column, schema))| Column {
             id: column.id.clone(),
             name: column.name.clone(),
@@ -223,6 +224,7 @@ impl<'a> Shape<'a> {
         if resolved.fresh {
             output.description(&resolved.description, position);
         }
+
         let key = if key.is_empty() { Key::None } else { Key::Columns(key) };
         let names = [&name.database, "", &name.table];
         let schema = TableSchema::new(names, topic, resolved.description.version, columns, key);

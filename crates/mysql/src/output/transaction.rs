@@ -162,6 +162,7 @@ impl Open {
                 cx.output.side(topic, begin, self.after(0));
             }
         }
+
         if !self.is_repeat() {
             let mut origin = self.origin();
             (origin.block, origin.table_order) =
@@ -230,10 +231,12 @@ impl Open {
         if let Some(hw) = records.find_map(|record| record.hw.as_mut()) {
             hw.count = Some(self.index);
         }
+
         let end = self.metadata.as_ref().and_then(side::Transaction::end);
         if let (Some(topic), Some(end)) = (&cx.settings.shared.options.transaction_topic, end) {
             cx.output.side(topic, end, self.after(self.index));
         }
+
         if cx.has_changes() {
             // A restart must number later events as this run does, so it needs the same state.
             cx.save_state_at(&self.after(self.index));

@@ -115,6 +115,7 @@ pub(crate) async fn inspect(
         let what = format!("user {} lacks {privileges}", settings.login.user);
         report.errors.push(denied(session, what, [format!("{privileges} ON *.*")]).await?);
     }
+
     let facts =
         server_settings::Facts::read(session, &report.variables, &settings.login.host).await?;
     server_settings::check(&facts, settings.server_id, &mut report);
@@ -163,6 +164,7 @@ pub(crate) fn stored_offset(
     let Some(offset) = offset.filter(|SourceOffset(fields)| !fields.is_empty()) else {
         return Ok(None);
     };
+
     // Other keys would put a row's later changes into another partition (rule R6).
     if is_debeziums(offset) && settings.shared.modes.is_none() {
         let what = "the offset was written by Debezium, but the configuration does not specify the formats that Debezium used";
@@ -171,6 +173,7 @@ pub(crate) fn stored_offset(
             ..DIALECT.wrong_config(what)
         });
     }
+
     Offset::read(offset).map(Some).map_err(|why| {
         ConnectorError::stop(
             code::OFFSET,
@@ -197,6 +200,7 @@ pub(crate) async fn examine(
         let opened = async { endpoint.scan(&log.start(&stored)?).await };
         report.errors.extend(opened.await.err().map(|error| settings.shared.advised(error)));
     }
+
     // One look cannot tell a promoted server from a replica, so that is only a note.
     let finding = |stall: Stall| match stall.may_be_primary() {
         true => Finding { severity: Severity::Note, ..stall.finding() },

@@ -51,6 +51,7 @@ pub(crate) async fn plan(
     let Some(to) = plan.offset.as_ref().and_then(|offset| Offset::read(offset).ok()) else {
         return Ok(plan);
     };
+
     plan.skipped = match stored {
         Some(from) if to.is_at_or_before(&from) => RecordCount::Exact(0),
         _ => RecordCount::Unknown(format!(
@@ -89,6 +90,7 @@ async fn location_at(settings: &Arc<Settings>, time_us: i64) -> Result<Location>
             let Some(event) = dump.next_event().await? else { break };
             dump.assembler.push(event).map_err(|why| crate::error::unreadable(file, why))?;
         }
+
         // Times are whole seconds, so the previous file may end with transactions of that second.
         let created_us = dump.assembler.file_created.map(|seconds| i64::from(seconds) * 1_000_000);
         // Locations compare by their file's number, not by its name.
@@ -96,6 +98,7 @@ async fn location_at(settings: &Arc<Settings>, time_us: i64) -> Result<Location>
         if created_us.is_none_or(|created| created >= time_us) && !is_first_ever {
             continue;
         }
+
         while let Some(transaction) = dump.next_transaction().await? {
             if transaction.time_us >= time_us {
                 return Ok(transaction.body.start);
@@ -103,6 +106,7 @@ async fn location_at(settings: &Arc<Settings>, time_us: i64) -> Result<Location>
         }
         return Ok(log.end());
     }
+
     let oldest = log.files.first().map(|file| file.at(Location::FIRST)).unwrap_or_default();
     Err(MoveTarget::refused(
         format!("the binary logs of that time were purged; the oldest file is {}", oldest.file),

@@ -53,6 +53,7 @@ async fn checked(
     {
         return Err(refusal(stray, HOW));
     }
+
     let wanted =
         stored_offset(settings, Some(given))?.ok_or_else(|| refusal("the offset is empty", HOW))?;
     // An offset that cannot be read is no reason against a better one.
@@ -79,6 +80,7 @@ async fn checked(
         offset.gtids =
             session.row(&sql).await?.0.pop().flatten().and_then(|text| text.parse().ok());
     }
+
     let may_skip = |current: &Offset| {
         !offset.is_at_or_before(current)
             || matches!(start, Start::After(_)) && log.was_switched_after(current)
@@ -105,6 +107,7 @@ fn settled(wanted: Offset, current: Option<&Offset>, server: &str) -> Result<Off
     {
         return Err(refusal("state, transaction and event_index can be removed but not set", HOW));
     }
+
     let is_new_location = wanted.location.as_ref().map(ToString::to_string)
         != current.location.as_ref().map(ToString::to_string);
     let (location, gtids) = match (

@@ -132,6 +132,7 @@ pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) 
         let what = format!("the server's version is {}", variables.get("version"));
         error(what, ("upgrade to MySQL 8.0 or MariaDB 10.5, or later".to_owned(), None));
     }
+
     if variables.get("log_bin") != "ON" {
         let fix = match facts.hosting {
             Hosting::Rds => ("turn on automated backups for the instance".to_owned(), None),
@@ -146,6 +147,7 @@ pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) 
         };
         error("the binary log is off (log_bin)".to_owned(), fix);
     }
+
     if variables.get("binlog_format") != "ROW" {
         let (remedy, sql) = facts.fix("binlog_format", "ROW", true);
         error(
@@ -153,6 +155,7 @@ pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) 
             (remedy + "; reconnect the applications", sql),
         );
     }
+
     if facts.is_replica
         && ![variables.get("log_slave_updates"), variables.get("log_replica_updates")]
             .contains(&"ON")
@@ -167,6 +170,7 @@ pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) 
             facts.fix(name, "ON", false),
         );
     }
+
     if server_id.is_some_and(|id| id.to_string() == variables.get("server_id")) {
         let what = format!(
             "database.server.id is {}, which is the server's own id",
@@ -250,6 +254,7 @@ fn advise(facts: &Facts, Report { variables, findings, log_retention_seconds, ..
             warning(code::SETTING, what, purges, format!("{AS_ADMINISTRATOR} {statement}"));
         findings.push(Finding { sql: Some(format!("{statement};").into()), ..finding });
     }
+
     if !matches!(variables.get("gtid_mode"), "" | "ON") {
         let what = format!("gtid_mode is {}, not ON", variables.get("gtid_mode"));
         let reason = "the connector cannot continue on a replica after a failover";

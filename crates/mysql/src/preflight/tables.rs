@@ -63,6 +63,7 @@ pub(super) async fn check(
         let remedy = "remove binlog_do_db and binlog_ignore_db from the server's option file, and restart the server";
         report.errors.push(ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy));
     }
+
     let work = visible.iter().filter(|name| filter.is_left_out(name));
     report.findings.extend(work_table_notice(work).map(|what| {
         let reason = "such a table holds another table's rows, and that table's rules miss it";
@@ -134,6 +135,7 @@ async fn patterns(
                 ..grant
             };
         }
+
         match is_error && key.contains("include") {
             // A database that is missing explains its missing tables.
             true if error.sql.is_some()
@@ -191,9 +193,11 @@ async fn columns(
             DictionaryLookup::Missing | DictionaryLookup::Sequence => {}
         }
     }
+
     if !unreadable.is_empty() {
         report.errors.push(cannot_select(session, &unreadable).await?);
     }
+
     let unmatched = endpoint.settings.shared.options.columns.unmatched(&columns);
     report.findings.extend((!unmatched.is_empty()).then(|| {
         let patterns = list(unmatched.iter().copied().map(str::to_owned));

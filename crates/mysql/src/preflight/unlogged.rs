@@ -26,6 +26,7 @@ pub(super) async fn check(
     if !is_first {
         report.tolerate(code::MERGE);
     }
+
     if endpoint.flavor == Flavor::MariaDb {
         let mut tables =
             catalog::transaction_versioned_tables(session, endpoint.folds_case).await?;
@@ -91,6 +92,7 @@ async fn cascades(
             report.cascading.insert(name);
         }
     }
+
     report.findings.extend(cascade_notice(found).map(|what| {
         warning(
             code::CASCADE,
@@ -126,6 +128,7 @@ async fn merge_tables(
         }));
         captured.extend(filter.matches(&name).then_some(name));
     }
+
     report.errors.extend((!captured.is_empty()).then(|| {
         let what = format!(
             "the MERGE table {} misses the rows that are written to its member tables",

@@ -40,6 +40,7 @@ impl Column {
         if type_name == "decimal" && !arguments.contains(',') {
             arguments.push_str(",0");
         }
+
         let mut sql_type = type_name.to_owned();
         sql_type.extend((!arguments.is_empty()).then(|| format!("({arguments})")));
         sql_type.extend((spec.is_unsigned || spec.type_name == "serial").then_some(" unsigned"));
@@ -111,9 +112,11 @@ impl Definition {
                 None => new.columns.push(column.clone()),
             }
         }
+
         for edit in &alteration.edits {
             new.add_or_move(edit, self, origin)?;
         }
+
         let names: HashSet<String> =
             new.visible().map(|column| column.name.to_lowercase()).collect();
         (names.len() == new.columns.len()).then_some(())?;
@@ -224,6 +227,7 @@ impl Definition {
             retyped.extend(last.visible().filter(is_retyped).map(|column| column.id.clone()));
             last = last.altered(alteration, &number.to_string())?;
         }
+
         let current = last.has_names_of(current).then(|| current.clone().adopt(&last, ""))?;
         let refine = |own: &Column| match current.by_id(own).filter(|_| !retyped.contains(&own.id))
         {
@@ -280,6 +284,7 @@ impl Definition {
                     _ => return None,
                 }
             }
+
             let key = after.key_indexes();
             let is_new_key = key.iter().any(|index| added.contains(index));
             let key = key.into_iter().filter(|_| !is_new_key);
@@ -290,11 +295,13 @@ impl Definition {
                     alteration.primary_key.is_some() || is_unsettled_by(alteration, &column);
                 definition.columns.push(column);
             }
+
             match alteration.versioning {
                 Some(true) => definition.remove_period(),
                 Some(false) => definition.add_implicit_period(),
                 None => {}
             }
+
             if alteration.charset.is_some() {
                 definition.charset.clear();
             }
@@ -319,6 +326,7 @@ impl Definition {
             let id = kept.and_then(|old| old.id.clone());
             column.id = id.or_else(|| Some(new_id(&[origin, &column.name])));
         }
+
         let id = prior.id.clone().or_else(|| Some(new_id(&[origin])));
         let Self { columns, key, has_prefix_key, row_end, is_untraced, .. } = self;
         let mut adopted =

@@ -21,6 +21,7 @@ impl Definition {
                 }
                 continue;
             };
+
             let respecifies = |edit: &ColumnEdit| {
                 edits(edit, old) && matches!(edit, ColumnEdit::Change { spec: Some(_), .. })
             };

@@ -42,6 +42,7 @@ impl Column {
         if self.is_uncertain && !self.is_declared || self.has_text() && self.charset.is_empty() {
             return None;
         }
+
         let number = match clause {
             None => Some("0"),
             Some(Number(text) | Text(text)) => Some(text.as_str()),

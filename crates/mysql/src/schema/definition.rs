@@ -269,6 +269,7 @@ impl Column {
             return Self { kind: K::Text(None), sql_type, charset, ..self.clone() }
                 .confirmed(seen, mapped);
         }
+
         let fits = match (&self.kind, &seen.kind) {
             (K::Time(_), K::Time(_))
             | (K::DateTime(_), K::DateTime(_))
@@ -444,6 +445,7 @@ impl Definition {
                 .map(|(own, (seen, mapped))| own.confirmed(&seen, mapped));
             return Some(Self { columns: columns.collect::<Option<_>>()?, ..known.clone() });
         }
+
         let column = |(seen, mapped): (Column, &MappedColumn)| {
             let mut columns = known.iter().flat_map(|known| &known.columns);
             let own = columns.find(|own| is_same_name(&own.name, &seen.name));

@@ -38,6 +38,7 @@ impl Definition {
         if self.has_names_of(prior) {
             return self;
         }
+
         let drops = prior.visible().count().saturating_sub(self.visible().count());
         self.doubting(prior, origin, |table, column, hidden| {
             let Some(earlier) = prior.namesake(column) else { return true };
@@ -99,6 +100,7 @@ impl Definition {
                 }
             }
         }
+
         for column in &mut self.columns {
             let is_suspect = suspects.contains(&column.name);
             if is_suspect || namesakes.contains(&column.name) {
@@ -108,6 +110,7 @@ impl Definition {
                 self.suspects.extend(column.id.clone().map(|id| (id, prior.restricted.clone())));
             }
         }
+
         self.suspects
             .retain(|id, _| self.columns.iter().any(|column| column.id.as_ref() == Some(id)));
         self

@@ -63,6 +63,7 @@ impl Settings {
         {
             modes.time = TimeMode::AdaptiveMicros;
         }
+
         let stops_at_restore =
             config.given(RECOVERY_POLICY).is_some_and(|policy| policy != "always")
                 && !shared.snapshot.may_start_over()
@@ -114,6 +115,7 @@ fn selection(config: &Config) -> Result<(Options, Filter), Problem> {
                     highwater capture URL --print";
         return Err(Problem::new("database.hostname", what));
     }
+
     let options = DIALECT.options(config)?;
     let hides = |key: &str| {
         key.starts_with("column.")

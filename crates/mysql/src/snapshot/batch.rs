@@ -64,6 +64,7 @@ impl Batch {
         if replaces && job.cursor.began.is_none() {
             forget_cascades(cx, &table.name);
         }
+
         cx.checkpoint().await?;
         let location = location.clone();
         let stamp = Stamp::new(point.clone());
@@ -114,6 +115,7 @@ impl Batch {
         if is_last {
             self.clean_up(cx, cleanup)?;
         }
+
         let Self { table: Table { name, .. }, mut job, position, read, .. } = self;
         (job.cursor.intent, job.cursor.is_read) = (None, is_last);
         cx.jobs.change_job(&name, |stored| *stored = job);
@@ -126,6 +128,7 @@ impl Batch {
         if is_last && cleanup != Cleanup::Tombstones {
             cx.jobs.end(&name, Ending::Completed, None);
         }
+
         cx.save_state_at(&position);
         cx.end_batch();
         Ok(())

@@ -46,6 +46,7 @@ impl Step<'_> {
             self.begin_batch(layout, Reach::All).await?.end(&mut self.source.cx, false)?;
             job = self.source.cx.jobs.job(name).cloned().unwrap_or_default();
         }
+
         self.open_window(layout).await?;
         let MySqlSource { cx, schedule, tracker, readers, .. } = &mut *self.source;
         let condition = job.condition.as_deref();
@@ -62,6 +63,7 @@ impl Step<'_> {
             let why = "a key cannot be decoded, or does not sort as it compares";
             return Err(ClientError::Server(0, why.to_owned()));
         }
+
         self.source.catch_up().await?;
         let has_cascades =
             self.source.log.window.as_ref().is_some_and(|window| window.has_cascades);
@@ -70,6 +72,7 @@ impl Step<'_> {
         if has_cascades && !self.has_same_parents(layout, &job, &chunk.rows).await? {
             return Ok(false);
         }
+
         let last = match chunk.is_last && !chunk.rows.is_empty() {
             true => Some(self.last_mark(&job).await?),
             false => None,
@@ -79,6 +82,7 @@ impl Step<'_> {
         for (row, left) in chunk.rows.iter().zip((0..chunk.rows.len()).rev()) {
             batch.row(cx, layout, row, last.filter(|_| left == 0)).await?;
         }
+
         batch.job.cursor.frontier = chunk.frontier;
         batch.job.cursor.frontier_bytes = chunk.frontier_bytes;
         batch.end(cx, chunk.is_last)?;
@@ -103,6 +107,7 @@ impl Step<'_> {
         if reader.flavor == Flavor::MySql && self.source.schedule.select(name).needs_lock() {
             lock = self.lock().await?;
         }
+
         reader.query("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
         let (point, is_exact) = match reader.flavor {
             Flavor::MariaDb => (snapshot_location(&mut reader).await?, true),
@@ -118,6 +123,7 @@ impl Step<'_> {
         if !self.close_window(job).is_some_and(|window| is_exact || window.is_quiet()) {
             return Ok(false);
         }
+
         let shape = Tracker::newest_shape(&self.source.cx, name, definition);
         let sql = select(name, definition, &shape, job.condition.as_deref());
         reader.start(&with_brief_wait(flavor, &sql)).await?;
@@ -191,6 +197,7 @@ impl Step<'_> {
         if !job.is_first {
             return Ok(SnapshotMark::Incremental);
         }
+
         let MySqlSource { cx, tracker, .. } = &mut *self.source;
         for empty_tables in 0.. {
             let is_later =
@@ -198,6 +205,7 @@ impl Step<'_> {
             let Some((name, other)) = cx.jobs.waiting().filter(is_later).nth(empty_tables) else {
                 break;
             };
+
             let condition = other.condition.as_deref().unwrap_or("TRUE");
             let sql = format!("SELECT 1 FROM {} WHERE ({condition}) LIMIT 1", name.sql());
             let session = tracker.catalog.session().await?;

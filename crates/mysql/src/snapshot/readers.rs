@@ -82,6 +82,7 @@ impl Readers {
                 Ok::<_, ClientError>((part, reader))
             }));
         }
+
         let last = query.read(catalog.session().await?, after.as_ref(), None).await?;
         let mut parts = Vec::new();
         for mut work in running {
@@ -91,6 +92,7 @@ impl Readers {
             self.idle.extend((self.threads > 1).then_some(reader));
             parts.push(part);
         }
+
         self.last_use = Instant::now();
         let mut fetched = Fetched::default();
         for part in parts.into_iter().chain([last]) {
@@ -166,6 +168,7 @@ impl ChunkQuery {
                 last = Some(encoded);
             }
         }
+
         fetched.last = last.and_then(|row| Boundary::of(layout, &row));
         fetched.is_last = count < self.limit && count == fetched.rows.len();
         Ok(Part { fetched, is_joined })

@@ -33,6 +33,7 @@ impl Step<'_> {
         if !is_visible(session, &log.progress.at, &log.progress.seen, 0).await? {
             return Ok(false);
         }
+
         let shape = Tracker::newest_shape(cx, name, definition);
         let stored = cx.state.tables().get(name).and_then(|known| known.definition());
         let keys = stored.into_iter().flat_map(|table| &table.foreign_keys);

@@ -34,6 +34,7 @@ pub(crate) async fn resolve(settings: &Settings, arguments: &Arguments) -> Resul
                 remedy,
             ));
         };
+
         check_partial_read(arguments, name, !definition.key.is_empty())?;
         if let Some(condition) = &arguments.condition {
             let sql = format!("SELECT 1 FROM {} WHERE ({condition}) LIMIT 0", name.sql());

@@ -32,21 +32,25 @@ impl Step<'_> {
         if self.is_still_locked().await? {
             return Ok(false);
         }
+
         let MySqlSource { cx, schedule, .. } = &mut *self.source;
         if schedule.current(name).is_none() {
             // The keys that a restart found belong to one table.
             cx.output.delivered.clear();
         }
+
         let has_begun = cx.jobs.job(name).is_some_and(|job| job.cursor.began.is_some());
         if !std::mem::replace(&mut schedule.select(name).is_checked, true) || !has_begun {
             self.check_definition().await?;
         }
+
         let MySqlSource { cx, schedule, tracker, log, .. } = &mut *self.source;
         let job = cx.jobs.job(name).filter(|_| schedule.next(cx).as_ref() == Some(name));
         let Some(job) = job.cloned() else { return Ok(true) };
         if job.cursor.is_read {
             return self.sweep(&job).await.map(|()| true);
         }
+
         let Some(known) = cx.state.tables().get(name).filter(|known| **known != Known::Sequence)
         else {
             if job.is_optional() || cx.shared().is_per_table {
@@ -58,10 +62,12 @@ impl Step<'_> {
             }
             return Ok(true);
         };
+
         let Some(definition) = known.traced().cloned() else {
             let error = ClientError::Server(1146, format!("{name} cannot be found"));
             return self.failed(error).await.map(|()| false);
         };
+
         let is_read_whole = KeyOrdering::of(&definition) == KeyOrdering::None;
         let layout = Arc::new(tracker.catalog.layout(definition, Vec::new()).await?);
         let outcome = match is_read_whole {

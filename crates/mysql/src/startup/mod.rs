@@ -44,6 +44,7 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
         // The connector is not new, but starts over.
         report.tolerate(code::MERGE);
     }
+
     report.check()?;
     let endpoint = Endpoint::new(&settings, &session, report.variables.folds_case());
     let log = server_log(&mut session).await?;
@@ -53,6 +54,7 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     {
         skipped_to = Some(Offset { state: stored.state, is_first: false, ..log.first_offset() });
     }
+
     let opened = open_log(&endpoint, &log, skipped_to.as_ref().or(stored.as_ref())).await;
     let Opened { offset, start, dump } = match (opened, &stored) {
         // Only a pipeline that recovers by itself acts on the difference between the two codes.
@@ -100,6 +102,7 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     if skipped_to.is_some() {
         added_tables::finish_stored_tables(&mut cx);
     }
+
     added_tables::ignore_finished_tables(&mut cx);
 
     let era = Era::of(&cx.output.history, &log.end(), is_other_server);
@@ -121,6 +124,7 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     if cx.offset.is_first && !cx.jobs.is_idle() {
         cx.jobs.notify(None, "STARTED", &[]);
     }
+
     queue_for_every_start(&mut cx);
     let monitor = Monitor::start(&cx, &log.server, measured, report);
     Ok(MySqlSource {

@@ -26,6 +26,7 @@ pub(super) async fn recover(cx: &mut Context, schedule: &mut Schedule) -> Result
     {
         return Ok(());
     }
+
     let definition =
         cx.state.tables().get(&name).and_then(Known::definition).cloned().unwrap_or_default();
     let topic = topic(&mut cx.output, &name)?;
@@ -36,6 +37,7 @@ pub(super) async fn recover(cx: &mut Context, schedule: &mut Schedule) -> Result
         }
         return Ok(());
     }
+
     let mut last = None;
     let mut take = |record: LoggedRecord| {
         match record.hw.as_ref().filter(|hw| hw.generation == intent.generation) {
@@ -75,6 +77,7 @@ fn continue_after(
         job.cursor.reach = intent.reach;
         return false;
     };
+
     let op = json(last.value.as_deref())["op"].take();
     let key = json(last.key.as_deref());
     let marks =
@@ -92,6 +95,7 @@ fn continue_after(
             .began
             .get_or_insert(Began { point: intent.point, generation: intent.generation });
     }
+
     // Changes follow a chunk only once it is complete, and then its last row is the job's reach.
     let is_exact = intent.reach != Reach::All && KeyOrdering::of(definition) == KeyOrdering::Known;
     if let Some(key) = key {

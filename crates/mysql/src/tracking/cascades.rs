@@ -62,6 +62,7 @@ impl Tracker {
                 break;
             }
         }
+
         let ids = &cx.state.header().own.cascaded;
         if !ids.is_empty() {
             tables.extend(cx.state.tables().iter().filter_map(|(name, known)| {
@@ -89,6 +90,7 @@ impl Tracker {
                     if columns.len() != parent_columns.len() {
                         columns.clear();
                     }
+
                     cascades.push(Cascade {
                         parent_id: parent.id.clone().unwrap_or_default(),
                         table: child_name.to_string(),

@@ -97,6 +97,7 @@ impl Tracker {
                 definition.restricted.extend(definition.columns[index].id.clone());
             }
         }
+
         let was_cascading = self.cascading.contains(name);
         self.note_foreign_keys(cx, name, known.as_mut());
         // The descriptions of other tables list this table's foreign keys.
@@ -160,6 +161,7 @@ impl Tracker {
         if described.is_fresh || described.change.is_some() {
             next_point(cx, location);
         }
+
         if let Some(change) = announced(&described).filter(|_| !cx.shared().is_per_table) {
             let statement = &Ddl { logged: None, change: Some(change) }.statement(name);
             let op: Op<'_, NoRow> = Op::Ddl { statement, is_inferred: true, change: Some(change) };
@@ -192,6 +194,7 @@ impl Tracker {
             if !is_due || shape.check().is_err() {
                 continue;
             }
+
             let change = self.table_at(cx, location, &name, definition)?.change;
             if lacks_ids && change.is_some_and(|change| may_be_rename(&change)) {
                 let reason = "a column may have been renamed before it had an id";

@@ -119,6 +119,7 @@ impl Known {
                 Some(None) => {}
             }
         }
+
         let prior = predicted.as_ref().unwrap_or(prior);
         let found = earlier.unwrap_or_else(|| untraced(current.unwrap_or(prior).clone()));
         Settled { known: Self::of(found.adopt(prior, origin)), is_unproven: true }
@@ -188,6 +189,7 @@ pub(crate) fn described_columns(description: &TableDescription) -> Definition {
             columns.insert(position.min(columns.len()), column(&hidden.id, &hidden.name));
         }
     }
+
     let restricted =
         description.identity.hidden.iter().filter_map(|hidden| hidden.id.clone()).collect();
     Definition { id: description.identity.id.clone(), columns, restricted, ..Definition::default() }

@@ -87,6 +87,7 @@ impl Tracker {
         if is_relisted || cx.offset.is_moved {
             cx.state.header_mut().own.fingerprint.clone_from(&cx.settings.fingerprint);
         }
+
         let stored = cx.state.tables().keys().chain(cx.jobs.tables().keys());
         for name in stored.cloned().collect::<BTreeSet<_>>() {
             let prior = described_table(cx, &name);
@@ -104,6 +105,7 @@ impl Tracker {
                 self.store(cx, &name, Some(known));
             }
         }
+
         let newcomer = match cx.offset.state {
             None if !cx.offset.is_first => Newcomer::Imported,
             _ if is_relisted => Newcomer::First,
@@ -168,6 +170,7 @@ impl Tracker {
         if outlook.is_none() {
             outlook = self.catalog.outlook(name, &vantage.start).await?;
         }
+
         let departed = cx.state.header().own.departed.get(&name.to_string()).cloned();
         let prior = match departed {
             Some(departed) => {
@@ -194,6 +197,7 @@ impl Tracker {
             }
             Newcomer::Appeared => {}
         }
+
         cx.warnings.clear(code::PRIVILEGE, name);
         self.store(cx, name, Some(known));
         Ok(())
@@ -216,6 +220,7 @@ impl Tracker {
             // After a move backwards, the stored ids are those of the present columns.
             earlier = prior.refined(&[], current).and_then(|current| current.before(later));
         }
+
         let is_moved_back = earlier.is_some();
         let known = match earlier {
             Some(earlier) => Known::of(Definition { is_untraced: false, ..earlier }),
@@ -251,9 +256,11 @@ impl Tracker {
                 Ok(())
             };
         };
+
         if known.is_listed_as(&self.catalog.listed(name).await?) {
             return self.release_withheld(cx, name, &vantage.start).await;
         }
+
         let outlook = self.catalog.outlook(name, &vantage.start).await?;
         let stale = |cx: &Context, reason| Stale::changed(cx, name, &vantage.location, reason);
         let reason = match known.drift(outlook.as_ref(), &vantage.id_origin(cx, name)) {

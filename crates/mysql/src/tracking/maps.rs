@@ -130,11 +130,13 @@ impl Tracker {
         if let Some(cached) = cached.filter(|cached| cached.covers(head.id, &open.start.file)) {
             return Ok(Some(Arc::clone(&cached.mapped)));
         }
+
         let rechecked = cached.map(|_| Instant::now());
         let name = head.name().folded(self.catalog.endpoint.folds_case);
         if !cx.settings.filter.matches(&name) {
             return Ok(None);
         }
+
         let map = head.columns(self.catalog.endpoint.flavor);
         let map = map.map_err(|why| unreadable(&open.start, why))?;
         self.catalog.load_collations(&map).await?;
@@ -178,6 +180,7 @@ impl Tracker {
         if found.is_altered {
             self.respond(cx, name, Stale::changed(cx, name, &open.start, UNLOGGED))?;
         }
+
         match (found.rows, outlook) {
             _ if cx.state.tables().get(name) == Some(&Known::Sequence) => Ok(MappedRows::Ignored),
             (Some(definition), _) if definition.lacks_digits_for(map) => {
@@ -281,6 +284,7 @@ impl Tracker {
             );
             self.notice(cx, code::LAYOUT, format!("rows of {name}"), text);
         }
+
         self.leave_out(
             cx,
             open,
@@ -323,6 +327,7 @@ fn compare(
             found.is_altered = found.rows.is_some();
         }
     }
+
     let prior = found.replacement.as_ref().unwrap_or(known);
     if let (None, true, Some(own)) = (&found.rows, map.has_names(), prior.definition()) {
         found.is_altered = !own.is_untraced;

@@ -171,6 +171,7 @@ impl TableChange {
         let (Some(old), Some(definition)) = (old.traced(), new.known.traced()) else {
             return (!self.alteration.is_empty()).then(|| UNFOLLOWED.to_owned());
         };
+
         let reason = match consumers {
             _ if new.is_unproven => UNFOLLOWED,
             // Later tombstones would not match the keys with the old names.

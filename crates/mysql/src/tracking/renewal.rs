@@ -20,6 +20,7 @@ impl Tracker {
         if !is_contradicted(cx) {
             return Ok(());
         }
+
         for (name, known) in cx.state.tables().clone() {
             // Destinations trust the rows of a table with a new id only after a snapshot.
             let is_read = cx.jobs.job(&name).is_some_and(|job| job.is_first);

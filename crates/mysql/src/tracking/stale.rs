@@ -223,6 +223,7 @@ impl Tracker {
         if open.gaps.contains(name) {
             return Ok(());
         }
+
         open.gaps.push(name.clone());
         let mut code = stale.code;
         let mut what = stale.what.clone();
@@ -234,11 +235,13 @@ impl Tracker {
             self.notice(cx, code, name, text);
             (code, what) = (CHANGES_REPLACED, format!("{code}: {what}"));
         }
+
         self.respond(cx, name, stale)?;
         if is_withheld(cx, name) || cx.shared().is_per_table {
             note_merged(cx, name);
             return Ok(());
         }
+
         let table = Table::without_columns(cx, name)?;
         let op: Op<'_, NoRow> = Op::Gap { code, what: &what };
         open.emit(cx, &table, op, event, 0)
@@ -264,6 +267,7 @@ impl Tracker {
         let Some(stale) = stale.filter(|_| cx.output.history.knows(&name.to_string())) else {
             return Ok(());
         };
+
         // The marks of an empty snapshot void the rows. A table's own topic keeps its records.
         let has_marks = !cx.shared().is_per_table && !cx.shared().skipped.delete;
         if stale.handling == ChangeHandling::Fail
@@ -271,6 +275,7 @@ impl Tracker {
         {
             return self.respond(cx, name, stale);
         }
+
         let text = format!("{}: {}; consumers keep its rows", stale.code, stale.what);
         self.notice(cx, stale.code, name, text);
         Ok(())

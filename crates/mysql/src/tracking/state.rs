@@ -160,6 +160,7 @@ mod tests {
                 [0, 1].map(|at| (!record[at].is_null()).then(|| record[at].to_string().into()));
             records.add(&OwnRecord { offset: 0, key, value });
         }
+
         let values = ["database.hostname", "database.user", "topic.prefix"];
         let values = values.map(|key| (key.to_owned(), "shop".to_owned())).into();
         let config = MySqlSource::definition().parse(&values, &[]).unwrap();

@@ -59,6 +59,7 @@ impl Tracker {
         if cx.settings.stops_at_restore {
             check_restore(cx, event, &effects, &open.start).await?;
         }
+
         let mut plan = Plan::default();
         let mut writes = Vec::new();
         let mut has_values = false;
@@ -77,6 +78,7 @@ impl Tracker {
             self.follow_work_tables(cx, &name, &effect);
             plan.add(name, effect, cx.state.tables().keys());
         }
+
         let statement = &mut Statement { open, event, text: &text, has_values };
         // In a swap, each name is both taken and given, so all tables are looked up first.
         let predecessors: Vec<_> =
@@ -89,6 +91,7 @@ impl Tracker {
                 self.follow(cx, statement, change, predecessor).await?;
             }
         }
+
         for change in plan.0.iter().filter(|change| change.is_gone()) {
             self.follow_removal(cx, statement, change, plan.successor(&change.name))?;
         }
@@ -134,16 +137,19 @@ impl Tracker {
             let ddl = Ddl { logged: None, change: Some(&change) };
             statement.open.emit_ddl(cx, &table, &ddl, statement.event)?;
         }
+
         if settled.known == Known::Sequence {
             self.vacate(cx, name, None)?;
             self.store(cx, name, Some(Known::Sequence));
             return Ok(());
         }
+
         let is_continued = jobs.is_some() || change.source() == Some(name) && old.is_some();
         if let Some(jobs) = jobs {
             end_jobs(cx, name);
             cx.jobs.set(name, jobs);
         }
+
         let key = |known: &Known| known.traced().map(|definition| definition.key.clone());
         // A snapshot's progress is a key, and its marks have the table's name.
         let is_reordered = source
@@ -156,6 +162,7 @@ impl Tracker {
         {
             cx.jobs.change_job(name, restart);
         }
+
         self.disturb(name);
         self.store(cx, name, Some(settled.known.clone()));
         self.release_withheld(cx, name, &Start::File(statement.open.end.clone(), None)).await?;
@@ -171,6 +178,7 @@ impl Tracker {
         {
             return Ok(());
         }
+
         let reason = match source {
             Some(source) => change.stale_reason(&source, &settled, consumers(cx)),
             None if old.is_some() || is_delivered => Some(change.replacement_reason().to_owned()),
@@ -196,6 +204,7 @@ impl Tracker {
         if change.outcome == DdlOutcome::Sequence || source == Some(&Known::Sequence) {
             return Ok(Settled { known: Known::Sequence, is_unproven: false });
         }
+
         let name = &change.name;
         let origin = open.id_origin(&change.name);
         let outlook = self.catalog.outlook(name, &Start::File(open.end.clone(), None)).await?;
@@ -212,6 +221,7 @@ impl Tracker {
         if is_created && outlook.is_none() && !cx.output.history.knows(&name.to_string()) {
             self.short_lived.insert(name.clone());
         }
+
         let prior = match source.and_then(Known::definition) {
             Some(prior) => prior.clone(),
             None if change.source() == Some(name) => described_table(cx, name),
@@ -240,9 +250,11 @@ impl Tracker {
             }
             return Ok(change.predict(None, origin));
         };
+
         if let Some(stored) = cx.state.tables().get(template).and_then(Known::traced) {
             return Ok(Some(stored.copied(origin)));
         }
+
         Ok(match self.catalog.outlook(template, &Start::File(at.clone(), None)).await? {
             Some(Outlook { current: DictionaryLookup::Table(current), later, .. }) => {
                 current.before(&later).map(|table| {
@@ -283,6 +295,7 @@ impl Tracker {
         {
             return Ok(None);
         }
+
         // A hidden key column is reported at the first row.
         let definition =
             known.traced().filter(|_| shape.is_some_and(|shape| shape.check().is_ok()));
@@ -294,6 +307,7 @@ impl Tracker {
             open.emit_schema_change(cx, &table, text, event);
             return open.emit(cx, &table, Op::<NoRow>::Truncate, event, 0).map(|()| None);
         }
+
         // A table's own topic needs no description before its first row.
         let described = match definition.filter(|_| !is_new || !cx.shared().is_per_table) {
             Some(definition) => self.describe_in(cx, open, name, definition)?,
@@ -328,6 +342,7 @@ impl Tracker {
         if is_followed || old == Known::Sequence {
             return self.vacate(cx, name, None);
         }
+
         self.store(cx, name, None);
         let dropped = old.definition().filter(|_| change.outcome == DdlOutcome::Dropped);
         let change =
@@ -420,12 +435,14 @@ async fn deliver_defaults(
     if values.is_empty() {
         return Ok(true);
     }
+
     let Some(ddl) = cx.output.records.last_mut() else { return Ok(false) };
     ddl.headers.push((defaults::HEADER, header));
     // A reader that starts inside a running snapshot would meet the gap record.
     if cx.jobs.job(&table.name).is_some() || !cx.store.readers_apply_defaults().await {
         return Ok(false);
     }
+
     let columns: Vec<&str> = values.iter().map(|(name, _)| *name).collect();
     let what = &defaults::gap_text(&table.name.to_string(), &columns);
     let gap: Op<'_, NoRow> = Op::Gap { code: defaults::CODE, what };
@@ -459,6 +476,7 @@ fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecess
         // CREATE OR REPLACE drops the earlier table.
         return Predecessor { ends_occupant: !cx.shared().is_per_table, ..Predecessor::default() };
     };
+
     // An online rebuild retires the table under a name whose later drop is not captured.
     let ends_occupant = follows_ids
         && plan
@@ -468,6 +486,7 @@ fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecess
         let departed = cx.state.header().own.departed.get(&source.to_string());
         return Predecessor { known: departed.cloned().map(Known::of), jobs: None, ends_occupant };
     };
+
     let is_followed = follows_ids && change.is_renamed() && filter.matches(&change.name);
     Predecessor {
         known: Some(known),

@@ -53,6 +53,7 @@ impl Tracker {
             );
             self.notice(cx, code, "", text);
         }
+
         let mut tables = names.iter().filter_map(|name| cx.state.tables().get(name)?.definition());
         let is_versioned = tables.any(Definition::is_versioned_by_transaction);
         let (reason, prevention) = match is_versioned {
@@ -84,6 +85,7 @@ impl Tracker {
         if !direct.is_empty() {
             return direct;
         }
+
         // A function, or a view that the lists match, may write any table of its database.
         let may_be_view = |name: &TableName| {
             cx.settings.filter.matches(name)

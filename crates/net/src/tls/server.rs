@@ -129,6 +129,7 @@ impl ServerTls {
             state.changing = Some(now);
             return Ok(false);
         }
+
         state.seen = now;
         state.changing = None;
         match self.files.read() {

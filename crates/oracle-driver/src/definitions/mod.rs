@@ -82,6 +82,7 @@ pub(crate) fn findings(settings: &Settings, tables: Option<&[Table]>) -> Vec<Fin
         let finding = Finding::new(Severity::Note, ADVICE, what, reason, "run the check again");
         return Vec::from_iter((!filter.is_empty()).then(|| finding.about("column.exclude.list")));
     };
+
     let columns =
         || tables.iter().flat_map(|table| table.columns.iter().map(move |it| (table, it)));
     // A pattern may leave out the container.

@@ -202,6 +202,7 @@ impl Reader<'_> {
         if self.result.unread.len() == unread {
             self.note_invisible(&rows.iter().map(|row| &row.name).collect());
         }
+
         rows.retain(|Row { cells: [.., default], .. }| !default.is_empty());
         for Row { name, cells: [column, is_identity, default] } in rows {
             let columns = self.tables.get_mut(&name).into_iter().flat_map(|it| &mut it.columns);
@@ -257,6 +258,7 @@ impl Reader<'_> {
             let Row { name, cells: [index, position, expression] } = row;
             computed.insert((name, index, position), expression);
         }
+
         let rows = self.rows(
             of_table("ALL_INDEXES"),
             ["INDEX_NAME", "INDEX_TYPE", "UNIQUENESS"],
@@ -265,6 +267,7 @@ impl Reader<'_> {
         if self.lacks_constraints(unread) {
             return Ok(());
         }
+
         for Row { name: table, cells: [name, kind, uniqueness] } in rows {
             let mut index = Index::default();
             let mut parts = Vec::new();
@@ -279,6 +282,7 @@ impl Reader<'_> {
                 has_descending |= is_descending;
                 parts.push(if is_descending { format!("{part} DESC") } else { part });
             }
+
             index.is_unique = uniqueness == "UNIQUE";
             index.definition = format!("{uniqueness} {kind} ({})", parts.join(", "));
             if parts.is_empty() || index.columns.len() < parts.len() || kind.ends_with("DOMAIN") {
@@ -288,6 +292,7 @@ impl Reader<'_> {
             if has_descending {
                 self.list(&table, "descending order of index", &name, index.definition.clone());
             }
+
             if let Some(table) = self.tables.get_mut(&table)
                 && index.columns != table.key
             {
@@ -327,6 +332,7 @@ impl Reader<'_> {
         if self.lacks_constraints(unread) {
             return Ok(());
         }
+
         for Row { name: table, cells } in rows {
             let [name, kind, status, deferrable, deferred, owner, referenced, rule, condition] =
                 cells;

@@ -45,6 +45,7 @@ pub(crate) fn hazards(
         findings
             .push(not_forced(&unlogged, if is_rds { Platform::Rds } else { Platform::OnPremises }));
     }
+
     let deferrable = "CDB_CONSTRAINTS WHERE CONSTRAINT_TYPE = 'P' AND DEFERRABLE = 'DEFERRABLE'";
     findings.extend(deferrable_keys(&matching(link, deferrable)?));
     Ok(findings)

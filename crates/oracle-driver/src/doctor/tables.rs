@@ -85,6 +85,7 @@ pub(super) fn read(
         };
         inquiry.ask(|link| link.list(query, row))?;
     }
+
     // A table without columns was dropped between the queries.
     Some(
         tables
@@ -127,6 +128,7 @@ impl Table {
         if row.is("YES")? && highwater_oracle::schema::is_system_column(&name) {
             return Ok(());
         }
+
         self.layout.columns.push(ColumnLayout {
             name,
             type_name,

@@ -138,6 +138,7 @@ impl TableReaders {
             self.range_blocks = sorted.min(needed).div_ceil(self.max_readers);
             (self.table, self.round_rows) = (Some(scan.read.table.clone()), FIRST_ROUND_ROWS);
         }
+
         loop {
             let ends = match scan.order {
                 [] => self.row_id_ends(scan, &frontier)?,

@@ -294,6 +294,7 @@ impl Delivery {
         if self.output.debezium.options.skips_unchanged && op.changes_nothing(&shape.schema) {
             return Ok(());
         }
+
         let events = 1 + u64::from(matches!(op, Op::Update { key_changed: true, .. }));
         let name = emission.metadata.as_ref().map(|_| self.output.debezium_names(&change.table));
         let order =
@@ -339,6 +340,7 @@ impl Delivery {
             let context = std::mem::replace(&mut record.headers, own);
             record.headers.extend(context);
         }
+
         let added = (added.len() as u64, added.iter().map(size).sum());
         if let Some((metadata, [name, _])) = emission.metadata.as_mut().zip(name) {
             let begin = (metadata.add(&name, events).0 == 1).then(|| metadata.begin());
@@ -387,6 +389,7 @@ impl Delivery {
         if error.code != Code::Decode || self.output.on_decode_error == OnDecodeError::Fail {
             return Err(error);
         }
+
         let position = emission.position(emission.index + 1);
         let has_excluded = self.output.has_transforms() || has_excluded(layouts, change);
         let letter = DeadLetter::change(&emission.committed, change, &error, has_excluded);
@@ -398,6 +401,7 @@ impl Delivery {
             record.boundary = false;
             out.push(record);
         }
+
         emission.incomplete = Some(Arc::clone(&change.table));
         self.end(emission, (2, 0), now_ms, out);
         Ok(())

@@ -58,6 +58,7 @@ pub(crate) fn unknown_column(shape: &Shape, column: &str) -> OracleError {
             "a row of {table} refers to column {column:?}, which does not exist in schema version {version}"
         ));
     }
+
     OracleError::new(
         Code::DictionaryUnavailable,
         format!(

@@ -74,6 +74,7 @@ pub(super) fn operation<'a>(
         let absent = images.after.iter_mut().filter(|slot| **slot == Slot::Absent);
         absent.for_each(|slot| *slot = Slot::Unchanged);
     }
+
     // Consumers would read a missing key as NULL, and apply the change to no row or to a new one.
     let image = |slots| RowImage { shape, statement, slots, output, needs_key: true };
     let before = image(&images.before);

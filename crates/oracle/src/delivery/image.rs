@@ -222,6 +222,7 @@ impl Images {
             image.clear();
             image.resize(shape.forms.len(), Slot::Absent);
         }
+
         find(shape, row.before, &mut self.before, Slot::Before)?;
         find(shape, row.after, &mut self.after, Slot::After)?;
         let is_set = |(at, _)| self.after.get(at).is_some_and(|slot| *slot != Slot::Absent);
@@ -236,6 +237,7 @@ impl Images {
                 *cell = Slot::Large(at);
             }
         }
+
         match row.verb {
             Verb::Insert => self.complete(shape, false),
             Verb::Update => {

@@ -72,6 +72,7 @@ impl Shape {
             if let Some(Mask::Hash(_)) = column.mask {
                 column.mask = hash_of(&debezium.columns, version, layout).map(|_| Mask::Applied);
             }
+
             // The value of a masked column is withheld like that of an excluded one.
             column.is_excluded |= is_excluded(&layout.name) && !is_masked(&column);
             let names = [table.without_pdb(), table.to_string()];
@@ -83,6 +84,7 @@ impl Shape {
         if debezium.modes.is_none() {
             rewrites.clear();
         }
+
         let names = columns.iter().map(|column| column.name.as_str());
         let chosen = debezium.options.columns.key(&table.without_pdb(), names).unwrap_or_default();
         let chosen: Vec<_> = chosen.iter().map(|at| columns[*at].name.clone()).collect();
@@ -98,6 +100,7 @@ impl Shape {
                 .iter()
                 .for_each(|at| columns[*at].is_optional = version.columns[*at].is_nullable);
         }
+
         let masked = (0..columns.len()).filter(|at| is_masked(&columns[*at]));
         let masked = masked
             .map(|at| (at, hash_of(&debezium.columns, version, &version.columns[at])))

@@ -77,10 +77,12 @@ impl SourceFields for Source<'_> {
         if self.is_debezium {
             out.text("lcr_position", None);
         }
+
         match self.address.map(|address| (address, short_rs_id(address))) {
             Some((_, Some(text))) => out.text("rs_id", str::from_utf8(&text).ok()),
             address => out.text("rs_id", address.map(|(it, _)| it.rs_id()).as_deref()),
         }
+
         out.integer("ssn", self.address.map(|address| address.ssn));
         out.integer("redo_thread", transaction.map(|it| it.commit.thread.0.into()));
         out.text("user_name", transaction.and_then(|it| it.user));
@@ -88,6 +90,7 @@ impl SourceFields for Source<'_> {
             out.text("row_id", self.row_id);
             return out.text("pdb", self.pdb);
         }
+
         out.text("redo_sql", None);
         out.text("row_id", self.row_id);
         out.integer(

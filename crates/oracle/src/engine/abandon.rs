@@ -39,6 +39,7 @@ impl<O: RecordOutput> Engine<O> {
         if !has_waiting && !self.orphans.is_due(self.buffer.entries(), now) {
             return Ok(());
         }
+
         let open = self.ask(|session| session.open_transactions())?;
         let transactions = open.into_iter().map(|open| open.key).collect();
         // Read after the list, so that any transaction missing from the list ended at or below this
@@ -52,6 +53,7 @@ impl<O: RecordOutput> Engine<O> {
                 self.close_large_objects(key)?;
             }
         }
+
         let suspects = self.orphans.check(database, mined, self.buffer.entries(), Instant::now());
         for suspect in suspects {
             self.release_orphan(&suspect)?;

@@ -52,6 +52,7 @@ impl<O: RecordOutput> Engine<O> {
         if let Some(entry) = self.buffer.get(key) {
             self.journal.committed(entry, at);
         }
+
         // Streams find the end of a transaction on a trail by its count, so skipped deletes get no index.
         let output = &self.settings.output;
         let omits_deletes = output.debezium.skips_deletes() && !output.topics.are_per_table();
@@ -70,6 +71,7 @@ impl<O: RecordOutput> Engine<O> {
                 omitted = entry.surviving()?.filter(|change| !is_numbered(change)).count() as u64;
             }
         }
+
         let KeyPlan { order, unproven } = plan;
         let interrupted = self.interrupted(&commit)?;
         let Some(mut committed) = self.buffer.commit(key, at, time_us)? else { return Ok(()) };
@@ -77,6 +79,7 @@ impl<O: RecordOutput> Engine<O> {
             committed.count -= omitted;
             committed.changes = Box::new(committed.changes.filter(is_numbered));
         }
+
         let is_reordered = order.is_some();
         let halves = order.as_ref().map(KeyOrder::halves).unwrap_or_default();
         let reinserted = order
@@ -90,6 +93,7 @@ impl<O: RecordOutput> Engine<O> {
                 format!("the redo does not tell which rows kept their keys in transaction {key}");
             unproven.iter().for_each(|table| self.outdate(table, &cause));
         }
+
         let first = (!is_journaled).then_some(committed.first);
         let Some((skip, positions)) = self.passed(commit, first, committed.count)? else {
             return Ok(());
@@ -163,6 +167,7 @@ impl<O: RecordOutput> Engine<O> {
                         format!("values that the redo lacks cannot be read as of SCN {commit}");
                     self.outdate(&change.table, &cause);
                 }
+
                 let signal = self.signal_in(change);
                 if is_lacking || signal.is_some() {
                     // The position that covers the row must also hold the mark and the signal's effect.
@@ -172,6 +177,7 @@ impl<O: RecordOutput> Engine<O> {
                     emission.reposition(at(positions.rebased(&self.progress.position().base)));
                 }
             }
+
             let first = self.records.len();
             let delivered = self.deliver_change(&mut emission, &positions, now_ms)?;
             if let Some(table) = emission.incomplete.take() {
@@ -185,6 +191,7 @@ impl<O: RecordOutput> Engine<O> {
                 }
                 emission.reposition(marked);
             }
+
             if delivered == Delivered::Whole {
                 self.end_delivery();
                 return Ok(());

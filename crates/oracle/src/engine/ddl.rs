@@ -71,6 +71,7 @@ impl<O: RecordOutput> Engine<O> {
             self.sight(&layout, position);
             return Ok(());
         }
+
         let was_waiting = self.end_wait(table);
         let mut last_ddl = self.last_ddl(&layout)?;
         let mut resume = self.miner.cursor().clone();
@@ -78,6 +79,7 @@ impl<O: RecordOutput> Engine<O> {
             // Without marks, the dictionary's layout is adopted instead of reported as a missed DDL.
             resume.marks = Marks::None;
         }
+
         // A statement that only seems to be missed would withhold columns, and even a new key.
         if let LastDdl::At(mapped) = last_ddl
             && mapped <= resume.scn
@@ -88,6 +90,7 @@ impl<O: RecordOutput> Engine<O> {
         {
             last_ddl = LastDdl::At(self.scn_after_ddl(layout.last_ddl_us, mapped)?);
         }
+
         match self.begin_layout(layout.clone(), last_ddl, &resume, position) {
             // The table is read again, so consumers need none of the statements that were missed.
             Err(Stopped::Failed(error))
@@ -101,14 +104,17 @@ impl<O: RecordOutput> Engine<O> {
             }
             begun => begun?,
         }
+
         if was_waiting {
             self.reread(table);
         }
+
         let LastDdl::At(due) = last_ddl else { return Ok(()) };
         // A table that is read again needs no proof that the rows of dropped objects were not its own.
         if !(self.migrations.rereads && self.is_stale(table)) {
             self.miner.expect_ddl(table, due);
         }
+
         let is_outdated =
             self.layouts.current(table).is_some_and(|it| it.columns != layout.columns);
         if rule!("layout.skipped_ddl", is_outdated => false) {
@@ -128,11 +134,13 @@ impl<O: RecordOutput> Engine<O> {
         if self.waits_for_key(&table, |it| drop(it.begin(layout.clone(), last_ddl, resume))) {
             return Ok(());
         }
+
         let before = self.layouts.current(&table).cloned();
         let new = self.layouts.begin(layout, last_ddl, resume)?;
         if let Some((before, new)) = before.as_ref().zip(new.as_ref()) {
             self.report_vanished(before, new);
         }
+
         let is_unproven = new.as_ref().is_some_and(|new| new.identity.is_unproven);
         let differs = |(old, new): (Arc<LayoutVersion>, Arc<LayoutVersion>)| {
             old.columns != new.columns || old.key.columns != new.key.columns
@@ -142,6 +150,7 @@ impl<O: RecordOutput> Engine<O> {
         } else if is_unproven && !self.is_joining(&table) {
             self.warn_until_restart(unproven(&table));
         }
+
         // A stored description may lack ids, or a column whose exclusion was removed.
         let current = self.layouts.current(&table).cloned();
         if let Some(current) = rule!("layout.described", current => None) {
@@ -162,6 +171,7 @@ impl<O: RecordOutput> Engine<O> {
             self.layouts.note_described(version);
             self.store_renames();
         }
+
         let revealed = self.delivery.take_revealed().into_iter().map(|column| {
             format!(
                 "column {column} is no longer excluded; consumers lack its values in existing rows \
@@ -235,16 +245,19 @@ impl<O: RecordOutput> Engine<O> {
         if let DdlClass::Index { .. } = class {
             return self.index_ddl(row, &class, sql);
         }
+
         let Some(table) = named(row) else { return Ok(()) };
         if class == DdlClass::Partition && !self.was_acknowledged(row)? {
             self.mark_exchanged(&table, sql);
         }
+
         self.follow_hidden(row, &table, &class, sql)?;
         let is_of_name =
             matches!(class, DdlClass::Create | DdlClass::Drop | DdlClass::Rename { .. });
         if is_of_name && !self.was_acknowledged(row)? {
             self.follow_name(row, &table, &class)?;
         }
+
         match &class {
             DdlClass::Rename { to } if !self.settings.tables.captures(&table) => {
                 self.layouts.note_rename(&table, &to.beside(&table));
@@ -298,6 +311,7 @@ impl<O: RecordOutput> Engine<O> {
         if was_read || self.migrations.rereads || self.was_acknowledged(rename)? {
             return Ok(());
         }
+
         let scn = rename.at.scn;
         Err(OracleError::new(
             Code::DictionaryUnavailable,
@@ -341,6 +355,7 @@ impl<O: RecordOutput> Engine<O> {
             self.pass_over_ddl(row, table, layout.as_ref());
             return Ok(());
         }
+
         let has_layout = layout.is_some();
         let before = self.layouts.current(table).cloned();
         let may_derive = self.may_derive(row, table)?;
@@ -358,21 +373,25 @@ impl<O: RecordOutput> Engine<O> {
                 return Ok(());
             }
         }
+
         let present = layout.as_ref().filter(|_| may_derive);
         let interim = present.and_then(|present| self.layouts.interim(class, sql, present));
         if interim.is_some() {
             self.outdate(table, "its columns changed again before this statement was mined");
         }
+
         let layout = interim.or(layout);
         if self.migrations.rereads && *class == DdlClass::Create && row.object.number != 0 {
             // The objects are looked up only after this statement.
             self.layouts.note_object(table, row.object.number);
         }
+
         let ddl = Ddl { at: row.at, time_us: row.time_us, table, class, sql };
         if has_layout && self.waits_for_key(table, |it| drop(it.apply(&ddl, layout.clone()))) {
             self.pass_over_ddl(row, table, layout.as_ref());
             return Ok(());
         }
+
         let effect = self.layouts.apply(&ddl, layout)?;
         if has_layout && self.end_wait(table) {
             self.reread(table);
@@ -386,6 +405,7 @@ impl<O: RecordOutput> Engine<O> {
         if !self.was_acknowledged(row)? {
             self.follow_staleness(&ddl, before.as_deref(), &effect);
         }
+
         if let Effect::Next { version, .. } = &effect {
             let position = self.safe();
             self.describe(version, &position);
@@ -394,6 +414,7 @@ impl<O: RecordOutput> Engine<O> {
                 self.report_vanished(before, version);
             }
         }
+
         let announcement = self.announcement(row, &ddl, before.as_deref(), &effect)?;
         self.say_ddl(row, table, &announcement.sql, &effect);
         let version = self.layouts.current(table).or(before.as_ref()).map(|version| version.number);
@@ -401,6 +422,7 @@ impl<O: RecordOutput> Engine<O> {
         {
             self.publish_ddl(row, table, version, &effect, &announcement)?;
         }
+
         if let Effect::Forgotten { renamed_to } = effect {
             let is_dropped =
                 *class == DdlClass::Drop || renamed_to.as_ref().is_some_and(TableName::is_recycled);
@@ -458,6 +480,7 @@ impl<O: RecordOutput> Engine<O> {
                 self.report_rename(before, to);
             }
         }
+
         let describe = |version: &LayoutVersion| self.delivery.description(version, &self.layouts);
         let old = before.filter(|_| *ddl.class != DdlClass::Create).and_then(describe);
         let mut new = after.as_deref().and_then(describe);
@@ -465,6 +488,7 @@ impl<O: RecordOutput> Engine<O> {
             new.clone_from(&old);
             new.iter_mut().for_each(|last| last.identity.is_dropped = true);
         }
+
         let change = new.and_then(|new| SchemaChange::between(old.as_ref(), &new));
         let mut versions = before.into_iter().chain(after.as_deref());
         let is_inferred =

@@ -46,6 +46,7 @@ impl<O: RecordOutput> Engine<O> {
         if change.verb != Verb::Insert || !self.is_signal_table(&change.table) {
             return None;
         }
+
         let version = self.layouts.numbered(&change.table, change.table_version).ok()?;
         let row = read_row(&change.sql, self.settings.output.quoting).ok()?;
         let text = |index: usize| {
@@ -80,6 +81,7 @@ impl<O: RecordOutput> Engine<O> {
             // The target snapshot may have been requested just before.
             self.begin_pending();
         }
+
         match action {
             Action::Snapshot { names, tables, conditions } => {
                 return self.queue(id, (&names, &tables), &conditions);
@@ -164,9 +166,11 @@ impl<O: RecordOutput> Engine<O> {
             let condition = conditions.iter().find(|(tables, _)| self.is_named(table, tables));
             groups.entry(condition.map(|(_, it)| it.clone())).or_default().push(table.to_string());
         }
+
         if groups.is_empty() {
             return Err(format!("no captured table matches {}", names.join(", ")));
         }
+
         let mut queued = self.snapshots.progress.queued.clone();
         let mut added = Vec::new();
         for (condition, tables) in groups {
@@ -176,9 +180,11 @@ impl<O: RecordOutput> Engine<O> {
                 enqueue(&mut queued, new, self.has_notifications());
             }
         }
+
         if queued.len() > MAX_QUEUED {
             return Err(format!("at most {MAX_QUEUED} snapshots can wait"));
         }
+
         let tables = self.collections(|name| added.iter().any(|it| it == name));
         let before = self.snapshots.progress.queued.clone();
         let mut replaced = Vec::from_iter(before.iter().map(|it| it.id.as_str()));
@@ -204,6 +210,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.snapshots.progress.request().is_some() {
             self.give_up_tables(|name| stopped.iter().any(|it| it == name));
         }
+
         let waiting = self.snapshots.progress.queued.clone();
         self.change_snapshot(|snapshots| {
             dequeue(&mut snapshots.progress.queued, &stopped);

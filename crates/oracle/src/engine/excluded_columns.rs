@@ -48,6 +48,7 @@ impl ColumnRedactor {
         if self.filter.is_empty() || change.sql.trim().is_empty() {
             return Ok(());
         }
+
         let captured = match self.captured.entry((Arc::clone(&change.table), change.table_version))
         {
             Entry::Occupied(known) => known.into_mut(),

@@ -49,6 +49,7 @@ pub(super) fn restore(
     for (key, start) in plan.starts() {
         buffer.start(*key, start.clone());
     }
+
     let is_captured = |frame: &Frame| match frame {
         Frame::Change(change) => settings.tables.captures(&change.table),
         Frame::Undo(undo) => settings.tables.captures(&undo.table),
@@ -67,6 +68,7 @@ pub(super) fn restore(
             truncated.push(*key);
         }
     }
+
     let uncaptured: Vec<_> = plan.transactions().filter(|key| buffer.get(*key).is_none()).collect();
     let mut journal = plan.into_journal(settings.journal.clone(), generation)?;
     let mut missing = stored.base.journaled.clone();

@@ -36,6 +36,7 @@ impl<O: RecordOutput> Engine<O> {
         if !has_room || self.missing(key).is_some() {
             return Ok(());
         }
+
         let position = self.safe();
         let Some(entry) = self.buffer.get(key) else { return Ok(()) };
         let mut chunks = self.journal.flush(entry, now)?;
@@ -53,6 +54,7 @@ impl<O: RecordOutput> Engine<O> {
             // Flush after each chunk, so that only one is in memory.
             put(&mut self.outlet, &mut self.records, &mut self.put)?;
         }
+
         self.progress.add_chunks(key, chunks.into_firsts());
         self.progress.journaled().insert(key, entry.first());
         self.buffer.journaled(key);
@@ -76,6 +78,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.progress.skip(commit, u64::MAX)? == Skip::Whole {
             return Ok(());
         }
+
         Err(OracleError::new(
             Code::JournalCorruption,
             format!(
@@ -108,6 +111,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.journal.ended().next().is_none() {
             return Ok(());
         }
+
         let position = self.safe();
         let stored = &self.stored;
         let tombstones = self.journal.tombstones(|key, end| match end {

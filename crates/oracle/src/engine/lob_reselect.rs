@@ -80,10 +80,12 @@ impl<O: RecordOutput> Engine<O> {
         let Some((before, after)) = images(change, self.settings.output.quoting) else {
             return Ok(true);
         };
+
         columns.retain(|column| is_lacking(column, change, &after));
         if columns.is_empty() {
             return Ok(true);
         }
+
         let key = key(version, &before, &after);
         let rows = key.as_deref().map(TableRows::Keyed).or_else(|| at_row_id(change));
         let row = match self.query_row(change, &columns, rows, commit)? {
@@ -119,6 +121,7 @@ impl<O: RecordOutput> Engine<O> {
         if columns.is_empty() {
             return Ok(true);
         }
+
         // The key may belong to another row by the time of the commit.
         let key = key(version, &insert.before, &insert.after);
         let rows = at_row_id(change).or_else(|| key.as_deref().map(TableRows::Keyed));

@@ -43,6 +43,7 @@ impl<O: RecordOutput> Engine<O> {
             self.close_large_objects(key)?;
             return self.hold(key, change);
         };
+
         // A shorter string column is stored in its row, so an update of it is a statement of its own.
         let is_large =
             |column: &ColumnLayout| column.column_type().is_lob() || column.is_extended();
@@ -79,6 +80,7 @@ impl<O: RecordOutput> Engine<O> {
         if is_undo && !matches!(edit, LobEdit::Locator | LobEdit::NotUnderstood(_)) {
             edit = LobEdit::Undo;
         }
+
         let head = written.map(|WrittenColumn { column, row }| {
             let target = self.target(version, &column).unwrap_or_else(|| {
                 // A DDL that was not read yet may have added or dropped the column.

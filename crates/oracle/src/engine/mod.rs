@@ -227,6 +227,7 @@ impl<O: RecordOutput> Engine<O> {
             self.lost = None;
             self.backoff.reset();
         }
+
         let turn = match read {
             Ok(Step::Rows(step)) => {
                 self.apply(*step)?;
@@ -306,6 +307,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.settings.snapshot.mode == SnapshotMode::Only {
             return Ok(Step::Idle);
         }
+
         self.lagging.clear();
         self.migrations.undecodable.clear();
         self.miner.limit(self.snapshots.barrier().unwrap_or(Scn::MAX));
@@ -366,6 +368,7 @@ impl<O: RecordOutput> Engine<O> {
         if !matches!(error.class, ErrorClass::Transient | ErrorClass::StepRetry) {
             return Err(crate::mining::ora::stop(error).into());
         }
+
         let lost = *self.lost.get_or_insert_with(Instant::now);
         let pause = self.backoff.next(lost.elapsed(), jitter(lost), error)?;
         tracing::warn!(ora = error.ora, ?pause, "the database is unreachable; reconnecting");

@@ -49,6 +49,7 @@ impl<O: RecordOutput> Engine<O> {
         if !self.has_notifications() {
             return;
         }
+
         let [name, _] = self.settings.output.debezium_names(table);
         let progress = &self.snapshots.progress;
         let named = progress.named_tables();
@@ -61,6 +62,7 @@ impl<O: RecordOutput> Engine<O> {
                 vec![all.clone(), ("current_collection_in_progress", name.clone())],
             );
         }
+
         let total = before.unwrap_or(0) + rows;
         let status = match status {
             None => {

@@ -48,6 +48,7 @@ impl<O: RecordOutput> Engine<O> {
             let gap = (&table, OFFSET_SKIPPED, what.as_str());
             drop(self.delivery.gap(gap, index, &self.layouts, &position, out));
         }
+
         self.progress.base().skipped_from = None;
         self.say(&OpsEvent::new(
             OpsKind::Gap,

@@ -30,6 +30,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.hold_undecodable(&row)? {
             return Ok(());
         }
+
         match row.operation {
             Operation::Start => self.start(&row),
             Operation::Insert => return self.change(row, Verb::Insert),
@@ -88,6 +89,7 @@ impl<O: RecordOutput> Engine<O> {
         if rule!("undo.row", row.is_undo => false) {
             return self.undo(row, verb, table);
         }
+
         let key = row.transaction;
         let is_empty_update = verb == Verb::Update && row.status == 0 && row.lacks_statement();
         let may_be_empty = is_empty_update || (verb == Verb::Update && row.is_temporary());
@@ -99,6 +101,7 @@ impl<O: RecordOutput> Engine<O> {
                 return self.hold_undecodable(&row).map(drop);
             }
         }
+
         let change = self.changed(row, verb, table, Image::Statement)?;
         if may_be_empty && self.absorb(key, &change)? {
             return Ok(());

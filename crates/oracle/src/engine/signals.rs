@@ -68,6 +68,7 @@ impl<O: RecordOutput> Engine<O> {
             self.progress.set_signal_offset(Some(offset));
             return Ok(());
         };
+
         let is_queued = matches!(request, Ok(Request::Snapshot { .. }))
             .then(|| self.snapshots.progress.is_running());
         let outcome = match (value.and_then(repair::of_signal), request) {
@@ -91,6 +92,7 @@ impl<O: RecordOutput> Engine<O> {
             // The snapshot may have been requested in the same batch of signals.
             self.begin_pending();
         }
+
         let was_held = request == Request::Resume && self.release_held();
         let done = match request {
             Request::Snapshot { tables, predicate } => return self.ask_for(id, &tables, predicate),
@@ -138,6 +140,7 @@ impl<O: RecordOutput> Engine<O> {
         if let Some((table, cause)) = waiting {
             return Ok(Err(Refusal::Rejected(format!("{table} cannot be read now: {cause}"))));
         }
+
         let names: Vec<String> = tables.iter().map(TableName::to_string).collect();
         let is_running = self.snapshots.progress.is_running();
         let when = if is_running { "is queued after the snapshot that runs" } else { "begins" };
@@ -150,6 +153,7 @@ impl<O: RecordOutput> Engine<O> {
         if is_running {
             return Ok(Err(Refusal::Rejected("another snapshot is running".to_owned())));
         }
+
         for table in &tables {
             if let Some(fault) = self.ask(|session| predicate_fault(session, table, &predicate))? {
                 return Ok(Err(Refusal::Invalid(format!(
@@ -184,6 +188,7 @@ impl<O: RecordOutput> Engine<O> {
         if progress.last_baseline.as_ref() == Some(&request) {
             return Ok("This baseline was already read.".to_owned());
         }
+
         let tables: Vec<String> = names.iter().map(|name| name_parts(name).join(".")).collect();
         let done = format!("A baseline of {} begins.", tables.join(", "));
         self.change_snapshot(|snapshots| snapshots.progress.begin_baseline(request, tables));

@@ -50,10 +50,12 @@ impl<O: RecordOutput> Engine<O> {
         if is_repeat && !has_key && rules.skips_deletes {
             self.warnings.raise_repeated_rows(table.table);
         }
+
         let read = TableRead { is_partial: false, is_repeat, has_key };
         if output.has_tombstones && rules.keeps_vanished_rows(read) {
             self.warnings.raise_vanished_rows(table.table);
         }
+
         match (edge, rules.after_last_row(read)) {
             (SnapshotEdge::Begin, _) => rules.before_first_row(read),
             // Consumers of a connector without tombstones need not expect a null value.

@@ -47,6 +47,7 @@ impl<O: RecordOutput> Engine<O> {
                 _ => self.snapshots.discard(),
             }
         }
+
         let progress = &self.snapshots.progress;
         if progress.is_running() && self.next_table(progress).is_none() {
             self.notify_progress("COMPLETED", Vec::new());
@@ -74,6 +75,7 @@ impl<O: RecordOutput> Engine<O> {
         } else if has_marks {
             self.note_baseline(&chunk);
         }
+
         let reason = self.read_reason(&chunk);
         let mut after = self.snapshots.progress.clone();
         chunk.advance(&mut after);
@@ -113,10 +115,12 @@ impl<O: RecordOutput> Engine<O> {
                 }
             }
         }
+
         // The snapshot report, which these events feed, describes the rows of all consumers.
         if is_baseline {
             return Ok(());
         }
+
         self.say(&OpsEvent::new(OpsKind::SnapshotChunkDone, details));
         self.notify_chunk(&layout.table, rows, chunk.is_last.then_some("SUCCEEDED"));
         Ok(())
@@ -163,6 +167,7 @@ impl<O: RecordOutput> Engine<O> {
             let position = last_row.unwrap_or_else(|| self.safe());
             self.write_tombstones(table, &position)?;
         }
+
         self.change_snapshot(|snapshots| snapshots.progress = progress);
         let position = self.safe();
         let layouts = &self.layouts;

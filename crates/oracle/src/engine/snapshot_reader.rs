@@ -87,6 +87,7 @@ impl<O: RecordOutput> Engine<O> {
             self.skip_missing_table(table);
             return Ok(true);
         };
+
         if rule!("snapshot.layout", layout.columns != version.columns => false) {
             return match self.awaits_ddl(table, until) {
                 true => Ok(false),
@@ -97,11 +98,13 @@ impl<O: RecordOutput> Engine<O> {
                 false => Err(unexplained(table).into()),
             };
         }
+
         let columns = self.read_columns(version);
         if let Some(unread) = columns.iter().find(|column| Form::of(column) == Form::Unread) {
             self.unreadable(table, unread)?;
             return Ok(true);
         }
+
         match self.fetch(version, (&layout, columns), ahead, until) {
             Ok(chunk) => {
                 let is_last = chunk.is_last;
@@ -141,6 +144,7 @@ impl<O: RecordOutput> Engine<O> {
         {
             order.clear();
         }
+
         let names = (table.to_string(), order.iter().map(|column| column.name.clone()).collect());
         let version = version.number;
         let shared = Arc::new(table.clone());
@@ -149,6 +153,7 @@ impl<O: RecordOutput> Engine<O> {
         if !ahead.is_scoped() {
             chunk.condition = self.with_override(table, chunk.condition.take());
         }
+
         let frontier = &chunk.after.clone().unwrap_or_default();
         let condition = chunk.condition.clone();
         // One more row shows that the chunk is not the table's last.
@@ -307,12 +312,14 @@ impl<O: RecordOutput> Engine<O> {
             self.progress.set_snapshot_pending(None);
             self.change_snapshot(|it| it.progress.begin(Some(tables.into_iter().collect()), None));
         }
+
         // A signal that holds requested snapshots does not hold an operator's repair.
         let progress = &self.snapshots.progress;
         let has_repair = progress.queued.iter().any(|it| repair::of_request(&it.id).is_some());
         if has_repair && !progress.is_running() {
             self.change_snapshot(|it| repair::begin_queued(&mut it.progress));
         }
+
         let progress = &self.snapshots.progress;
         let base = &self.progress.position().base;
         if !progress.is_running() && !progress.queued.is_empty() && base.snapshots_held_by.is_none()

@@ -167,6 +167,7 @@ impl<O: RecordOutput> Engine<O> {
         if marks.is_empty() {
             return Vec::new();
         }
+
         let waiting = self.pending().0;
         let snapshot = &self.snapshots.progress;
         let stale = self.captured().filter_map(|version| {

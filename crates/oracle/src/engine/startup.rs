@@ -217,6 +217,7 @@ fn begin(
         });
         return Ok(position);
     };
+
     let mut position = Position::read(offset)?;
     position.check_identity(identity)?;
     // The position refers to a different topic, as after a takeover, so all signals in this one are

@@ -120,6 +120,7 @@ impl<O: RecordOutput> Engine<O> {
             }));
             tables.extend(names);
         }
+
         let has_signals = self.captured().any(|it| self.is_signal_table(&it.table));
         let signals = options.signal_table.as_deref().filter(|_| !has_signals);
         let of_tables = options.snapshot.unmatched(&tables).into_iter().chain(signals);
@@ -137,6 +138,7 @@ impl<O: RecordOutput> Engine<O> {
         {
             return Ok(());
         }
+
         // The version is the one at the stored position, and the table may have been fixed since.
         let layout = self.ask(|session| session.layout(table))?;
         let Some(defect) = layout.and_then(|it| self.defect(table, &it.columns, it.logging)) else {
@@ -146,6 +148,7 @@ impl<O: RecordOutput> Engine<O> {
             self.warn(table, &defect);
             return Ok(());
         }
+
         let what = format!("cannot capture {table}: {}", defect.what);
         let remedy = format!(
             "{}, or exclude the table with cdc.tables.exclude; highwater oracle check lists all such tables",
@@ -166,6 +169,7 @@ impl<O: RecordOutput> Engine<O> {
                 format!("LogMiner ignores it because the name {name} is longer than 30 characters");
             return Some(Defect { what, remedy: "shorten the name".to_owned() });
         }
+
         if let Some(column) = columns.iter().find(|column| self.is_unsupported(table, column)) {
             let what = format!(
                 "column {} has the unsupported type {}",
@@ -178,6 +182,7 @@ impl<O: RecordOutput> Engine<O> {
             };
             return Some(Defect { what, remedy: remedy.to_owned() });
         }
+
         (logging == SupplementalLogging::None).then(|| Defect {
             what: "it has no supplemental logging, so the key of an updated row is unknown"
                 .to_owned(),
@@ -211,6 +216,7 @@ impl<O: RecordOutput> Engine<O> {
         if columns.is_empty() {
             return Ok(());
         }
+
         let as_of = self.ask(|session| session.current_scn())?;
         let rows = TableRows::Meeting("1 = 0");
         let read = TableRead { table, as_of, columns: &columns, large_max_bytes: 0, rows };

@@ -73,6 +73,7 @@ impl DroppedObjects {
                 self.swapped.entry(ddl.object.container).or_default().insert(holder.clone());
             }
         }
+
         let concerns_captured = match &class {
             // The statement does not list the tables that it drops.
             DdlClass::NoChange if drops_tables(sql) => true,
@@ -89,6 +90,7 @@ impl DroppedObjects {
                 self.last_of_table.insert(table, ddl.at.scn);
             }
         }
+
         if matches!(class, DdlClass::Drop | DdlClass::Rename { .. }) && table.is_some() {
             let name = table.clone().filter(|_| concerns_captured);
             self.former_names.insert((ddl.object, ddl.at.scn), name);

@@ -310,6 +310,7 @@ impl Session for Fake {
                 return Ok(());
             }
         }
+
         match fault {
             Some(Fault::AfterRows(_, error)) => Err(error),
             _ => Ok(()),

@@ -228,6 +228,7 @@ impl Miner {
         if safe <= from {
             return Ok(Step::Idle);
         }
+
         let plan = Plan::new(inventory, &cursor, self.window.end(from, safe, inventory.logs()));
         let query = RowQuery {
             marks: Vec::new(),
@@ -257,6 +258,7 @@ impl Miner {
         if let Some(at) = join.unfinished().filter(|at| at.scn < plan.until) {
             return Ok(Step::Retry(format!("the DDL statement at SCN {} is incomplete", at.scn)));
         }
+
         self.window.completed(began.elapsed());
         self.objects.scanned(plan.until);
         self.is_scanning = self.objects.unscanned().is_some();

@@ -162,6 +162,7 @@ impl CapturedObjects {
         for (id, table) in listed.into_iter().filter(captured) {
             self.tables.entry(id).or_insert_with(|| Arc::new(table));
         }
+
         let after = self.names();
         let only = |one: &BTreeSet<Arc<TableName>>, other| {
             one.difference(other).map(|table| TableName::clone(table)).collect()

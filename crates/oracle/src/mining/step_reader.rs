@@ -133,6 +133,7 @@ impl<'a> StepReader<'a> {
         if self.passes(&row.at) {
             return Ok(ControlFlow::Continue(()));
         }
+
         check(&row, self.only_thread)?;
         // The first row beyond the end ends the step for all threads. LogMiner merges threads by
         // SCN, so their earlier rows have already arrived. Only rows that reached their log late
@@ -142,6 +143,7 @@ impl<'a> StepReader<'a> {
         if self.is_over && self.objects.is_unnamed(&row) {
             self.beyond.insert(row.object);
         }
+
         let is_taken = !self.is_over || self.join.awaits(&row);
         if is_taken
             && (self.begun.contains(&row.at.thread) || !self.before.is_applied(&row.at))
@@ -150,11 +152,13 @@ impl<'a> StepReader<'a> {
         {
             return Ok(ControlFlow::Break(()));
         }
+
         while let Some(row) = self.join.pop() {
             if self.accept(row)?.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
+
         let is_read = self.is_over && self.join.unfinished().is_none();
         Ok(if is_read || self.is_full() {
             ControlFlow::Break(())
@@ -225,6 +229,7 @@ impl<'a> StepReader<'a> {
         {
             self.note_lagging(staged.row())?;
         }
+
         // A lagging step is not applied. Its remaining rows are read only to collect their tables.
         match self.is_lagging() {
             true => Ok(()),
@@ -295,6 +300,7 @@ impl<'a> StepReader<'a> {
             let objects = rule!("step.beyond", self.unnamed.union(&self.beyond).copied().collect() => self.unnamed);
             return Ok(Step::Lagging { tables: self.lagging, objects });
         }
+
         let reached = self.reach(is_ddl_open)?;
         self.after.complete(reached.scn, logs);
         match reached.held_back {
@@ -351,6 +357,7 @@ pub(super) fn check(row: &RedoRow, only_thread: Option<RedoThread>) -> Result<()
             ),
         ));
     }
+
     if rule!("zero_address.data", at.address.is_none() && row.operation.is_content() => false) {
         return Err(damaged(
             format!("a row at SCN {} of thread {} has no redo byte address", at.scn, at.thread),
@@ -358,6 +365,7 @@ pub(super) fn check(row: &RedoRow, only_thread: Option<RedoThread>) -> Result<()
              a row was already read",
         ));
     }
+
     match only_thread {
         Some(only) if rule!("threads.one", only != at.thread => false) => Err(OracleError::new(
             Code::Topology,

@@ -34,6 +34,7 @@ impl TransactionScan<'_> {
             // During a log switch, the scan would miss the commits in the newest log.
             return Err(OracleError::again("the newest redo log is not listed yet").into());
         }
+
         let plan = Plan::new(&survey.inventory, &cursor, range.end);
         let start = plan.mining_start(self.topology.is_range_mode);
         let query = RowQuery {

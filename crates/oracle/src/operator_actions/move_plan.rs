@@ -207,6 +207,7 @@ fn redelivery(to: &Position, record: DeliveredRecord<'_>, redo: &mut RedoOrder) 
     let (Some(lane), Some((scn, commit_scn))) = (lane_of(to, thread), scns(record)) else {
         return Redelivery::Unknown;
     };
+
     redo.note(thread, scn, record.value);
     let is_covered = match lane.mark {
         Some(mark) => {

@@ -69,6 +69,7 @@ impl OffsetMove {
             wanted.0.retain(|field, _| !field.starts_with("last_commit_"));
             wanted.set("event_index", 0);
         }
+
         Ok(OffsetChange {
             current: Some(current),
             wanted: Some(wanted),

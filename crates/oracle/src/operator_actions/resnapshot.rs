@@ -141,6 +141,7 @@ impl Resnapshot {
         let (Some(mut stored), Some(end)) = (stored, found.end_of_gap()) else {
             return Ok(outcome);
         };
+
         self.is_made_up_for(end, &tables, found)?;
         let base = Arc::make_mut(&mut stored.base);
         if let (Some(block), true) = (&mut base.snapshot, tables == found.captured) {
@@ -149,6 +150,7 @@ impl Resnapshot {
             running.0.end();
             *block = running.write();
         }
+
         // The offset that skips the gap lists the tables itself, because a signal may be rejected
         // or expire.
         let mut pending = Pending::read(base.snapshot_pending.as_deref());
@@ -202,6 +204,7 @@ impl Resnapshot {
         if losses.is_empty() || self.allow_skip {
             return Ok(());
         }
+
         let losses = losses.join(" and from ");
         Err(refused(
             format!(

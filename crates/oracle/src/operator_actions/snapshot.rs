@@ -36,6 +36,7 @@ impl SnapshotAction {
             let remedy = Action::snapshot("TABLE").to_string();
             return Err(invalid("the request does not specify any tables", remedy));
         }
+
         self.condition.as_deref().map_or(Ok(()), check_condition).map_err(|fault| {
             invalid(
                 format!("the condition {fault}"),
@@ -49,6 +50,7 @@ impl SnapshotAction {
         if let Some(condition) = &self.condition {
             check_partial_read(&mut *session, settings, &tables, condition)?;
         }
+
         let id = Generation::mint().to_string();
         let answer = json!({ "request": id, "tables": tables });
         let signal =

@@ -99,6 +99,7 @@ fn history(threads: u32, steps: &[Step]) -> History {
         if ends {
             scn = scn.max(*last);
         }
+
         // A row without an address is ordered only by its SCN, so no late redo may cross it.
         let has_address = action != 18 || !ends;
         scn = scn.max(bare.next());
@@ -106,6 +107,7 @@ fn history(threads: u32, steps: &[Step]) -> History {
             scn = greatest.max(clock).next();
             (clock, bare) = (scn.next(), scn);
         }
+
         greatest = greatest.max(scn);
         let of_thread = rows.get_mut(&RedoThread(thread)).unwrap();
         let address = has_address.then(|| place(thread, of_thread.len() as u64));
@@ -353,6 +355,7 @@ impl Life<'_> {
         if self.draws.once_in(2) {
             self.safe(What::Heartbeat);
         }
+
         let due: Vec<TransactionKey> = self.open.keys().copied().collect();
         for key in due {
             if !is_journaling || !self.draws.once_in(3) {

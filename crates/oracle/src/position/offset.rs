@@ -86,12 +86,14 @@ impl Position {
         if let Some(mark) = self.lanes.last() {
             write_last_commit(&mut offset, mark);
         }
+
         offset.set("event_index", self.lanes.last().map_or(0, |mark| mark.acknowledged.changes()));
         self.write_base(&mut offset);
         if self.lanes.are_several() {
             offset.set(threads::BLOCK, threads::write(&self.lanes));
             offset.set(threads::GENERATION, self.base.journal_generation);
         }
+
         for (field, value) in
             self.base.extras.iter().filter(|_| rule!("offset.extras", true => false))
         {
@@ -109,12 +111,14 @@ impl Position {
         if let Some(chunks) = journaled::write_chunks(self) {
             offset.set(journaled::CHUNKS_FIELD, chunks);
         }
+
         offset.set("schema_epoch", base.schema_epoch);
         offset.set("dbid", base.identity.dbid);
         offset.set("resetlogs_scn", base.identity.resetlogs.0);
         if !base.released.is_empty() {
             offset.set("released_xids", joined(base.released.iter()));
         }
+
         let texts = [
             ("snapshot", &base.snapshot),
             ("snapshot_pending", &base.snapshot_pending),
@@ -132,6 +136,7 @@ impl Position {
                 offset.set(field, text.as_str());
             }
         }
+
         let numbers = [
             ("signal_offset", base.signal_offset),
             ("debezium_signal_offset", base.debezium_signal_offset),
@@ -143,6 +148,7 @@ impl Position {
                 offset.set(field, number);
             }
         }
+
         if let Some(floor) = self.floor() {
             offset.set("start_floor_scn", floor.scn.0);
             offset.set("start_open_scn", floor.open_scn.0);

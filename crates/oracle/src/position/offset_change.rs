@@ -67,6 +67,7 @@ fn checked(
         } else if rule!("edit.strands", true => false) {
             reach_unread_strands(&mut wanted, current, available);
         }
+
         // An earlier position needs fewer chunks. The next start counts them again.
         let kept = (wanted.cursor() == current.cursor()).then(|| current.base.chunks.clone());
         let base = Arc::make_mut(&mut wanted.base);
@@ -176,6 +177,7 @@ fn kept(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), R
              last_commit fields applies to every thread",
         );
     }
+
     let dropped = current.base.released.iter().find(|key| !wanted.base.released.contains(*key));
     match dropped.filter(|_| !allow_skip) {
         None => Ok(()),
@@ -230,6 +232,7 @@ fn marks(
             }
         };
     }
+
     let commit = |lane: &Lane| lane.mark.map(|mark| mark.commit);
     for lane in wanted.lanes.iter() {
         if commit(lane) != current.lanes.get(lane.thread).and_then(commit) {

@@ -93,6 +93,7 @@ impl Progress {
         {
             return Ok(());
         }
+
         Err(OracleError::new(
             Code::OrphanReleaseViolation,
             format!(
@@ -147,6 +148,7 @@ impl Progress {
             let acknowledged = Acknowledged::First { changes: size, of: Some(size) };
             lane.mark = Some(CommitMark { commit: marked, acknowledged });
         }
+
         self.position.lanes.set_last(Some(thread));
         let Position { base, lanes } = self.position.clone();
         Ok(TransactionPositions::new(Emitted { base, lanes, commit, inside, size }))

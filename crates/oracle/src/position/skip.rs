@@ -126,6 +126,7 @@ fn check_floor(commit: &CommitPoint, resumed: ResumePoint) -> Result<(), OracleE
     if rule!("threads.floor", !resumed.is_after(&commit.at) => true) {
         return Ok(());
     }
+
     let CommitPoint { key, at } = commit;
     let from = resumed.address.map(|address| format!(" ({address})")).unwrap_or_default();
     Err(OracleError::new(

@@ -172,6 +172,7 @@ pub(crate) fn rewind(
                      were open at the position";
         return Err(incomplete(cause).into());
     }
+
     // A transaction that ends after this listing is in the listing; one that ended before, in the scan.
     let listed = session.open_transactions()?;
     let available = Available::ask(session, settings)?;
@@ -188,6 +189,7 @@ pub(crate) fn rewind(
             passed.pass(row);
         })?;
     }
+
     let mut starts = found.finish();
     let still_open = listed.iter().filter(|open| open.start <= highest);
     starts.extend(still_open.map(|open| (open.key, Some(open.start))));
@@ -205,6 +207,7 @@ pub(crate) fn rewind(
             }
         })?;
     }
+
     if let Some((key, _)) = starts.iter().find(|(_, start)| start.is_none_or(|scn| scn < oldest)) {
         let cause = format!(
             "transaction {key} was open at the position, and its start is not in the available \

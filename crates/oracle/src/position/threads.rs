@@ -38,6 +38,7 @@ fn write_lane(lane: &Lane) -> Map<String, Value> {
     let Some(CommitMark { commit: CommitPoint { key, at }, acknowledged }) = lane.mark else {
         return fields;
     };
+
     let mut set = |field: &str, value: Value| fields.insert(field.to_owned(), value);
     set("commit_scn", at.scn.0.into());
     set("commit_xid", key.to_string().into());
@@ -45,6 +46,7 @@ fn write_lane(lane: &Lane) -> Map<String, Value> {
         set("commit_rs_id", address.rs_id().into());
         set("commit_ssn", address.ssn.into());
     }
+
     if let Acknowledged::First { changes, of } = acknowledged
         && !acknowledged.is_all()
     {
@@ -132,6 +134,7 @@ fn edited(flat: Lane, mut stored: Lanes) -> Result<Lanes, OracleError> {
         stored.iter_mut().for_each(|lane| lane.mark = None);
         return Ok(stored);
     };
+
     if !holds(&stored, &mark.commit) {
         return Err(damaged(format!(
             "last_commit_xid {} at SCN {} is not the last acknowledged commit of redo thread {}; the five \
@@ -139,6 +142,7 @@ fn edited(flat: Lane, mut stored: Lanes) -> Result<Lanes, OracleError> {
             mark.commit.key, mark.commit.at.scn, mark.commit.at.thread
         )));
     }
+
     for lane in stored.iter_mut().filter(|lane| lane.thread == flat.thread) {
         lane.mark =
             lane.mark.map(|stored| CommitMark { acknowledged: mark.acknowledged, ..stored });

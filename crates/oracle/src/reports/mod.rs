@@ -48,11 +48,13 @@ pub(crate) async fn report(
     if !["journal", "transactions"].contains(&name) {
         return Ok(None);
     }
+
     let stored = offset.map(Position::read).transpose()?;
     let journal = Inspection::of(&settings, stored.as_ref(), topics).await?;
     if name == "journal" {
         return Ok(Some(journal.report(&settings.topics.journal)));
     }
+
     let open = session_factory::aside(move || {
         Ok(session_factory::ask(&*sessions, &settings, |session| session.open_transactions())?.1)
     });

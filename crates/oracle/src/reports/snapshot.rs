@@ -24,6 +24,7 @@ pub(super) async fn report(
     let Some(stored) = offset.map(Position::read).transpose()? else {
         return Ok(json!({ "pending_requests": [], "tables": [] }));
     };
+
     let mut history = History::default();
     let mut pending_requests = Vec::new();
     let mut take_signal = |record: OwnRecord| {
@@ -52,6 +53,7 @@ pub(super) async fn report(
     if progress.is_baseline() {
         progress.end();
     }
+
     progress.queued.retain(|it| crate::snapshot::repair::of_request(&it.id).is_none());
     let tables = history.finish(&progress, &Pending::read(stored.base.snapshot_pending.as_deref()));
     Ok(json!({ "pending_requests": pending_requests, "tables": tables }))
@@ -203,6 +205,7 @@ impl History {
             let state = State::Completed;
             self.tables.entry(table.to_owned()).or_insert(Entry { state, ..Entry::default() });
         }
+
         for (table, entry) in self.tables.iter_mut().filter(|(_, entry)| !entry.is_open()) {
             if progress.wants(table) && named.get(table.as_str()) == Some(&true) {
                 (entry.state, entry.reason) = (State::Reading, None);
@@ -213,6 +216,7 @@ impl History {
                 entry.request = Some(request.to_owned());
             }
         }
+
         for queued in &progress.queued {
             for table in &queued.tables {
                 if !self.tables.get(table).is_some_and(Entry::is_open) {

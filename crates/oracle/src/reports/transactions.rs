@@ -62,12 +62,14 @@ fn joined(
     for key in stored.into_iter().flat_map(|stored| stored.base.released.iter()) {
         known.insert(key, Known { kept: Some("released"), ..Known::default() });
     }
+
     for (key, first) in &journal.missing {
         known.insert(
             *key,
             Known { kept: Some("missing"), first: Some(first.scn), ..Known::default() },
         );
     }
+
     for it in &journal.returning {
         let first = Some(it.first);
         let changes = Some(it.changes);
@@ -77,6 +79,7 @@ fn joined(
             Known { kept: Some("journaled"), first, changes, user, is_open: false },
         );
     }
+
     for open in open {
         let it = known.entry(open.key).or_default();
         (it.is_open, it.first) = (true, Some(open.start));

@@ -117,6 +117,7 @@ impl Layouts {
             | DdlClass::Index { .. }
             | DdlClass::Unknown => {}
         }
+
         let layout = layout.map(|layout| self.keyed(layout)).transpose()?;
         let has_missed = self.may_have_missed(ddl.table);
         let is_followed = *ddl.class != DdlClass::Create && self.follows_names(ddl.table);

@@ -41,6 +41,7 @@ impl ColumnEdit {
                 _ => {}
             }
         }
+
         if !dropped.is_empty() {
             Self::Drop(dropped)
         } else if all.iter().any(|word| word.is_any(&["VISIBLE", "INVISIBLE"])) {

@@ -73,6 +73,7 @@ impl ColumnType {
         if let Some(rest) = name.strip_prefix("TIMESTAMP") {
             return timestamp(rest);
         }
+
         match before_size(&name) {
             "VARCHAR2" | "VARCHAR" => Self::Varchar2,
             "CHAR" => Self::Char,

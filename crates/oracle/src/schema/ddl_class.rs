@@ -306,6 +306,7 @@ fn alter_table(mut rest: Words<'_>) -> DdlClass {
     if name(&mut rest).is_none() {
         return DdlClass::Unknown;
     }
+
     let clauses = rest.clone();
     let Some(Word::Plain(verb)) = rest.next() else { return DdlClass::Unknown };
     match verb.as_str() {

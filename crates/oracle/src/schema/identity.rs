@@ -183,6 +183,7 @@ impl LayoutVersion {
             {
                 self.hide(to, &hidden);
             }
+
             if let Some(name) = kept.get(&old.name) {
                 self.hide(name, &hidden);
                 if let Some((own, id)) = self.identity.columns.get_mut(name).zip(id) {
@@ -205,9 +206,11 @@ impl LayoutVersion {
                 lost.extend(hidden);
             }
         }
+
         if has_vanished {
             lost.extend(before.identity.lost.iter().cloned());
         }
+
         let names = self.columns.iter().map(|column| column.name.clone());
         let new: Vec<String> =
             names.filter(|name| kept.values().all(|kept| kept != name)).collect();
@@ -260,6 +263,7 @@ impl LayoutVersion {
             if hidden.is_empty() || !(if has_name { may_reuse } else { is_lost }) {
                 continue;
             }
+
             // A column never moves to a later position, and a rename keeps its type.
             let suspects = self.columns.iter().take(index + 1).filter(|column| {
                 let stays_key = [before, &*self]

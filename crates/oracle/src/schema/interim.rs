@@ -25,6 +25,7 @@ impl Layouts {
         if matches!(class, DdlClass::Create | DdlClass::Unknown) {
             return None;
         }
+
         let mut columns = before.columns.clone();
         let edit = ColumnEdit::read(sql);
         match &edit {
@@ -36,9 +37,11 @@ impl Layouts {
             ColumnEdit::None => {}
             ColumnEdit::Rename { .. } | ColumnEdit::Reorder => return None,
         }
+
         if keeps_all(present, &columns) {
             return None;
         }
+
         if *class == DdlClass::Columns && edit == ColumnEdit::None {
             let is_added = |column: &&ColumnLayout| {
                 before.column(&column.name).is_none()

@@ -136,11 +136,13 @@ impl KeyRules {
             let columns = layout.primary_key.clone();
             return Ok(Key { source: KeySource::PrimaryKey, columns });
         }
+
         let usable = layout.unique_indexes.iter().filter(|index| !index.columns.is_empty());
         if let Some(index) = usable.min_by_key(|index| &index.name) {
             let source = KeySource::UniqueIndex(index.name.clone());
             return Ok(Key { source, columns: index.columns.clone() });
         }
+
         let source = match self.missing {
             MissingKey::Fail => return Err(missing(&layout.name)),
             MissingKey::RowId => KeySource::RowId,

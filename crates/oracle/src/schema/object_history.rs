@@ -169,12 +169,14 @@ impl Layouts {
         {
             return;
         }
+
         // An include list hides every name of a table that it omits, and says nothing about them.
         let hides = |column: &str| (self.is_excluded)(table, column);
         let mut names = self.known_columns(table);
         if let ColumnEdit::Rename { to, .. } = &edit {
             names.push(to.clone());
         }
+
         let is_omitted = hides("") && names.iter().all(|name| hides(name));
         let renamed = self.objects.renamed.entry(key.clone()).or_default();
         // A column that no version has may have been created under another name of its table.
@@ -188,10 +190,12 @@ impl Layouts {
                 }
             }
         }
+
         follow_edit(renamed, table, &edit, |column| !is_omitted && hides(column));
         for column in leaving.iter().filter(|column| !edit.frees(column)) {
             keep_hidden(renamed, table, column);
         }
+
         if renamed.is_empty() {
             self.objects.unstored.remove(&key);
         } else {
@@ -233,6 +237,7 @@ impl Layouts {
                 self.objects.unstored.insert(key, Scn(scn));
             }
         }
+
         // After an offset reset, only the sightings have them.
         for seen in self.sightings.iter().filter(|it| !it.identity.renamed.is_empty()) {
             let key = seen.identity.object.map(|number| ObjectKey::new(&seen.table, number));
@@ -334,6 +339,7 @@ impl Layouts {
             if other.is_none() && !lacks_number && !self.objects.has_later_rename(current) {
                 continue;
             }
+
             let mut amended = LayoutVersion::clone(current);
             amended.identity.object.get_or_insert(number);
             if let Some(other) = other {
@@ -342,15 +348,18 @@ impl Layouts {
                     amended.hide_suspects(other, &self.is_excluded);
                 }
             }
+
             match self.objects.renamed_of(&table) {
                 Some(renamed) if lacks_number => amended.hide_renamed(renamed),
                 Some(renamed) => amended.hide_inherited(renamed),
                 None => {}
             }
+
             let amended = Arc::new(amended);
             if amended.identity.columns != current.identity.columns {
                 changed.push(Arc::clone(&amended));
             }
+
             versions.amend(&amended);
             if lacks_number {
                 self.objects.record(&amended);

@@ -24,6 +24,7 @@ pub(crate) fn silent_change(
     if *ddl.class == DdlClass::Create || !all.first()?.is("ALTER") {
         return None;
     }
+
     let has_pair = |first: &[&str], second: &[&str]| {
         all.windows(2).any(|pair| pair[0].is_any(first) && pair[1].is_any(second))
     };
@@ -33,10 +34,12 @@ pub(crate) fn silent_change(
     if has_pair(&["INCLUDING"], &["ROWS"]) {
         return Some("INCLUDING ROWS has removed rows".to_owned());
     }
+
     let moves_rows = all.iter().any(|word| word.is_any(&["MOVE", "SHRINK", "SPLIT", "MERGE"]));
     if moves_rows && after.key.source == KeySource::RowId && all.get(1)?.is("TABLE") {
         return Some("its rows have new ROWIDs, which are their keys".to_owned());
     }
+
     let delivered = || after.columns.iter().filter(|column| is_delivered(&column.name));
     // The dictionary may have shown the column at an earlier statement, so the text decides.
     let added = all.iter().position(|word| word.is("ADD")).map_or(&[][..], |at| &all[at..]);
@@ -54,12 +57,14 @@ pub(crate) fn silent_change(
             column.name
         ));
     }
+
     if *ddl.class == DdlClass::Columns
         && fills_rows(added, ddl.sql)
         && !after.columns.iter().any(|column| is_added(&column))
     {
         return Some("a column was added with a value, and has since changed its name".to_owned());
     }
+
     let converted = delivered()
         .find(|new| before.column(&new.name).is_some_and(|old| !keeps_values(old, new)))?;
     Some(format!("column {} was converted to {}", converted.name, converted.declared_type()))

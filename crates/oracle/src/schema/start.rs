@@ -79,6 +79,7 @@ impl Layouts {
             let versions = self.tables.entry(version.table.clone()).or_default();
             versions.restore(version, is_useful);
         }
+
         for versions in self.tables.values_mut() {
             let held = versions.held_at(resume).filter(|it| !it.identity.has_ended).cloned();
             versions.set_current(held);
@@ -147,6 +148,7 @@ impl Layouts {
             }
             return Ok(Some(self.push(version)));
         };
+
         let skipped = if versions.was_only_waiting { Skipped::Nothing } else { self.skipped };
         let has_skipped = skipped != Skipped::Nothing;
         if current.fits(&layout, &key) {
@@ -160,6 +162,7 @@ impl Layouts {
             version.distrust_names(current, true, &self.is_excluded);
             return Ok((has_missed || version.identity.is_unproven).then(|| self.push(version)));
         }
+
         let is_allowed = rules.allow(&layout.name, &current.key);
         match verdict(current, &layout, is_allowed, is_ahead, &resume.marks) {
             LayoutDecision::Keep => {

@@ -54,6 +54,7 @@ impl Layouts {
         if self.current(table).is_some() {
             return None;
         }
+
         let mut present = self.new_sighting(table, layout.columns.clone(), at);
         let renamed = self.objects.renamed_of(table).cloned().unwrap_or_default();
         present.hide_renamed(&renamed);
@@ -61,6 +62,7 @@ impl Layouts {
             let is_needed = self.has_excluded(&present) || !renamed.is_empty();
             return is_needed.then(|| self.store_sighting(table, &present));
         };
+
         // The earlier columns stay, because the dictionary may show statements that are never mined.
         let mut next = earlier.clone();
         for column in &present.columns {
@@ -70,6 +72,7 @@ impl Layouts {
                 next.identity.columns.insert(column.name.clone(), own);
             }
         }
+
         next.hide_namesakes(&present, &self.is_excluded);
         next.identity.renamed = renamed;
         (next != *earlier).then(|| self.store_sighting(table, &next))
@@ -159,6 +162,7 @@ impl Layouts {
                 version.replace(seen, hides);
             }
         }
+
         // Other columns may result from statements that are never mined, so the sighting stays.
         let used = self.sightings.extract_if(.., |seen| {
             seen.is_of(&table, object)
@@ -191,6 +195,7 @@ impl Layouts {
             seen.hide_namesakes(other, &self.is_excluded);
             own.push(seen);
         }
+
         let doubt = |mut seen: LayoutVersion| {
             seen.identity.may_have_missed = true;
             self.store_sighting(table, &seen)

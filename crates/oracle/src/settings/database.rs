@@ -109,12 +109,14 @@ impl Target {
         if !is_descriptor && plain.contains('@') {
             return Err(Problem::new(key, "must not contain a user name; use cdc.database.user"));
         }
+
         if plain.to_ascii_lowercase().replace(char::is_whitespace, "").contains("password=") {
             return Err(Problem::new(
                 key,
                 "must not contain a password; use cdc.database.password",
             ));
         }
+
         let parts: Vec<_> = plain.split(':').collect();
         Ok(match (&parts[..], parts.get(1).and_then(|port| port.parse().ok())) {
             // Only JDBC drivers understand the form `host:port:sid`.
@@ -131,11 +133,13 @@ fn target(config: &Config) -> Result<Target, Problem> {
     if !text("cdc.database.url").is_empty() {
         return Target::of_url(config, "cdc.database.url");
     }
+
     let host = text("cdc.database.host");
     if host.is_empty() {
         let what = "is required unless cdc.database.url is set";
         return Err(Problem::new("cdc.database.host", what));
     }
+
     let port = u16::try_from(config.int("cdc.database.port")).unwrap_or(1521);
     match (text("cdc.database.service"), text("cdc.database.sid")) {
         (service, sid) if sid.is_empty() && !service.is_empty() => {

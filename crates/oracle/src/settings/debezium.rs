@@ -67,6 +67,7 @@ pub fn own_properties(all: &BTreeMap<String, String>) -> BTreeMap<String, String
             own.entry("cdc.temporal.mode".to_owned()).or_insert_with(|| "adaptive".to_owned());
         }
     }
+
     if own.get(DEBEZIUM_DEFAULTS).is_some_and(|it| it.trim().eq_ignore_ascii_case("true")) {
         let converters = ["key.converter", "value.converter"].map(|key| (key, JSON_CONVERTER));
         for (key, value) in common::DEFAULTS.iter().chain(DEFAULTS).chain(&converters) {
@@ -193,12 +194,14 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
             !it.key.starts_with("column.") || it.key.starts_with("column.propagate.")
         })),
     }
+
     problems.extend(converter_problems(ORACLE_CONVERTERS, config));
     // Data streams find the end of a transaction by counting its changes.
     if config.flag(SKIP_UNCHANGED) && routing_name(config) != "table" {
         let message = "requires a topic per table (topic.routing=table)";
         problems.push(Problem::new(SKIP_UNCHANGED, message));
     }
+
     problems.extend(modes(config).err().into_iter().chain(skipped(config).err()));
     // Debezium captures one PDB, so its topic names would merge the tables of several.
     if config.flag(DEBEZIUM_DEFAULTS)

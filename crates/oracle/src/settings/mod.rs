@@ -126,6 +126,7 @@ impl Settings {
         if !problems.is_empty() {
             return Err(problems);
         }
+
         let one = |problem| vec![problem];
         let heartbeat = config.millis("cdc.heartbeat.interval.ms");
         let tables = TableSettings::read(config).map_err(one)?;

@@ -71,6 +71,7 @@ impl TableSettings {
         if include.is_empty() {
             return Err(Problem::new("cdc.tables.include", "must specify at least one table"));
         }
+
         include.extend(super::debezium::signal_table_pattern(config));
         let faults = [(PATTERNS[0], &include), (PATTERNS[1], &exclude)];
         let fault = faults.into_iter().find_map(|(key, list)| {

@@ -100,6 +100,7 @@ pub(super) fn snapshot(config: &Config) -> Result<SnapshotSettings, Problem> {
         let what = "needs topic.routing=trail, because only a trail has gap records";
         return Err(Problem::new(TABLE_CHANGES, what));
     }
+
     let below = config.below(OVERRIDE);
     let condition = |table: &str| match check_condition(below.text(table)) {
         Ok(()) => Ok((table.to_owned(), below.text(table).to_owned())),

@@ -140,6 +140,7 @@ fn without_jdbc(url: &str) -> Result<String, String> {
     let Some(rest) = url.trim().strip_prefix("jdbc:oracle:thin:") else {
         return Ok(url.to_owned());
     };
+
     let (login, address) = rest.rsplit_once('@').ok_or("it has no @ before the host")?;
     let address = address.trim_start_matches("//");
     if address.starts_with('(') || address.contains("://") {
@@ -147,6 +148,7 @@ fn without_jdbc(url: &str) -> Result<String, String> {
                      ?wallet=FOLDER";
         return Err(cause.to_owned());
     }
+
     let address = match address.split(':').collect::<Vec<_>>()[..] {
         [host, port, sid] if !address.contains(['/', '[']) => {
             format!("{host}:{port}/?sid={}", sid.replacen('?', "&", 1))
@@ -196,6 +198,7 @@ fn connection(
         };
         set(key, value);
     }
+
     let has = |key: &str| keys.contains_key(key);
     let cause = match (has(SERVICE), has(SID)) {
         _ if !has(HOST) => "it has no host",

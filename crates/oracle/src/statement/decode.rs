@@ -133,6 +133,7 @@ fn row(sql: &str, quoting: Quoting, verb: Verb) -> Result<Members, Fault> {
             StatementError::unexpected(0, "a statement that matches the operation code").into()
         );
     }
+
     let op = match verb {
         Verb::Insert => "insert",
         Verb::Delete => "delete",
@@ -225,6 +226,7 @@ fn lob(sql: &str, code: u64) -> Result<Members, Fault> {
     if !codes.contains(&code) {
         return Err(StatementError::unexpected(0, "a block that matches the operation code").into());
     }
+
     let mut members = written(op, lob.row.as_ref(), ("lob", said.into()));
     if lob.piece.amount_differs() {
         members.insert("check".to_owned(), "amount_mismatch".into());

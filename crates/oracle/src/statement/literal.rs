@@ -158,6 +158,7 @@ fn call<'a>(scanner: &mut Scanner<'a>, place: &mut Literal<'a>) -> Result<(), St
         *place = constructor(scanner)?;
         return Ok(());
     };
+
     scanner.take_word(word);
     match function {
         Function::ToDate => {
@@ -369,6 +370,7 @@ fn joined<'a>(
         if !scanner.eat_all("||") {
             return Err(StatementError::unexpected(scanner.at(), "the concatenation operator"));
         }
+
         let at = scanner.at();
         match &mut whole {
             Literal::Raw(bytes) if scanner.keyword("hextoraw") => {
@@ -427,6 +429,7 @@ fn constructor<'a>(scanner: &mut Scanner<'a>) -> Result<Literal<'a>, StatementEr
     if !constructor_name(scanner) || !scanner.eat(b'(') {
         return Err(value_expected(from));
     }
+
     let mut depth = 1_u32;
     while depth > 0 {
         match scanner.peek() {

@@ -160,6 +160,7 @@ impl<'a> Body<'a> {
             }
             self.assign(scanner, variable)?;
         }
+
         let at = scanner.at();
         scanner.expect_end()?;
         if self.data.is_some() || self.number.is_some() {

@@ -39,10 +39,12 @@ impl<'a> Closing<'a> {
         if in_call && !behind.eat(b')') {
             return false;
         }
+
         let rest = behind.rest();
         if let Some(part) = rest.strip_prefix(" || ").or_else(|| rest.strip_prefix("||")) {
             return is_literal(part);
         }
+
         match self.list {
             List::Values => match rest.strip_prefix(',') {
                 Some(next) => is_literal(next),

@@ -99,6 +99,7 @@ fn values<'a>(scanner: &mut Scanner<'a>, columns: &mut Columns<'a>) -> Result<()
             break;
         }
     }
+
     let at = scanner.at();
     scanner.expect(b')', "a comma or a closing parenthesis")?;
     if read < columns.len() { Err(StatementError::count(at)) } else { Ok(()) }
@@ -195,6 +196,7 @@ pub(super) fn condition<'a>(
     if !scanner.keyword("where") {
         return Ok((Vec::new(), None));
     }
+
     read_as(scanner, List::Terms);
     let mut columns = Vec::with_capacity(COLUMNS);
     let mut row_id = None;
@@ -214,6 +216,7 @@ pub(super) fn condition<'a>(
         } else if row_id.replace(row_id_compared(scanner)?).is_some() {
             return Err(StatementError::unexpected(at, "ROWID once"));
         }
+
         if !scanner.keyword("and") {
             return Ok((columns, row_id));
         }

@@ -31,6 +31,7 @@ impl ActionQuery {
         else {
             return Ok(None);
         };
+
         let (report, failure) = watch::channel(None);
         let (running, dropped) = mpsc::channel();
         let settings = Arc::clone(settings);

@@ -137,6 +137,7 @@ impl OracleTask {
         if !is_takeover || !self.settings.checks_takeover {
             return Ok(unmoved);
         }
+
         let settings = Arc::clone(&self.settings);
         let sessions = Arc::clone(&self.sessions);
         let rewind = move || {
@@ -174,12 +175,14 @@ impl SourceTask for OracleTask {
             journal.threshold_changes = u64::MAX;
             tracing::warn!("{UNJOURNALED}");
         }
+
         self.store = Some(Arc::clone(&store));
         if let Some(offset) = self.offset_for_takeover(&start).await? {
             // Once a table is described, a start no longer counts as a takeover.
             store.store(&offset).await?;
             start.offset = Some(offset);
         }
+
         self.identity = start.offset.as_ref().and_then(identity_of);
         let is_first = start.offset.is_none();
         let joined = |offset: &SourceOffset| offset.text("joined_tables").map(str::to_owned);
@@ -211,6 +214,7 @@ impl SourceTask for OracleTask {
             tokio::time::sleep(POLL).await;
             return Ok(Vec::new());
         };
+
         engine.checkpoint().await?;
         let linger = self.settings.poll_linger.clamp(SHORTEST_POLL, POLL);
         match timeout(linger, engine.next(most)).await {
@@ -260,6 +264,7 @@ impl SourceTask for OracleTask {
         if self.engine.is_none() {
             return "not reading".to_owned();
         }
+
         let Some(progress) = self.progress() else { return "reading the first redo".to_owned() };
         let EngineProgress { mined_to, open_transactions, .. } = progress;
         if progress.is_lost {
@@ -268,6 +273,7 @@ impl SourceTask for OracleTask {
                  open transactions"
             );
         }
+
         let stream = match self.settings.snapshot.mode {
             SnapshotMode::Only => {
                 "not reading redo because cdc.snapshot.mode is snapshot_only".to_owned()

@@ -64,6 +64,7 @@ impl SideTopics {
         if self.settings.snapshot.mode == SnapshotMode::Only || Instant::now() < self.next_look {
             return Ok(false);
         }
+
         let settings = &self.settings;
         let [mut own, mut debezium] = engine.signal_topics();
         // An unavailable broker also fails the task's records. Otherwise the next poll finds the signals.
@@ -83,6 +84,7 @@ impl SideTopics {
                 value.as_deref().filter(|_| settings.takes_signal(key.as_deref())),
             )?;
         }
+
         for (offset, OwnRecord { key, value, .. }) in others.unwrap_or_default() {
             let is_for_connector = key.as_deref() == Some(settings.records.prefix.as_bytes());
             engine.debezium_signal(offset, value.as_deref().filter(|_| is_for_connector));

@@ -132,6 +132,7 @@ impl EngineThread {
         if self.items.is_empty() && self.received.len() <= most {
             return std::mem::take(&mut self.received).into();
         }
+
         let mut next = Vec::with_capacity(most.min(self.received.len() + self.items.len() * BATCH));
         // Take at most one queue's worth, however fast the engine refills it.
         for _ in 0..self.items.max_capacity() {
@@ -253,10 +254,12 @@ impl ThreadContext {
         if may_renumber && let Some(last) = self.topics.last_written()? {
             engine.note_last_written(last);
         }
+
         let opened = (engine.position(), engine.topic_names().clone());
         if self.opening.send(opened).is_err() || self.gone.blocking_recv().is_err() {
             return Err(Closed.into());
         }
+
         engine.report_gap()?;
         let takes_over = self.settings.takes_over_copies;
         engine.report_start_over(|it| takes_over || described.contains(&it.described()))?;
@@ -271,6 +274,7 @@ impl ThreadContext {
                 // A slow data dictionary gets at most one percent of the session's time.
                 next_check = Instant::now() + HAZARD_INTERVAL.max(now.elapsed() * 100);
             }
+
             builder.outcomes.try_iter().for_each(|outcome| engine.say_build(&outcome));
             let waiting = barrier.waiting();
             let handled = self.topics.pass_signals(&mut engine).and_then(|is_drained| {

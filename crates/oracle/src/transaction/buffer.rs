@@ -491,6 +491,7 @@ mod tests {
         for at in 3..9 {
             insert(&mut before, 1, at);
         }
+
         before.buffer.undo(key(1), &undo(9, Verb::Delete, ROW)).unwrap();
         let entry = before.buffer.get(key(1)).unwrap();
         let mut frames = entry.frames_to_journal().unwrap().map(Result::unwrap);
@@ -552,6 +553,7 @@ mod tests {
                 add(transaction, at).unwrap();
             }
         }
+
         let error = (0..999).find_map(|at| add(12, at).err()).unwrap();
         assert_eq!(error.code, Code::BufferExhausted);
         assert!(

@@ -137,6 +137,7 @@ impl UndoResolver {
                 self.hold(top);
                 return self.older(undo, is_left_over, changes, log);
             }
+
             match verdict(undo.verb, top.verb) {
                 UndoEffect::Takes => {
                     self.take_newest(&top, undo);

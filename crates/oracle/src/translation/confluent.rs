@@ -104,6 +104,7 @@ fn tables(it: &mut Translator<'_>, key: &str, pattern: &str) -> (PropertyOutcome
         // The parentheses keep a comma in the pattern from splitting the list.
         return it.mapped(key, &format!("(?:{pattern})"));
     }
+
     let heads = ["[.]", r"\.", "."].map(|dot| format!("{}{dot}", database(it)));
     let head = heads.iter().find(|head| pattern.trim_start_matches(['^', '(']).starts_with(*head));
     match head {

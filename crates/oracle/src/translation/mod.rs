@@ -96,6 +96,7 @@ pub fn translate(old: &Properties, terms: &TranslationOptions) -> Result<Transla
     for (key, value) in (product.defaults)(old) {
         all.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
+
     let mut it = Translator { old: &all, new: Translation::default(), terms };
     it.new.set("connector.class", "oracle");
     it.new.set("topic.routing", "table");
@@ -110,6 +111,7 @@ pub fn translate(old: &Properties, terms: &TranslationOptions) -> Result<Transla
              configuration names its own";
         it.new.tell("connector.class", PropertyOutcome::Changed, note);
     }
+
     let rules = [format_rules, product.rules, WORKER_RULES];
     all.iter().for_each(|(key, value)| it.take(&rules, key, value));
     if let Some(offsets) = &terms.offsets {

@@ -41,6 +41,7 @@ pub(super) fn of_debezium(old: &Properties, entries: &[Entry]) -> Result<Scn, St
              offsets"
             .to_owned());
     }
+
     let mut pending = offset.text("snapshot_pending_tx").unwrap_or_default().split_terminator(',');
     pending.try_fold(scn(offset)?, |lowest, transaction| {
         let began = transaction.rsplit_once(':').and_then(|(_, scn)| scn.trim().parse().ok());

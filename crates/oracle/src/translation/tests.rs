@@ -166,6 +166,7 @@ fn debeziums_formats_are_carried_over() {
     for (key, value) in kept.into_iter().chain([(DEBEZIUM_DEFAULTS, "true")]) {
         assert_eq!(new.config[key], value);
     }
+
     let users = "log.mining.username.include.list";
     old.extend([(users, "A"), ("time.precision.mode", "x")].map(|(a, b)| (a.into(), b.into())));
     let new = translate(&old, &TranslationOptions::default()).unwrap();

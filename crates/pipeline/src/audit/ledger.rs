@@ -308,6 +308,7 @@ impl Table {
             self.ended_at = Some(now);
             return true;
         }
+
         pass.cursor = range.cursor;
         pass.unsettled += range.unsettled;
         let Pass { began_at, unsettled, .. } = *pass;
@@ -316,14 +317,17 @@ impl Table {
             // A complete pass has read every row, so what it has not confirmed no longer differs.
             difference.rows.retain(|row| !range.is_last || row.confirmed_at >= began_at);
         }
+
         self.difference.take_if(|it| it.rows.is_empty() && !it.has_more);
         if is_slow {
             return self.fail("even small ranges take too long; the key may lack an index", now);
         }
+
         self.failures = 0;
         if !range.is_last {
             return false;
         }
+
         let outcome = match unsettled {
             _ if self.difference.is_some() => Outcome::Unknown,
             0 => match range.unchecked {

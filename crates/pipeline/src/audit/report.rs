@@ -36,6 +36,7 @@ impl Ledger {
                 (None, Outcome::Unknown) => {}
             }
         }
+
         let unchecked = self.tables.len() - different.len() - matched.len();
         let state = match (different.len(), unchecked, matched.len()) {
             (1.., ..) => AuditState::Different,

@@ -213,6 +213,7 @@ impl<S: AuditServer> Step<'_, S> {
         if plan.tables.len() > MAX_TABLES {
             return Err(Hindrance::Obstacle(format!("there are more than {MAX_TABLES} tables")));
         }
+
         ledger.list(plan.tables.keys().cloned(), now());
         let until = self.meter.busy() + self.meter.busy().max(pace.step_time());
         while self.meter.busy() < until
@@ -225,6 +226,7 @@ impl<S: AuditServer> Step<'_, S> {
             if let Some(difference) = &mut entry.difference {
                 difference.remedy = self.remedy(&plan, table, difference);
             }
+
             let result = match result {
                 // The copy may have the only good rows (rule R13).
                 Ok(()) if pace.repairs && !self.doubted.contains(&name) => {
@@ -281,6 +283,7 @@ impl<S: AuditServer> Step<'_, S> {
         if !is_complete && target.has_other_unique_index(table.target()).await? {
             return Ok(());
         }
+
         // So could a parent row that is missing too.
         if scope::enforces_foreign_keys(&self.pipeline) {
             let links = target.foreign_keys(std::slice::from_ref(table.target())).await?;
@@ -288,6 +291,7 @@ impl<S: AuditServer> Step<'_, S> {
                 return Ok(());
             }
         }
+
         for name in names {
             let mut repair = self.seen.repair_of(&name);
             repair.condition = Some(condition.clone());
@@ -317,6 +321,7 @@ impl<S: AuditServer> Step<'_, S> {
                 *state = ReadState::Idle;
             }
         }
+
         // Such a connector selects tables that it cannot capture, and the audit must not hide them.
         let selected = match stored.reads_rows() {
             true => selected,
@@ -349,6 +354,7 @@ impl<S: AuditServer> Step<'_, S> {
             entry.exempt(reason, now());
             return Ok(());
         }
+
         match self.sessions.matching(table, &plan.options).await? {
             Matching::Comparable(pair) if work == Work::Recheck => {
                 let mut suspects = Suspects::new(entry.known_keys(&pair.key_columns()));
@@ -396,6 +402,7 @@ impl<S: AuditServer> Step<'_, S> {
                 ledger.table(name).shrink_to(SMALL_RANGE);
                 continue;
             }
+
             let mut judged = self.settle(pair, suspects).await?;
             judged.retain(|row| !allows_extra || row.kind != DifferenceKind::Extra);
             let total = judged.len();
@@ -406,6 +413,7 @@ impl<S: AuditServer> Step<'_, S> {
                     _ => return Err(migrating()),
                 }
             }
+
             let result = RangeResult {
                 cursor,
                 is_last: range.is_last,

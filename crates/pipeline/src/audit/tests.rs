@@ -198,6 +198,7 @@ fn intended_differences_and_running_copies_are_not_compared() {
     ] {
         assert!(matches!(idle(json!({}), sink), Err(Hindrance::Obstacle(_))));
     }
+
     for key in ["cdc.users.exclude", "cdc.snapshot.select.override.HR.T"] {
         assert!(matches!(idle(json!({ key: "x" }), json!({})), Err(Hindrance::Obstacle(_))));
     }

@@ -113,6 +113,7 @@ impl Capture {
                 self.plan.name
             ));
         }
+
         let merged =
             stored.ok().and_then(Result::ok).and_then(|it| self.plan.config(Some(&it)).ok());
         let lists = [TABLES, "schema.include.list", EXCLUDED_TABLES, EXCLUDED_COLUMNS];
@@ -153,6 +154,7 @@ impl Capture {
         if let Some(warning) = stream_warning(&plan, &config, stream_trail, stored.is_none())? {
             api.operator().warn(&warning);
         }
+
         let webhook = match &self.webhook {
             Some(request) => {
                 Some(Webhook::plan(api, request, &plan.name, &config[plan.key(TRAIL)]).await?)
@@ -263,6 +265,7 @@ impl CheckedCapture {
             let stream = json!({ "source": { "trail": config[plan.key(TRAIL)] } });
             api.call(Method::POST, &stream_path(&plan.name), Some(&stream)).await?;
         }
+
         let text =
             summary(api, plan, config, stored.is_some(), &attachment.note(plan.form, "capture"))
                 .await;
@@ -293,6 +296,7 @@ async fn summary(
     if api.get("/console/assets/icon.svg").await.is_ok() {
         lines.push(("Console", format!("{}/console/connectors/{}", api.url(), segment(name))));
     }
+
     format!(
         "{} database {database} at {}:{} as connector {name}\n{}\n{ending}\n",
         if is_resumed { "Resumed capturing" } else { "Capturing" },

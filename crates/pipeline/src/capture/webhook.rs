@@ -162,11 +162,13 @@ fn announce_changes(
              you empty it and run highwater snapshot"
         ));
     }
+
     let Some(replacement) = replacement(name, stored, config) else { return Ok(()) };
     if request.name.is_some() {
         operator.warn(&replacement);
         return Ok(());
     }
+
     operator.warn(&format!("{replacement}. To keep both, {ADD}"));
     if operator.confirm(&format!("Replace the URL of webhook {name}?"))? == Some(false) {
         let what = format!("webhook {name} keeps its URL");
@@ -196,6 +198,7 @@ impl Webhook {
                 None => error.remedy(RENAME),
             });
         }
+
         let mut config = stored.clone().unwrap_or_else(
             || json!({ "name": name, "connector.class": "HttpSink", "topics": trail }),
         );
@@ -203,21 +206,25 @@ impl Webhook {
         if let Some(secret) = api.operator().variable(SECRET_VARIABLE) {
             config[SECRETS] = secret.into();
         }
+
         for pair in &request.settings {
             let (key, value) = pair
                 .split_once('=')
                 .ok_or_else(|| CommandError::usage("--webhook-set takes KEY=VALUE"))?;
             config[key.trim()] = value.into();
         }
+
         if stored.is_none() && config["begin"].is_null() {
             let begin = request.begin.as_deref().filter(|it| matches!(*it, "earliest" | "now"));
             let default = if has_mode(&config, "events") { "now" } else { "snapshot" };
             config["begin"] = begin.unwrap_or(default).into();
         }
+
         let generated_secret = config[SECRETS].is_null().then(generate_secret).transpose()?;
         if let Some(secret) = &generated_secret {
             config[SECRETS] = secret.as_str().into();
         }
+
         if let Err(error) = configs::check(api, &name, &config, false).await {
             let fix = if is_not_allowed(&error, &config) {
                 let entry = format!("{ALLOWED_URLS} = [{}]", json!(origin));
@@ -230,6 +237,7 @@ impl Webhook {
             };
             return Err(error.remedy(remedy![fix, ", and ", RETRY]));
         }
+
         if let Some(stored) = &stored {
             announce_changes(api.operator(), request, &name, (stored, &config))?;
         }
@@ -283,6 +291,7 @@ impl Webhook {
             known = count;
             tokio::time::sleep(DESCRIPTION_PAUSE).await;
         }
+
         configs::check(api, &self.name, &self.config, false).await.map(drop).map_err(|error| {
             error.kept("the source connector").remedy(remedy!["run the SQL, then ", RETRY])
         })
@@ -299,9 +308,11 @@ impl Webhook {
             let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
             api.call(Method::POST, "/connectors", Some(&request)).await?;
         }
+
         if let Some(secret) = &self.generated_secret {
             api.operator().report(Event::SigningSecret(secret));
         }
+
         let attempt = test_webhook(api, name).await?;
         api.operator().report(Event::WebhookTested { origin: &self.origin, attempt: &attempt });
         let tested = match test_failure(&attempt) {

@@ -23,10 +23,12 @@ pub async fn refuse_unproven_source(
     else {
         return Ok(());
     };
+
     let kind = kinds.target(target_url)?;
     if !kind.form().is_database {
         return Err(Kinds::read_only(kind, "target"));
     }
+
     let mut target = kind.target(target_url, operator)?;
     let request = SourceRequest {
         url: source_url.to_owned(),

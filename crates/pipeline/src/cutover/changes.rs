@@ -43,6 +43,7 @@ async fn first_change(
     if reached.offset == offset {
         return Ok(None);
     }
+
     let trail = segment(&pipeline.trail());
     let mut from = offset;
     let unknown = || "a captured table".to_owned();
@@ -59,6 +60,7 @@ async fn first_change(
         if let Some(record) = records.find(|record| !is_for_another(record, &pipeline.sink.name)) {
             break record;
         }
+
         // The other offsets belong to transaction markers, unless retention has deleted records.
         match page.next.parse() {
             _ if page.from.parse() != Ok(from) => return Ok(Some(unknown())),

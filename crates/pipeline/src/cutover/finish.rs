@@ -41,6 +41,7 @@ impl Run<'_> {
             let removal = format!("highwater pipeline delete {name}{}", url_flag(self.api));
             return Err(refused(&what, format!("to give that up, run {removal}")));
         }
+
         Ok(CutoverReport {
             source: marker.connector,
             sink: marker.sink,

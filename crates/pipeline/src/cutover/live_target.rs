@@ -128,6 +128,7 @@ impl Run<'_> {
         while self.is_sink_stopped(pipeline).await? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+
         tokio::select! {
             confirmed = catch_up::confirmed(api, &sink.name, end) => confirmed?,
             error = halted(api, &sink.name) => return Err(error),

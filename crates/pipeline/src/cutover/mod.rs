@@ -162,10 +162,12 @@ impl Run<'_> {
         if let Ok(pipeline) = self.choose(pipelines) {
             self.databases.adopt(&pipeline.sink.config);
         }
+
         let markers = self.databases.markers().await?;
         if self.options.finish {
             return self.finish(connectors, pipelines, markers).await;
         }
+
         let pipeline = match self.choose(pipelines) {
             Err(absent) if self.options.reverse && !self.options.check => {
                 return Box::pin(self.resume_reversal(connectors, markers, absent)).await;
@@ -182,6 +184,7 @@ impl Run<'_> {
             }
             return Box::pin(self.rehearse(pipeline)).await;
         }
+
         let is_stopped = self.is_sink_stopped(pipeline).await?;
         let is_reversing = |it: &Marker| {
             self.options.reverse && it.phase == Phase::Removing && it.reversal.is_some()
@@ -189,6 +192,7 @@ impl Run<'_> {
         if let Some(marker) = marker.clone().filter(is_reversing) {
             return Box::pin(self.reverse(connectors, marker, false)).await;
         }
+
         let entry = decision::entry(marker, is_stopped, &self.options);
         let is_unused = matches!(entry, Entry::Prepare);
         let marker = match entry {
@@ -209,6 +213,7 @@ impl Run<'_> {
             // The target has all its tables and keys by now, and the sink has not been stopped yet.
             reversal = Some(Box::pin(self.plan_reversal(pipeline)).await?);
         }
+
         self.switch(pipeline, marker).await?;
         if reversal.is_some() {
             let mut markers = self.databases.markers().await?;
@@ -216,6 +221,7 @@ impl Run<'_> {
             let marker = self.begin_removal(connectors, pipeline, markers).await?;
             return Box::pin(self.reverse(connectors, marker, is_unused)).await;
         }
+
         for other in pipelines.iter().filter(|other| other.sink.name != pipeline.sink.name) {
             if other.has_same_hosts && !self.is_sink_stopped(other).await? {
                 let name = shell_word(&other.source.name);
@@ -233,6 +239,7 @@ impl Run<'_> {
         if let Some(pipeline) = decision::wanted(pipelines, self.options.name.as_deref()) {
             return Ok(pipeline);
         }
+
         let source = self.source.part("dbname");
         let target = self.databases.database();
         if pipelines.is_empty() {
@@ -242,6 +249,7 @@ impl Run<'_> {
                 "check that the source URL comes first, and pass the server of highwater replicate with --url or --data-dir",
             ));
         }
+
         let flags = pipelines.iter().map(|own| format!("--name {}", shell_word(&own.source.name)));
         Err(refused(
             &format!("the arguments do not identify one pipeline from {source} into {target}"),
@@ -275,6 +283,7 @@ impl Run<'_> {
         if !self.is_sink_stopped(pipeline).await? {
             self.databases.remove_marker(&sink.name).await?;
         }
+
         let offset = self.catch_up(pipeline).await?;
         let mut marker = Marker::new(pipeline, self.source.part("dbname"), offset);
         if let Err(error) = self.run_steps(pipeline, &mut marker).await {
@@ -331,6 +340,7 @@ impl Run<'_> {
         } else {
             self.refuse_later_changes(pipeline, &marker).await?;
         }
+
         if !marker.was_done {
             let kept = |error: CommandError| {
                 error.kept("the sink, which is stopped; the cut-over is not complete")
@@ -346,10 +356,12 @@ impl Run<'_> {
                 ));
             }
         }
+
         if marker.phase < Phase::Done {
             (marker.phase, marker.was_done) = (Phase::Done, true);
             self.databases.store(&marker).await?;
         }
+
         self.record_in_server(sink).await?;
         self.log.say("sink", &format!("connector {sink} is stopped"));
         Ok(())

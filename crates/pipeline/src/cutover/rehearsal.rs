@@ -67,6 +67,7 @@ impl Run<'_> {
             }
             Err(error) => obstacles.push(error),
         }
+
         // The second pass covers the changes during the first, whose duration grows with the rows.
         // It is also the work that remains for the cut-over, and so yields the estimate.
         let began = Instant::now();
@@ -80,6 +81,7 @@ impl Run<'_> {
             second.failures.extend(first.failures);
             obstacles.extend(self.conclude(pipeline, second).await?);
         }
+
         self.databases.warn_of_hidden_definitions(pipeline).await?;
         rejected.retain(|object| object.is_essential);
         obstacles.extend(self.refuse_rejected(&rejected).await.err());
@@ -87,6 +89,7 @@ impl Run<'_> {
         if self.options.reverse {
             obstacles.extend(Box::pin(self.plan_reversal(pipeline)).await.err());
         }
+
         obstacles.dedup_by(|second, first| first.what == second.what);
         refuse_all(&obstacles)?;
         // The cut-over passes further barriers, and reads the definitions again after the sink's stop.
@@ -111,6 +114,7 @@ impl Run<'_> {
             options.base.recheck = RECHECK;
             options.changes = self.changes_since(pipeline, earlier, offset, &all).await?;
         }
+
         let failures = self.rehearsal_target()?.rehearse(pipeline, &all, &mut options).await?;
         let comparison = self.databases.compare(pipeline, &all, &options).await?;
         let reports = &comparison.reports;
@@ -144,11 +148,13 @@ impl Run<'_> {
             report.differences.retain(|row| row.verdict != DifferenceKind::Unsettled);
             report.differences.truncate(Options::default().max_keys);
         }
+
         if comparison.notes.iter().any(|note| note.kind == NoteKind::LargeObject)
             || !self.rehearsal_target()?.unlogged_tables().await?.is_empty()
         {
             self.log.warn("the estimate leaves out the copy of large objects and unlogged tables");
         }
+
         comparison
             .notes
             .retain(|it| !matches!(it.kind, NoteKind::Sequence | NoteKind::LargeObject));
@@ -161,6 +167,7 @@ impl Run<'_> {
             }
             self.rehearsal_target()?.store_rehearsal(&pipeline.sink.name, Some(&record)).await?;
         }
+
         failures
             .extend(verdict::outcome(&comparison, Some(pipeline), &all, self.options.strict).err());
         Ok(failures)
@@ -177,6 +184,7 @@ impl Run<'_> {
             // A later run must not pass over a difference that this one finds.
             return self.forget_rehearsal(pipeline).await.map(|()| None);
         }
+
         let Some(target) = self.databases.rehearsal() else { return Ok(None) };
         let Some(last) = target.last_rehearsal(&pipeline.sink.name).await? else { return Ok(None) };
         let changes = self.changes_since(pipeline, &last, offset, all).await?;
@@ -218,6 +226,7 @@ impl Run<'_> {
             self.log.warn(&format!("all rows are compared again, because {reason}"));
             return Ok(None);
         };
+
         for Unconfirmed { schema, table, keys, .. } in last.unconfirmed.iter().cloned() {
             let table = TableName { schema, table };
             if keys.is_none() {
@@ -227,6 +236,7 @@ impl Run<'_> {
                 changes.add_row(&table, key, RowEffect::Inserted);
             }
         }
+
         self.rehearsal_target()?.add_unrecorded(pipeline, all, &mut changes).await?;
         changes.spread(all);
         Ok(Some(Arc::new(changes)))

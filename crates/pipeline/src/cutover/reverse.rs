@@ -51,6 +51,7 @@ impl Run<'_> {
             let what = "--reverse gives these URLs to the server, which knows other hosts or ports";
             return Err(refused(what, "use the addresses in the connectors' settings"));
         }
+
         let all = self.databases.source_tables().await?;
         let options = self.comparison_options(pipeline, &all).await?;
         let mut plan = self.reversal_target()?.plan(pipeline, &all, options).await?;
@@ -60,6 +61,7 @@ impl Run<'_> {
         while connectors.iter().any(|it| it.name == plan.name || it.name == sink_name(&plan.name)) {
             plan.name = name_after(&plan.name);
         }
+
         let mut trial = plan.clone();
         if !plan.triggers.is_empty() {
             // The triggers are still there, and this setting makes the checks accept them.
@@ -70,10 +72,12 @@ impl Run<'_> {
                 plan.triggers.join(", ")
             ));
         }
+
         if plan.source_settings.contains_key(TABLES) {
             self.log
                 .warn("only a part of the database moves, so future tables are not copied back");
         }
+
         for table in self.rehearsal_target()?.unlogged_tables().await? {
             self.log.warn(&format!("{table} is unlogged, so the old database does not follow it"));
         }
@@ -154,9 +158,11 @@ impl Run<'_> {
             marker.reversal = Some(plan.clone());
             self.databases.store(&marker).await.map_err(kept)?;
         }
+
         if !is_unused {
             Box::pin(self.verify_backward(&plan.name)).await.map_err(kept)?;
         }
+
         let name = plan.name;
         self.log.say("reverse", &format!("pipeline {name} keeps the old database current"));
         let [new, old] = [self.databases.url(), self.source.url(true)].map(|url| shell_word(&url));
@@ -210,6 +216,7 @@ impl Run<'_> {
             let what = format!("pipeline {name} has been cut over to the old database");
             return Err(refused(&what, "check that the source URL comes first"));
         }
+
         back.catch_up(&pipeline).await?;
         let all = back.logged_tables().await?;
         let mut options = back.comparison_options(&pipeline, &all).await?;

@@ -36,6 +36,7 @@ impl Run<'_> {
         if !is_live {
             options.changes = self.unrehearsed(pipeline, marker.offset, &all).await?;
         }
+
         self.databases.complete(pipeline, &all, &mut options, marker).await?;
         self.refuse_changes(pipeline, marker).await?;
         self.verify(pipeline, &all, &options, marker.large_objects.is_some() && !is_live).await?;
@@ -94,6 +95,7 @@ impl Run<'_> {
             report_new_warnings(self.api, &pipeline.source.name, &HashSet::new()).await;
             return Err(error);
         }
+
         // The source connector captures neither of these, and the earlier steps have made them equal.
         if self.databases.has_sequence_moved(pipeline, all, options).await? {
             return Err(self.still_written(pipeline, "a sequence").await);
@@ -103,6 +105,7 @@ impl Run<'_> {
         {
             return Err(self.still_written(pipeline, "a large object").await);
         }
+
         for report in &comparison.reports {
             let hidden = report.ignored_columns.iter();
             for column in hidden.filter(|name| options.ignores(&report.source, name)) {
@@ -112,6 +115,7 @@ impl Run<'_> {
                 ));
             }
         }
+
         comparison.notes.iter().for_each(|note| self.log.warn(&note.what));
         verdict::outcome(&comparison, Some(pipeline), all, self.options.strict)?;
         self.log.say("verify", &format!("{} tables are equal", comparison.reports.len()));
@@ -128,6 +132,7 @@ impl Run<'_> {
         if decision::tolerates(&open, &self.options) {
             return Ok(());
         }
+
         let flag = if self.options.strict { "replace --strict with" } else { "add" };
         let mut remedy = format!(
             "fix the cause in the warning above, then {RETRY}. To cut over without these objects, {flag} --accept-rejected"

@@ -64,6 +64,7 @@ pub(super) async fn changes(
         if page.from.parse() != Ok(from) || !own.all(|record| collector.add(record).is_some()) {
             return Ok(None);
         }
+
         let next = rest.first().map_or(&page.next, |record| &record.offset);
         match next.parse() {
             Ok(next) if next > from || cut.is_some() && limit > 1 => from = next,

@@ -98,6 +98,7 @@ impl Members {
             let parts = value.split(',').map(str::trim).filter(|name| !name.is_empty());
             names.extend(parts.map(|name| Text { value: name.to_owned(), line }));
         }
+
         if names.len() > MAX_LIST_ENTRIES {
             let cause = format!("{key} has more than {MAX_LIST_ENTRIES} entries");
             return Err(Mistake::new(line, cause, "name several at once with *"));
@@ -174,6 +175,7 @@ pub(super) fn pipeline(root: Node) -> Result<PipelineSpec> {
         let suggestion = "add url: postgres://USER@HOST/DATABASE, or connector.class in settings";
         return Err(Mistake::new(source.line, "the source has no url", suggestion));
     }
+
     let listed = members.0.remove("destinations").map(|node| mapping(node, "destinations"));
     let listed = listed.transpose()?.unwrap_or_default();
     if let Some((_, extra)) = listed.get(MAX_DESTINATIONS) {
@@ -196,6 +198,7 @@ fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {
         let suggestion = "give each destination a name, as in replica: {url: URL}";
         return Err(Mistake::new(line, format!("{key} is not below a destination"), suggestion));
     }
+
     let mut members = Members::of(node, &subject, &[SOURCE_KEYS, DESTINATION_KEYS].concat())?;
     let schema = members.choice("schema", &["none", "tables", "full"])?;
     let destination = DestinationSpec {
@@ -245,10 +248,12 @@ fn part(line: usize, subject: &str, members: &mut Members) -> Result<PartSpec> {
         let cause = format!("{subject} has both tables and exclude_tables");
         return Err(Mistake::new(excluded.line, cause, "keep one of the two lists"));
     }
+
     let mut settings = BTreeMap::new();
     if let Some(node) = members.0.remove("settings") {
         flatten("", mapping(node, "settings")?, &mut settings)?;
     }
+
     let url = members.word("url")?;
     let password = members.text("password")?;
     if let (Some(url), Some(password)) = (&url, &password)

@@ -106,6 +106,7 @@ impl PipelineSpec {
             });
             found.paths.extend(files.map(|(_, path)| PathBuf::from(path)));
         }
+
         for url in self.destinations.iter().filter_map(|it| url_of(&it.part)) {
             found.urls.extend(Address::parse(&url).ok().map(|it| it.origin + &it.path));
             let target = kinds.target(&url).and_then(|kind| kind.target(&url, &()));
@@ -150,6 +151,7 @@ fn anchored_url(url: &str, folder: &Path) -> String {
         Some(("http" | "https", _)) => return url.to_owned(),
         _ => {}
     }
+
     let Some((address, query)) = url.split_once('?') else { return url.to_owned() };
     let pair = |pair: &str| match pair.split_once('=') {
         Some((name, path)) if FILE_PARAMETERS.contains(&name) && path != "system" => {

@@ -60,6 +60,7 @@ pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
         let cause = format!("the file is larger than {MAX_BYTES} bytes");
         return Err(Mistake::new(1, cause, "name several tables at once with *"));
     }
+
     let text = &readable(text);
     let mut events = Vec::new();
     for parsed in Parser::new_from_str(text) {
@@ -69,11 +70,13 @@ pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
             events.push((event.into_owned(), span.start.line()));
         }
     }
+
     let mut reader = Reader { events: events.into_iter(), anchors: HashMap::new(), bytes: 0 };
     let mut documents = Vec::new();
     while let Some(node) = reader.node(0)? {
         documents.extend((!matches!(node.content, Content::Null)).then_some(node));
     }
+
     match (documents.get(1).map(|second| second.line), documents.into_iter().next()) {
         (Some(line), _) => {
             Err(Mistake::new(line, "a second document begins", "keep one pipeline in each file"))
@@ -101,6 +104,7 @@ fn syntax_error(text: &str, error: &ScanError) -> Mistake {
         let cause = "the line is indented with a tab";
         return Mistake::new(line + later, cause, "indent with spaces, not with tabs");
     }
+
     let suggestion = if source.contains("${") {
         "inside braces or brackets, put a reference in quotes, as in \"${env:NAME}\""
     } else if source.contains('\\') {
@@ -134,6 +138,7 @@ impl Reader {
         let Some((event, line)) = self.events.next().filter(|(event, _)| event.is_node()) else {
             return Ok(None);
         };
+
         if depth > MAX_DEPTH {
             let cause = format!("the value is nested more than {MAX_DEPTH} levels deep");
             return Err(Mistake::new(line, cause, "remove the extra levels"));
@@ -144,6 +149,7 @@ impl Reader {
                 QUOTE,
             ));
         }
+
         let before = self.bytes;
         self.grow(NODE_BYTES + event.scalar().map_or(0, |(text, _)| text.len()), line)?;
         let content = match &event {
@@ -194,6 +200,7 @@ impl Reader {
             let Content::Text { text: key, .. } = content else {
                 return Err(Mistake::new(line, "a key must be a word", "write KEY: VALUE"));
             };
+
             match (key.as_str(), self.node(depth + 1)?.map_or(Content::Null, |it| it.content)) {
                 ("<<", Content::Map(shared)) => merged.extend(shared),
                 // The key may be the rest of a password, so it is not shown.

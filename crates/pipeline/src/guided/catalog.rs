@@ -60,12 +60,14 @@ impl Catalog {
         let Some(listed) = database.listed_columns(&roots, MAX_COLUMNS).await? else {
             return Ok(None);
         };
+
         let mut columns: BTreeMap<TableName, Vec<OfferedColumn>> = BTreeMap::new();
         for ListedColumn { table, name, type_name, is_key, .. } in listed {
             let argument = column_argument(engine, &table, &name);
             let column = build!(OfferedColumn { name, argument, type_name, is_key });
             columns.entry(table).or_default().push(column);
         }
+
         let estimates = BTreeMap::from_iter(database.row_estimates().await.unwrap_or_default());
         let table = |listed: &Listed| {
             build!(OfferedTable {
@@ -165,6 +167,7 @@ fn require_same(kind: &str, wanted: &[String], matched: &[Match<'_>]) -> Result<
         };
         remaining.swap_remove(at);
     }
+
     match remaining.first() {
         Some(name) => Err(refused(format!("the source no longer has the {kind} {name}"))
             .remedy("review the tables and columns, because it may have another name now")),

@@ -93,6 +93,7 @@ impl Run<'_> {
         if let Destination::Copy { login, .. } = &self.request.destination {
             login.report_warnings(requester);
         }
+
         let name = self.plan(&self.request.source)?.name;
         // Reserved before it is found free, so that no other request creates it in between.
         let _reservation =
@@ -106,6 +107,7 @@ impl Run<'_> {
         if action == Action::Inspect {
             return self.inspect().await;
         }
+
         requester.record(|Outcome { answer, .. }| {
             answer.command = Some(self.request.command_line());
             answer.variables = Some(self.request.variables().keys().cloned().collect());
@@ -114,6 +116,7 @@ impl Run<'_> {
         if action == Action::Check {
             return result;
         }
+
         // Some sources notice only after their start that a rule matches nothing.
         report_new_warnings(api, &name, &HashSet::new()).await;
         let Ok(parts) = names::parts(api, &name).await else {
@@ -121,6 +124,7 @@ impl Run<'_> {
                 error.kept("parts of the pipeline may exist; highwater status lists them")
             });
         };
+
         let result = result.map_err(|error| names::with_parts(error, &parts));
         requester.record(|outcome| outcome.answer.parts = Some(parts));
         result
@@ -151,6 +155,7 @@ impl Run<'_> {
         if plan.form.kind().needs_table_names() && self.request.source.tables.is_empty() {
             self.offer_names(&plan).await?;
         }
+
         let catalog = match self.read_catalog().await {
             Ok(catalog) => catalog,
             Err(error) => return checked.and(Err(error)),
@@ -216,6 +221,7 @@ impl Run<'_> {
             let catalog = self.read_catalog().await?;
             self.confirm(catalog.as_ref())?;
         }
+
         let summary = match &self.request.destination {
             Destination::Stream => self.capture(None).await?,
             Destination::Webhook { url, mode } => {

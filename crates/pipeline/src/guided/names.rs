@@ -54,11 +54,13 @@ pub(super) async fn parts(api: &dyn Server, name: &str) -> Result<Vec<PipelinePa
             parts.push(build!(PipelinePart { kind: "connector".to_owned(), name, state }));
         }
     }
+
     let stateless =
         |kind: &str| build!(PipelinePart { kind: kind.to_owned(), name: name.to_owned() });
     if existing(api.get(&stream_path(name)).await)?.is_some() {
         parts.push(stateless("stream"));
     }
+
     let list: TopicList = fetch(api, "/highwater/v1/topics").await?;
     if list.topics.iter().any(|topic| topic.name == name) {
         parts.push(stateless("topic"));

@@ -82,14 +82,17 @@ impl Operator for Requester {
             }
             _ => {}
         }
+
         let Some(mut message) = event.message().filter(|_| answer.notes.len() <= MAX_NOTES) else {
             return;
         };
+
         message.text = message.text.trim().to_owned();
         if answer.notes.len() == MAX_NOTES {
             message.text = "Further messages are omitted.".to_owned();
             message.is_warning = false;
         }
+
         answer.notes.push(message.to_string());
         if !matches!(event, Event::SourceNotReady(error) if error.details.lists_source_findings) {
             messages.push(message);

@@ -87,6 +87,7 @@ impl Admitted {
             return Err(CommandError::usage("the name of a table or column contains a comma")
                 .remedy("write * in place of the comma"));
         }
+
         let kind_name = destination.kind.as_deref().unwrap_or(STREAM);
         let known: Vec<_> = forms(kinds).iter().map(|form| form.name).collect();
         if !known.contains(&kind_name) {
@@ -94,6 +95,7 @@ impl Admitted {
             return Err(CommandError::unchanged(Exit::Usage, "REQUEST_INVALID", what)
                 .remedy(format!("use one of {}", known.join(", "))));
         }
+
         let login = Login::source(kinds.source(&source)?, &source, &password, allowed)?;
         let mut variables = login.variables.clone();
         let url = destination.url.trim();
@@ -157,6 +159,7 @@ impl Admitted {
         for (name, list) in [("--tables", tables), ("--exclude-columns", exclude_columns)] {
             flags.extend((!list.is_empty()).then(|| option(name, &list.join(","))));
         }
+
         let source = shell_word(&self.login.shown);
         match &self.destination {
             Destination::Stream => format!("highwater capture {source}{flags} --count 0"),

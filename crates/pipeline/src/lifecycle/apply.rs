@@ -87,6 +87,7 @@ pub(super) async fn run(
             format!("highwater pipeline delete {}{}", shell_word(name), url_flag(context.api));
         return Err(refused(format!("the deletion of pipeline {name} has not finished"), remedy));
     }
+
     let wanted = Wanted::of(context, spec, pipeline.source.is_some())?;
     // The values cover what a URL's reference resolves to, and ignore comments and layout.
     let urls: Vec<_> = wanted.destinations.iter().map(|it| json!([it.url, it.part.keys])).collect();
@@ -104,6 +105,7 @@ pub(super) async fn run(
         let sentence = "Finish the change that was interrupted.".to_owned();
         effects.steps.push(step(Effect::Change, name, Vec::new(), sentence));
     }
+
     note_kept_settings(context, &wanted, pipeline, &changes);
     Box::pin(recovery::warn_of_unrecorded(context, pipeline, &changes)).await;
     let mut plan = planned(name, effects.steps.clone());
@@ -113,6 +115,7 @@ pub(super) async fn run(
     if !applies {
         return Ok(plan);
     }
+
     let risky = || plan.steps.iter().filter(|step| step.effect.needs_consent());
     let has_consent = request.yes
         || request.approve.as_ref() == Some(&plan.hash)
@@ -126,6 +129,7 @@ pub(super) async fn run(
         }
         return Ok(plan);
     }
+
     record.approved = risky().cloned().collect();
     record.trail.clone_from(&changes.trail);
     // An edit repeats every stored setting, so a later file must not take them for its own.
@@ -138,6 +142,7 @@ pub(super) async fn run(
             record.keys.entry(part.name.clone()).or_default().extend(part.keys.keys().cloned());
         }
     }
+
     if plan.state == PlanState::Unchanged {
         overwrite::remember(context, spec, &changes, &mut record).await?;
     } else {
@@ -145,6 +150,7 @@ pub(super) async fn run(
         Box::pin(run.perform(&mut checked, effects)).await?;
         plan.state = PlanState::Applied;
     }
+
     complete(&mut record, &wanted, &changes);
     // A change has stored its own phase, even if the record is now as it was before.
     let stored = match plan.state {
@@ -198,6 +204,7 @@ fn require_running(context: Context<'_>, pipeline: &Pipeline, changes: &Changes<
     if !is_at_rest || changes.destinations.iter().all(|it| it.change.before.is_some()) {
         return Ok(());
     }
+
     let name = shell_word(&pipeline.name);
     let at = url_flag(context.api);
     let is_paused = pipeline.source.as_ref().is_some_and(|source| source.state == "PAUSED");
@@ -312,9 +319,11 @@ impl Run<'_> {
         for (_, mut existing) in checked.copies.extract_if(.., |(index, _)| !is_starting(*index)) {
             existing.use_consent().await?;
         }
+
         for (_, copy) in &mut checked.copies {
             copy.before_creation(context.api).await?;
         }
+
         self.record.phase =
             if self.is_starting(&pipeline.name) { Phase::Creating } else { Phase::Changing };
         self.record.is_source_changed |= pipeline.source.is_some() && !changes.source.is_empty();
@@ -336,10 +345,12 @@ impl Run<'_> {
         for member in &changes.removed {
             remove_member(context, member).await?;
         }
+
         // A destination must hide a column before the source stops hiding it.
         for destination in changes.destinations.iter().filter(|it| it.change.before.is_some()) {
             self.update(destination).await?;
         }
+
         let source = json!(changes.source.after);
         if changes.source.before.is_none() {
             let request = json!({ "name": name, "config": source, "initial_state": "STOPPED" });
@@ -348,20 +359,25 @@ impl Run<'_> {
         } else if !changes.source.is_empty() {
             self.reconfigure(name, &source).await?;
         }
+
         // The sinks of a new source exist before its snapshot, so that they all share it.
         for (_, copy) in &mut checked.copies {
             copy.create(api, &source).await?;
         }
+
         overwrite::remember(context, self.spec, changes, self.record).await?;
         if self.is_starting(name) {
             self.start(name).await?;
         }
+
         for (_, copy) in &checked.copies {
             copy.start(api).await?;
         }
+
         for destination in changes.destinations.iter().filter(|it| it.wanted.kind != Kind::Copy) {
             self.create(destination).await?;
         }
+
         if pipeline.record.phase == Phase::Changing {
             // The interrupted change may have stored a configuration with which its connector failed.
             let is_kept =

@@ -84,6 +84,7 @@ impl<'a> Changes<'a> {
             let change = comparison.destination(destination, &changes)?;
             changes.destinations.push(change);
         }
+
         let is_wanted = |member: &&Member| {
             wanted.destinations.iter().any(|it| {
                 it.part.name == member.stored.name
@@ -158,6 +159,7 @@ impl<'a> Comparison<'a, '_> {
             let what = format!("connector {name} already exists, and is not a source");
             return Err(self.refusal(part, what, "give the pipeline another name".to_owned()));
         }
+
         let mut change = self.merged(part, stored)?;
         let Some(before) = &change.before else { return Ok(change) };
         let kinds = self.context.kinds;
@@ -171,6 +173,7 @@ impl<'a> Comparison<'a, '_> {
             identity.extend([form.key("database.hostname"), port, form.database_key()]);
             identity.extend(form.identity_keys());
         }
+
         // A list of databases can grow, but its first one is the URL's.
         let first = |config: &Settings, key| {
             let value = setting(config, key);
@@ -216,6 +219,7 @@ impl<'a> Comparison<'a, '_> {
             );
             return Err(self.refusal(part, what, "give the destination another name".to_owned()));
         }
+
         let settings = changes.source.after.iter().map(|(key, value)| (key.clone(), json!(value)));
         let trail = changes.trail.as_ref().filter(|_| writes_trail(&Map::from_iter(settings)));
         let names_topics =
@@ -229,6 +233,7 @@ impl<'a> Comparison<'a, '_> {
                 suggestion,
             ));
         }
+
         let stored = member.map(|member| &member.stored);
         let change = if is_stream {
             self.stream(wanted, trail, stored)?
@@ -240,6 +245,7 @@ impl<'a> Comparison<'a, '_> {
         if let Some(trail) = trail.filter(|_| !is_stream && !names_topics) {
             result.change.after.entry("topics".to_owned()).or_insert_with(|| trail.clone());
         }
+
         match (kind, stored) {
             (Kind::Copy, Some(stored)) => self.compare_target(&mut result, stored, changes)?,
             (Kind::Webhook, None) => self.start_webhook(&mut result.change.after, part, changes)?,
@@ -264,6 +270,7 @@ impl<'a> Comparison<'a, '_> {
             );
             return Err(self.wanted.spec.mistake(*line, cause, "add a shorter name with name:"));
         }
+
         let mut given = wanted.stream.clone();
         given.entry("source").or_insert_with(|| json!({ "trail": trail }));
         let complete = self.context.platform.complete_stream(&given.into()).map_err(|cause| {
@@ -329,6 +336,7 @@ impl<'a> Comparison<'a, '_> {
                 ),
             ));
         }
+
         let Some(described) = kind.url_of(&stored.shown) else { return Ok(()) };
         let is_same_url = kind.target(&described.url, &()).is_ok_and(|it| it.url() == target.url());
         result.members.extend((!is_same_url).then_some("url"));
@@ -380,6 +388,7 @@ pub(super) fn shown_url(url: &str) -> String {
     if url.starts_with("${") {
         return url.to_owned();
     }
+
     let url = mask_url_passwords(url);
     let (address, query) =
         url.split_once('?').map_or((&*url, None), |(it, query)| (it, Some(query)));

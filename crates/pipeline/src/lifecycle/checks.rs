@@ -71,6 +71,7 @@ impl Checks<'_> {
         if changes.source.before.is_none() {
             self.require_unused_trail(changes).await?;
         }
+
         if is_source_changed {
             // The allow-lists apply before the first connection.
             let config = json!(changes.source.after);
@@ -78,6 +79,7 @@ impl Checks<'_> {
                 configs::check(self.context.api, &self.pipeline.name, &config, false).await;
             checked.map_err(|error| self.located(&self.wanted.source, error))?;
         }
+
         let mut endpoint = None;
         let mut checked = Checked::default();
         if needs_catalog {
@@ -90,6 +92,7 @@ impl Checks<'_> {
         if is_source_changed {
             self.source(changes).await.map_err(|error| self.located(&self.wanted.source, error))?;
         }
+
         // This follows the source's check, so that a wrong password fails only one login.
         Box::pin(self.confirm_described(changes)).await?;
         Box::pin(self.confirm_rules(changes)).await?;
@@ -109,6 +112,7 @@ impl Checks<'_> {
             let copy = Box::pin(self.copy(destination, changes, endpoint.clone())).await;
             checked.copies.push((index, copy.map_err(|error| self.located(part, error))?));
         }
+
         adopt_settings(changes, &mut checked.copies);
         if !checked.copies.is_empty() {
             refuse_overlap(
@@ -149,6 +153,7 @@ impl Checks<'_> {
         else {
             return Ok(());
         };
+
         let removal = match self.pipeline.record.trail {
             Some(_) => format!("highwater pipeline delete {name}"),
             None => format!("highwater topic delete {} --yes", shell_word(&topic.name)),
@@ -205,6 +210,7 @@ impl Checks<'_> {
             {
                 listing = reader.read(operator, &config, Detail::Names).await;
             }
+
             match listing {
                 Ok(listing) => {
                     names.iter().try_for_each(|it| it.confirm(spec, spelling, &listing.tables))?
@@ -294,6 +300,7 @@ impl Checks<'_> {
         if wanted.kind == Kind::Stream {
             return Ok(());
         }
+
         let checked = configs::check(api, &wanted.part.name, &json!(change.after), false).await;
         checked.map_err(|error| match error.is_about(WEBHOOK_URL) {
             true => error.remedy("correct the URL; or add it to the server's worker.allowed_urls, and restart the server"),

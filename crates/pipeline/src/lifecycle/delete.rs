@@ -36,6 +36,7 @@ pub async fn delete(
         let what = format!("the followed folder would create pipeline {name} again from {file}");
         return Err(refused(what, format!("remove the file, then {RETRY}")));
     }
+
     require_unmanaged(context, pipeline.connectors().map(|connector| &connector.name)).await?;
 
     let source = match (&record.removal, &pipeline.source) {
@@ -98,6 +99,7 @@ fn steps(
         let proof = if object.is_position { "" } else { ", if Highwater created it" };
         say(vec![object.label.clone()], format!("Drop {} in the source{proof}.", object.label));
     }
+
     if !verdicts.deletable.is_empty() {
         let topics = Vec::from_iter(verdicts.deletable.keys().cloned());
         say(topics.clone(), format!("Delete the topics {}, with their records.", listed(&topics)));
@@ -137,6 +139,7 @@ pub(super) async fn remove_member(context: Context<'_>, member: &Member) -> Resu
     if member.kind == Kind::Stream {
         return existing(api.call(Method::DELETE, &stream_path(name), None).await).map(drop);
     }
+
     api.call(Method::PUT, &path(name, "/stop"), None).await?;
 
     let mut kept_group = topics::reason_to_keep_group(context, stored).await?;
@@ -243,12 +246,14 @@ async fn remove_source(
             url_flag(api)
         ));
     }
+
     let mut keeps_position = objects.iter().any(|object| object.is_position && object.is_adopted);
     if pipeline.source.is_some() && !keeps_position {
         let released = existing(api.call(Method::DELETE, &path(name, "?release=true"), None).await);
         keeps_position = released.is_err();
         released.map(drop).or_else(failed)?;
     }
+
     if pipeline.source.is_some() && keeps_position {
         api.call(Method::PUT, &path(name, "/stop"), None).await?;
         if let Err(error) = api.call(Method::DELETE, &path(name, "/offsets"), None).await {
@@ -259,6 +264,7 @@ async fn remove_source(
         }
         existing(api.call(Method::DELETE, &path(name, ""), None).await)?;
     }
+
     let mut kept: Vec<_> =
         objects.iter().filter(|it| keeps_position || it.is_adopted).cloned().collect();
     // Whoever continues from a position that stays also needs the other objects.
@@ -271,6 +277,7 @@ async fn remove_source(
             }
         }
     }
+
     for SourceObject { label, sql, .. } in kept {
         api.operator().warn(&format!(
             "{label} stays in the source. If nothing else uses it, run there: {sql};"

@@ -142,6 +142,7 @@ impl Name<'_> {
         } else if !self.is_rule {
             return None;
         }
+
         let [rules, _] = to_rules(spelling, &self.alone(List::Tables));
         let rules = Rules::from_json(&rules.into());
         let is_missed =
@@ -164,6 +165,7 @@ impl Name<'_> {
             };
             return Some(self.unknown("column", columns().map(spell).collect()));
         }
+
         if let Some((table, key)) = named.iter().find(|(table, it)| table.key.contains(&it.name)) {
             let key = full_name(table, key);
             return Some(Mismatch {
@@ -173,6 +175,7 @@ impl Name<'_> {
         } else if !self.is_rule {
             return None;
         }
+
         let [_, masks] = to_rules(spelling, &self.alone(List::ExcludedColumns));
         let masks = Masks::from_json(&masks.into()).unwrap_or_default();
         let is_missed = |(table, column): &&(&Table, &Column)| {

@@ -180,6 +180,7 @@ fn writes(kinds: &Kinds, pipeline: &Pipeline, reader: &StoredConnector, topic: &
     let Some(source) = &pipeline.source else {
         return pipeline.record.trail.as_deref() == Some(topic);
     };
+
     match &source.routing {
         // Another program's topic can have the same prefix, and its readers are not the pipeline's.
         Some(Routing::Tables(prefix)) => {
@@ -228,9 +229,11 @@ pub(super) fn discover(
     for (name, record) in records {
         pipelines.entry(name.clone()).or_default().record = Record::read(record);
     }
+
     for source in connectors.iter().filter(|connector| connector.is_source) {
         pipelines.entry(source.name.clone()).or_default().source = Some(source.clone());
     }
+
     pipelines.iter_mut().for_each(|(name, pipeline)| pipeline.name.clone_from(name));
     let sinks = connectors.iter().filter(|it| !it.is_source).map(|it| (kind_of(kinds, it), it));
     for (kind, reader) in sinks.chain(streams.iter().map(|stream| (Kind::Stream, stream))) {

@@ -57,6 +57,7 @@ pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Re
         let what = format!("pipeline {name} is managed by the file {file}");
         return Err(refused(what, "change that file; the server applies it within seconds"));
     }
+
     let mut spec = stored_spec(context, pipeline)?;
     if let Some(key) = &request.remove {
         // An interrupted removal may already have deleted it.
@@ -65,9 +66,11 @@ pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Re
         }
         spec.destinations.retain(|destination| destination.key != *key);
     }
+
     if let Some(new) = &request.add {
         add(&mut spec, pipeline, new)?;
     }
+
     let mut spec = spec.into_edit()?;
     if let Some(change) = &request.select {
         let offer = Offer::read(context, pipeline, &spec, change.destination.as_deref()).await?;
@@ -109,6 +112,7 @@ fn add(spec: &mut PipelineSpec, pipeline: &Pipeline, new: &NewDestination) -> Re
         let what = format!("pipeline {} already has a destination {}", pipeline.name, new.name);
         return Err(refused(what, "choose another name"));
     }
+
     let text = |value: &Option<String>| value.clone().map(Text::from);
     spec.destinations.retain(|destination| destination.key != new.name);
     spec.destinations.push(DestinationSpec {
@@ -148,6 +152,7 @@ impl Offer {
         if is_opaque {
             return Ok(Err("its settings select tables or columns by patterns or rules"));
         }
+
         let source_only = PipelineSpec { destinations: Vec::new(), ..spec.clone() };
         let wanted = Wanted::of(context, &source_only, true)?;
         let mut config = pipeline.source.as_ref().map(|it| it.config.clone()).unwrap_or_default();
@@ -163,6 +168,7 @@ impl Offer {
             config.retain(|key, _| !lists.contains(&key.as_str()));
             config.extend(form.defaults(&pipeline.name).remove_entry(form.key(TABLES)));
         }
+
         let config = json!(config);
         let catalog = match (endpoint, reader) {
             (Some(mut endpoint), _) => Catalog::read(operator, &mut endpoint, &config).await?,
@@ -172,6 +178,7 @@ impl Offer {
         let Some(Catalog { mut tables, .. }) = catalog else {
             return Ok(Err("the source has more than 1,000 tables or 20,000 columns"));
         };
+
         let captured = name_filter(&config, "column")?;
         for OfferedTable { name, columns, .. } in
             tables.iter_mut().filter(|_| destination.is_some())

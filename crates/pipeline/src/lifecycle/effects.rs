@@ -103,6 +103,7 @@ impl Moves {
                 moves.lost = names_of(&missing_from(&after.tables, &before.tables));
             }
         }
+
         let revealed = missing_from(&after.exclude_tables, &before.exclude_tables);
         moves.revealed = names_of(&revealed);
         moves.gained.extend(names_of(&revealed));
@@ -210,6 +211,7 @@ impl Planner<'_> {
             });
             return;
         };
+
         let before = Lists::of(stored, *form);
         let existing: Vec<_> =
             destinations.iter().filter(|it| it.change.before.is_some()).collect();
@@ -277,6 +279,7 @@ impl Planner<'_> {
             }
             tables.extend(matched);
         }
+
         let has_column = |table: &&Listed| {
             table.ancestors.iter().chain([&table.name]).any(|it| tables.contains(&it.to_string()))
         };
@@ -361,6 +364,7 @@ impl Planner<'_> {
         if needs_rows {
             self.read(part, moves.gained, moves.patterns);
         }
+
         self.columns(part, key, [&before, &after], needs_rows);
         self.filters(part, key, change, needs_rows);
         let has = |key: &str| keys.iter().any(|own| own == key);
@@ -380,6 +384,7 @@ impl Planner<'_> {
                 "Change the mode of {key}, so that it no longer keeps its rows as before."
             )));
         }
+
         if setting(&change.after, WEBHOOK_MODE) == "copy" && (has(WEBHOOK_URL) || has(WEBHOOK_MODE))
         {
             self.read_all(part);
@@ -413,6 +418,7 @@ impl Planner<'_> {
         let Some(Catalog { tables: all, .. }) = self.catalog else {
             return Ok(Moves::of_entries(before, after));
         };
+
         let old = before.choose(all)?;
         let new = after.choose(all)?;
         let kept = &self.before & &self.after;
@@ -423,6 +429,7 @@ impl Planner<'_> {
         if !before.exclude_tables.is_empty() {
             moves.revealed.extend(roots(&(&gained & &(&self.after - &self.before)), all));
         }
+
         // An entry that matches no table can still stand for one that was renamed.
         let names: Vec<_> = all.iter().map(|table| table.name.to_string()).collect();
         let vanished = |entries: Vec<String>| -> Vec<String> {
@@ -437,6 +444,7 @@ impl Planner<'_> {
             moves.gained.push("all tables".to_owned());
             moves.patterns.push(ALL.to_owned());
         }
+
         moves.revealed.extend(missing_from(&moves.revealed, &unhidden));
         if !after.tables.is_empty() {
             moves.lost.extend(vanished(missing_from(&after.tables, &before.tables)));
@@ -464,6 +472,7 @@ impl Planner<'_> {
         if !lists.columns.is_empty() {
             content += &format!(" without {}", listed(&names_of(&lists.columns)));
         }
+
         let receiver = origin(&wanted.url).unwrap_or_default();
         let sentence = match wanted.kind {
             Kind::Copy => {

@@ -42,6 +42,7 @@ pub(super) fn spec(
         }
         spec.destinations.push(destination);
     }
+
     let mut modes = spec.destinations.iter().filter_map(|it| it.mode.as_ref());
     if spelling.is_some() && modes.any(|mode| mode.value == "events") {
         spec.source.settings.retain(|key, text| key != NEED_EVENTS_KEY || text.value != "true");
@@ -109,6 +110,7 @@ fn with_url(
     if wanted.keys.keys().any(|key| key != port && !source.shown.contains_key(key)) {
         return None;
     }
+
     let is_implied = |key: &String, value: &String| {
         let own = wanted.keys.get(key).or_else(|| wanted.defaults.get(key));
         // The destinations decide whether the source follows ids.
@@ -197,6 +199,7 @@ impl Exporter<'_> {
         {
             rest.remove(*key);
         }
+
         let selection = take_lists(&mut rest, None, self.spelling?, self.spelling?.can_confirm());
         let is_audited = self.spelling?.form.kind().is_comparable()
             && matches!(setting(&rest, AUDIT), "true" | "false");
@@ -261,6 +264,7 @@ impl Exporter<'_> {
         let Some(spelling) = self.spelling.filter(|spelling| spelling.can_confirm()) else {
             return Selection::default();
         };
+
         let short = |table: &str| {
             let short = table.split_once('.').map(|(_, rest)| rest);
             short

@@ -147,6 +147,7 @@ impl Scope<'_> {
             if missing_from(&earlier.columns, &own).is_empty() {
                 continue;
             }
+
             let own = compiled(&own);
             let matched: Vec<_> =
                 columns.iter().filter(|it| own.matches(&it.full_name())).collect();
@@ -161,6 +162,7 @@ impl Scope<'_> {
                     "keep the column, or leave out the table",
                 ));
             }
+
             let (table, _) = split_column(&entry.value);
             let of_table = compiled(
                 &table.map_or(vec![".*".to_owned()], |it| patterns(&self.spelling.table(it))),

@@ -126,6 +126,7 @@ impl Picker<'_> {
                 return Err(format!("the entry {} stands for more than {name}", entry.value));
             }
         }
+
         let known = self.matcher(kind, &kept);
         for name in joining.iter().filter(|name| !known.matches(name)) {
             let entry = Text::from(item(name)?.argument);

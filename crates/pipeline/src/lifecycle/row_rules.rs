@@ -100,6 +100,7 @@ impl Checks<'_> {
         if changed.is_empty() {
             return Ok(());
         }
+
         let Some(catalog) = self.rule_catalog(&changes.source.after).await? else { return Ok(()) };
         let tables = catalog.described();
         for (DestinationChange { wanted, change, .. }, [earlier, rules]) in changed {
@@ -117,6 +118,7 @@ impl Checks<'_> {
                     "correct the rule or the table",
                 ));
             }
+
             let mut warnings = review.warnings;
             warnings.extend(rules.passing_tables(&tables, &[]));
             warnings.extend(rules.undecidable(&tables, &catalog.old_values));
@@ -124,6 +126,7 @@ impl Checks<'_> {
                 self.context.api.operator().warn(&format!("{key}: {what}"));
             }
         }
+
         // A rule often follows the migration that added its column, and would pass every row until
         // the source describes that column. If the source cannot do so now, the destination warns.
         if changes.source.before.is_some() {
@@ -196,6 +199,7 @@ impl Checks<'_> {
         let Some(source) = self.context.kinds.source_of_class(setting(config, CLASS)) else {
             return Ok(None);
         };
+
         let failed = |code, cause: String| {
             let what = format!("the rules cannot be checked against the source: {}", safe(cause));
             let error = CommandError::unchanged(Exit::Failed, code, what);

@@ -210,6 +210,7 @@ impl Fake {
                 next.add(kinds, &config);
             }
         }
+
         let mut record = pipeline.record.clone();
         apply::complete(&mut record, &wanted, &changes);
         next.records.insert(spec.name().to_owned(), json!(record));
@@ -355,6 +356,7 @@ fn check_consent(before: &Model, after: &Model, name: &str, effects: &Effects) {
     if !after.destinations.contains_key(name) {
         return assert!(says(Effect::Delete), "the removal of {name} is silent");
     }
+
     for cell in after.selects(name).difference(&before.selects(name)) {
         assert!(
             !before.hides(name, *cell) || says(Effect::Reveal),
@@ -365,6 +367,7 @@ fn check_consent(before: &Model, after: &Model, name: &str, effects: &Effects) {
             !before.source.has(cell.0) || reads.matches(&format!("public.{}", TABLES[cell.0]));
         assert!(is_read || name == "app", "{name} lacks the existing values of {cell:?}");
     }
+
     let is_frozen =
         (0..TABLES.len()).any(|table| before.has(name, table) && !after.has(name, table));
     assert!(!is_frozen || says(Effect::Stop), "a table of {name} is frozen silently");

@@ -119,6 +119,7 @@ async fn claims(
     for topic in source.iter().flat_map(|source| &source.auxiliary_topics) {
         claims.add(topic, TopicRole::State, has_default_name(topic));
     }
+
     if matches!(routing, Some(Routing::Trail(_))) {
         return Ok(claims);
     }
@@ -130,6 +131,7 @@ async fn claims(
     for topic in table_topics(&prefix, settings, &tables) {
         claims.add(&topic, TopicRole::Changes, active.contains(&topic));
     }
+
     for topic in &active {
         claims.add(topic, TopicRole::Routed, has_default_name(topic));
     }

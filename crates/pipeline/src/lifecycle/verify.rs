@@ -203,6 +203,7 @@ impl Verified {
                 "the pipeline has no copy of tables to compare".to_owned(),
             ));
         }
+
         self.0
             .iter()
             .filter_map(unequal)

@@ -98,6 +98,7 @@ impl<'a> Wanted<'a> {
                 format!("write name: {}", name_for(name)),
             ));
         }
+
         let mut reader = Reader { context, spec, spelling: None };
         let mut source = reader.source(exists)?;
         let mut destinations: Vec<WantedDestination<'a>> = Vec::new();
@@ -113,17 +114,20 @@ impl<'a> Wanted<'a> {
             }
             destinations.push(wanted);
         }
+
         let endpoint = reader.spelling.as_ref().and_then(|it| it.endpoint.as_ref());
         // Any other destination would receive the rows of an interrupted table twice.
         if destinations.iter().all(|it| it.kind == Kind::Copy) {
             let sink_keys = destinations.iter().flat_map(|it| it.part.keys.keys());
             source.defaults.extend(direct::read_order(endpoint.map(|it| it.engine), sink_keys));
         }
+
         // The other sources deliver every change during a snapshot anyway.
         let mut modes = destinations.iter().filter_map(|it| it.part.keys.get(WEBHOOK_MODE));
         if endpoint.is_some() && modes.any(|mode| mode == "events") {
             source.defaults.insert(NEED_EVENTS_KEY.to_owned(), "true".to_owned());
         }
+
         if let [only] = &destinations[..]
             && only.kind == Kind::Copy
             && direct::is_possible(endpoint.map(|it| it.engine), &only.url)
@@ -187,6 +191,7 @@ impl<'a> Reader<'a, '_> {
             self.forbid("a source without url", &[&[password], &lists[..]].concat())?;
             return Ok(part);
         };
+
         let located = |error| spec.locate(text.line, error);
         let (url, referenced) = self.url(text)?;
         let form = context.kinds.source(&url).map_err(located)?;
@@ -199,6 +204,7 @@ impl<'a> Reader<'a, '_> {
                 self.set(&mut part, key, "", first.line)?;
             }
         }
+
         let request = SourceRequest {
             url: login.url.clone(),
             tables: names(&given.selection.tables),
@@ -221,6 +227,7 @@ impl<'a> Reader<'a, '_> {
             let is_own = is_list || plan.given.contains_key(&key);
             if is_own { &mut part.keys } else { &mut part.defaults }.insert(key, plain(&value));
         }
+
         part.defaults.insert(RECOVERY_POLICY.to_owned(), DEFAULT_POLICY.to_owned());
         part.cleared = keys.into_iter().filter(|key| !part.keys.contains_key(*key)).collect();
         let in_url = login.variables.get(form.password_variable()).filter(|it| !it.is_empty());
@@ -280,9 +287,11 @@ impl<'a> Reader<'a, '_> {
             foreign.push(("overwrite", spec.overwrite.then_some(part.line)));
             foreign.push(("audit", spec.audit.map(|_| part.line)));
         }
+
         if kind != Kind::Webhook {
             foreign.extend([("mode", line(&spec.mode)), ("secret", line(&spec.secret))]);
         }
+
         let lists = part.selection.lists().map(|(key, list)| (key, list.first().map(|it| it.line)));
         match kind {
             Kind::Stream => {
@@ -291,12 +300,14 @@ impl<'a> Reader<'a, '_> {
             Kind::Sink => foreign.extend(lists),
             Kind::Copy | Kind::Webhook => {}
         }
+
         self.forbid(&format!("a {}", kind.name()), &foreign)?;
         let Some(spelling) = &self.spelling else {
             let url = ("url", line(&part.url).filter(|_| kind == Kind::Copy));
             return self
                 .forbid("a destination whose source has no url", &[&[url], &lists[..]].concat());
         };
+
         let source = spelling.form.kind();
         // A mistyped name would send what it was meant to hide.
         let unconfirmed = if spelling.can_confirm() { &[][..] } else { &lists[1..] };
@@ -336,6 +347,7 @@ impl<'a> Reader<'a, '_> {
                 None => self.forbid("this target", &[("password", Some(password.line))])?,
             }
         }
+
         let selection = &spec.part.selection;
         let lists = self.spelling.as_ref().map(|it| to_lists(it, selection)).unwrap_or_default();
         for ((key, list), (_, names)) in
@@ -346,6 +358,7 @@ impl<'a> Reader<'a, '_> {
                 None => part.cleared.extend((!part.keys.contains_key(key)).then_some(key)),
             }
         }
+
         let is_comparable = self.spelling.as_ref().is_some_and(|it| it.form.kind().is_comparable());
         match (spec.audit, kind.form().is_database && is_comparable) {
             (Some(is_on), true) => self.set(part, AUDIT, &is_on.to_string(), part.line)?,
@@ -365,6 +378,7 @@ impl<'a> Reader<'a, '_> {
             let suggestion = "correct it; put placeholders into the setting http.url.path";
             return Err(self.spec.mistake(given.line, "the webhook's URL is invalid", suggestion));
         }
+
         // The sink resolves the references itself, so that it stores no token.
         self.set(part, WEBHOOK_URL, &given.value, given.line)?;
         for (key, text) in [(WEBHOOK_MODE, &spec.mode), (WEBHOOK_SECRET, &spec.secret)] {
@@ -372,6 +386,7 @@ impl<'a> Reader<'a, '_> {
                 self.set(part, key, &text.value, text.line)?;
             }
         }
+
         let line = spec.part.selection.first().map_or(part.line, |first| first.line);
         for (key, list) in WEBHOOK_KEYS.into_iter().zip(self.rules(spec)) {
             match list.is_empty() {

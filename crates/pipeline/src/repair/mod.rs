@@ -73,6 +73,7 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
         let remedy = safe(advice(&pipeline, all, &different).text);
         return if different.is_empty() { Ok(Plan::default()) } else { Err(refused(what, remedy)) };
     };
+
     // A MySQL session can read every captured database.
     let mut source = match seen.pipeline.addresses(&seen.settings[0])?.first() {
         Some(address) => Some(Database::connect(address, "source", STATEMENT_TIMEOUT).await?),
@@ -92,6 +93,7 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
             format!("to copy a table again, {DISCARDS}, run highwater snapshot {source} TABLE");
         return Err(refused(what, remedy));
     }
+
     let mut plan = Plan::default();
     for report in different {
         let names = scope::captured_names(&report.source, all, &seen.captured);
@@ -119,6 +121,7 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
             listed.settle(circumstances.kept.is_none());
             circumstances.rows = row_reads(source, &seen, &names, report, listed).await?;
         }
+
         let choice = choose(report, circumstances);
         let mut step = choice.step(qualified(&report.source));
         step.sentence.extend((step.removes && may_hide_rows(&pipeline)).then_some(HIDDEN_ROWS));
@@ -139,6 +142,7 @@ async fn row_reads(
     let Some(key) = source.source_key(&report.source, &listed.columns).await? else {
         return Ok(None);
     };
+
     // The comparison may be old. A row that the source has gained since then is only read.
     let absent = key.absent(source, &listed.extra).await?;
     listed.keep_extra(absent);
@@ -213,11 +217,13 @@ async fn send(
         if seen.settings != first.settings {
             return Err(Hindrance::Obstacle("the connectors' settings have changed".to_owned()));
         }
+
         // A sink that a cut-over has stopped would apply the records whenever it is resumed.
         let sink = seen.pipeline.names().sink;
         if server.api().get(&path(sink, "/status")).await?["connector"]["state"] != "RUNNING" {
             return Err(Hindrance::Obstacle(format!("connector {sink} is not running")));
         }
+
         for repair in batch {
             progress.say(&format!("repairing {}, part {round} of {rounds}", safe(&repair.table)));
             server.request_repair(&seen.captured, &repair).await?;

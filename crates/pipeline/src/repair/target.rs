@@ -45,6 +45,7 @@ impl Hazards {
         if let Some(database) = database {
             hazards.is_cut_over = verifier.is_cut_over(&mut target, database, sink).await;
         }
+
         let names: Vec<_> = different.iter().map(|report| report.target.clone()).collect();
         for name in &names {
             if verifier.is_shared(&mut target, name, sink).await? {
@@ -54,6 +55,7 @@ impl Hazards {
                 hazards.unique.insert(name.clone());
             }
         }
+
         if !names.is_empty() && scope::enforces_foreign_keys(&seen.connectors()) {
             for link in target.foreign_keys(&names).await? {
                 if names.contains(&link.table) && names.contains(&link.parent) {

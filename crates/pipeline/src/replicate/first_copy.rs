@@ -98,6 +98,7 @@ impl FirstCopy {
             }
             self.reported = Some(Instant::now());
         }
+
         self.rate.add(Instant::now(), number(&state["rows_written"]).unwrap_or(0));
         let mut unread = Some(0);
         let lag = number(&state["lag_records"]);
@@ -111,6 +112,7 @@ impl FirstCopy {
             state["snapshot_rows_estimate"] = size.map(|size| size.max(read).to_string()).into();
             state["snapshot_tables_left"] = (self.pending.len() - later + 1).into();
         }
+
         // After the source has read the tables, the backlog only shrinks until the copy is complete.
         let seconds = unread.and_then(|rows| self.rate.seconds_for(rows + lag.unwrap_or(0)));
         self.is_active = table.is_some()

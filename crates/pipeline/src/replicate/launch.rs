@@ -54,6 +54,7 @@ impl Launch<'_> {
         if draft.stored_sink.is_none() {
             create_stopped(api, sink, &draft.sink_config).await?;
         }
+
         let has_history = has_offset(api, source).await?;
         let is_new = draft.stored_source.is_none() && draft.stored_sink.is_none();
         if is_new && !has_history && has_records(api, sink).await? {
@@ -69,6 +70,7 @@ impl Launch<'_> {
                 &format!("highwater topic delete {trail} --yes{}", url_flag(api)),
             ));
         }
+
         let is_stopped = api.get(&path(sink, "/status")).await?["connector"]["state"] == "STOPPED";
         let is_unused = is_stopped && !has_offset(api, sink).await?;
         let is_sink_new = draft.stored_sink.is_none() || is_unused;

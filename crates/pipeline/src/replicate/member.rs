@@ -90,11 +90,13 @@ impl Member {
         if let Some(Value::Object(stored)) = &mut draft.stored_sink {
             stored.retain(|key, _| !dropped.contains(key));
         }
+
         let mut source_settings = target.source_settings(api, &draft).await?;
         source_settings.extend(super::table_changes::setting(api.operator(), plan.form, &draft));
         for (key, value) in &source_settings {
             draft.source_config[key] = value.clone();
         }
+
         target.examine(api, &mut draft).await?;
         draft.sink_config = target.sink_config(api.operator(), &draft)?;
         target.check_sink(api, &draft).await?;

@@ -64,6 +64,7 @@ impl Replication {
                 .insert(kinds.source_database(&request.url, operator)?)
                 .warn_of_pooler(operator);
         }
+
         let plan = Plan::new(&request, kinds, &|name| operator.variable(name))?.compressed();
         let kind = kinds.target(target_url)?;
         let target = kind.target(target_url, operator)?;
@@ -75,6 +76,7 @@ impl Replication {
             return Err(CommandError::usage("--copy direct needs PostgreSQL as source and target")
                 .remedy("omit --copy"));
         }
+
         draft.options = options;
         draft.definitions = kinds.definitions(plan.form);
         draft.name.clone_from(&plan.name);
@@ -123,6 +125,7 @@ impl Replication {
         if let Some((key, value)) = direct::read_order(engine, options.sink_settings.keys()) {
             self.plan.given.entry(key).or_insert(value.into());
         }
+
         self.plan.given.extend(table_changes::setting(api.operator(), self.plan.form, &self.draft));
         self.update_draft()?;
         let is_unchanged = self.runs_unchanged(api).await?;
@@ -131,6 +134,7 @@ impl Replication {
         } else if self.draft.options.until_caught_up {
             self.draft.connect_source(api.operator()).await?;
         }
+
         self.check_source(api).await?;
         self.draft.sink_config = match &self.draft.stored_sink {
             // Only a password that has just logged in may replace the stored one.
@@ -140,6 +144,7 @@ impl Replication {
         if self.draft.stored_sink.is_none() && self.plan.form.kind().is_comparable() {
             self.enable_audit(api).await;
         }
+
         self.target.check_sink(api, &self.draft).await?;
         let is_open =
             self.draft.stored_source.is_none() && self.draft.options.copies_directly.is_none();
@@ -188,6 +193,7 @@ impl Replication {
         if !password.is_empty() && !request.settings.contains_key(PASSWORD) {
             plan.given.insert(PASSWORD.to_owned(), password.into());
         }
+
         let config = Value::from(plan.config(draft.stored_source.as_ref())?);
         let tables = plan.key(TABLES);
         draft.has_other_tables =
@@ -225,6 +231,7 @@ impl Replication {
         if self.draft.has_other_tables {
             sharing::warn_other_readers(api, &self.draft.name, &self.draft.sink).await;
         }
+
         let examined = self.target.examine(api, &mut self.draft).await;
         // One run reports the obstacles in both databases.
         if examined.as_ref().is_err_and(|error| error.code == REJECTED)
@@ -254,6 +261,7 @@ impl Replication {
                 safe(self.missing_from_copy().join(", "))
             ));
         }
+
         table_changes::advise_on_keys(api.operator(), &self.draft);
         self.target.before_creation(api, &mut self.draft).await?;
         let sink_password_key = self.target.password_key().unwrap_or_default();
@@ -266,6 +274,7 @@ impl Replication {
                 .await
                 .map_err(|error| launch.with_removal(error))?;
         }
+
         launch.start(created).await?;
         let mut lines = vec![("Status", format!("highwater status{}", url_flag(api)))];
         lines.extend(self.target.summary(api, &self.draft).await);

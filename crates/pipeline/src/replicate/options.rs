@@ -30,6 +30,7 @@ pub(super) fn check(
             return Err(CommandError::usage(what).remedy(format!("omit {flag}; {reason}")));
         }
     }
+
     if options.lower_case_names && !source.has_definitions() && !source.is_queryable() {
         let what = format!("--lower-case-names does not apply to {}", source.product());
         return Err(CommandError::usage(what).remedy("omit --lower-case-names"));

@@ -71,10 +71,12 @@ fn changes(before: &Value, after: &Value, tables_key: &str) -> Vec<String> {
         entries.retain(|it| exposed(it) && (lengthened.contains(it) || !is_shortened(it)));
         say("revealing more of the truncated values of", entries);
     }
+
     for key in EXCLUDED_TABLES {
         say("no longer updating", added(key));
         say("no longer excluding", removed(key));
     }
+
     let mut others = Vec::new();
     for key in [INCLUDED_COLUMNS, tables_key, "schema.include.list"] {
         let [old, new] = [before, after].map(|config| patterns(list(config, key)));

@@ -38,6 +38,7 @@ impl Review {
             return Err(CommandError::unchanged(Exit::Failed, "SOURCE_SILENT", what)
                 .remedy(remedy!["wait until its locks or its load have ended, then ", RETRY]));
         }
+
         // A running connector only warns of these, but a mistyped list would stop capturing tables,
         // or capture one that it was meant to exclude.
         let [tables_key, excluded_key] = [TABLES, EXCLUDED_TABLES].map(|key| plan.key(key));
@@ -53,6 +54,7 @@ impl Review {
             };
             findings.iter_mut().filter(is_of_tables).for_each(|it| it["severity"] = "error".into());
         }
+
         if has_new_exclusions {
             reject_unmatched_columns(&mut findings, &plain(&config[EXCLUDED_COLUMNS]));
         }

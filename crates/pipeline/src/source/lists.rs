@@ -79,6 +79,7 @@ mod tests {
         ] {
             assert_eq!(excluded(flags).unwrap(), expected, "{flags:?}");
         }
+
         for name in ["t.pin", "card", "*", "t.crad"] {
             assert_eq!(excluded(&["--reveal-columns", name]).unwrap(), "public.t.card, *.pin");
         }

@@ -54,6 +54,7 @@ pub(crate) async fn checked_config(
     if stored.is_none() {
         enable_recovery(api, plan).await?;
     }
+
     loop {
         let config = Value::from(plan.config(stored)?);
         // An earlier pattern may match nothing today, after a rename, and must not count as mistyped.
@@ -62,6 +63,7 @@ pub(crate) async fn checked_config(
         if !added.is_empty() {
             proposed[EXCLUDED_COLUMNS] = added.join(",").into();
         }
+
         let checked = configs::check(api, &plan.name, &proposed, true).await;
         // A source that requires a password does not try to log in without one.
         let lacks_password = config[password_key].is_null()
@@ -75,6 +77,7 @@ pub(crate) async fn checked_config(
         if review.is_busy {
             operator.report(Event::SourceBusy);
         }
+
         let needs_password =
             lacks_password || is_login_refused(kind, &review.findings, password_key);
         if needs_password && !plan.given.contains_key(password_key) && operator.can_prompt() {
@@ -82,6 +85,7 @@ pub(crate) async fn checked_config(
             plan.given.insert(password_key.to_owned(), operator.ask_password(&prompt)?.into());
             continue;
         }
+
         operator.report(Event::Findings(&review.findings));
         let next = if needs_password { with_password } else { review.next_step(kind) };
         prerequisites(&review.findings, next)?;
@@ -131,11 +135,13 @@ pub(crate) async fn check_connector(
     if !added.is_empty() {
         proposed[EXCLUDED_COLUMNS] = added.join(",").into();
     }
+
     let findings = configs::check(api, &plan.name, &proposed, true).await?.unwrap_or_default();
     let review = Review::of(plan, &proposed, stored, findings)?;
     if review.is_busy {
         api.operator().report(Event::SourceBusy);
     }
+
     report_deletes(api.operator(), &review.findings);
     let is_foreign = |finding: &Value| {
         let cause = plan.form.kind().cause_of(&plain(&finding["code"]));
@@ -146,6 +152,7 @@ pub(crate) async fn check_connector(
                       highwater pipeline apply with --recover";
         prerequisites(&review.findings, highwater_control::remedy![RETRY, advice])?;
     }
+
     prerequisites(&review.findings, RETRY)?;
     review.report_left_out(api.operator());
     Ok(())
@@ -171,6 +178,7 @@ pub(crate) async fn start_connector(
                 findings.is_none_or(|it| is_login_refused(kind, &it, password)).then_some(password),
             );
         }
+
         if !changed.is_empty() {
             api.operator().note(&format!("connector {name}: replacing {}", changed.join(", ")));
         }
@@ -184,6 +192,7 @@ pub(crate) async fn start_connector(
         api.call(Method::POST, "/connectors", Some(&json!({ "name": name, "config": config })))
             .await?;
     }
+
     // A new slot waits for open transactions, and the stream needs the trail.
     loop {
         if let Some(status) = watch.settled().await? {

@@ -93,6 +93,7 @@ impl Plan {
             let advice = Remedy::either("use --name ", "use the name ").then(name_for(&name));
             return Err(CommandError::usage(what).remedy(advice));
         }
+
         if has_several_databases {
             if !request.allows_table_topics {
                 let what = "the URL lists several databases, but a trail holds one";
@@ -103,6 +104,7 @@ impl Plan {
             }
             keys.insert("topic.routing".to_owned(), "table".to_owned());
         }
+
         let spelling = Spelling::new(form, &database, &request.url, environment);
         let tables = spelling.qualified(&request.tables);
         let mut lists = BTreeMap::from_iter(table_lists(form, &database, &tables)?);
@@ -123,6 +125,7 @@ impl Plan {
             let list = excluded_tables(request, form, table_pattern)?;
             given.insert(form.key(EXCLUDED_TABLES).to_owned(), list.into());
         }
+
         let excludes_columns = !request.exclude_columns.is_empty();
         if excludes_columns {
             given.insert(
@@ -130,6 +133,7 @@ impl Plan {
                 excluded_columns(request, form, table_pattern)?.into(),
             );
         }
+
         given.extend(set);
         let revealed = revealed_columns(request, &given, table_pattern)?;
         if !writes_trail(&given) && !request.allows_table_topics {
@@ -140,12 +144,14 @@ impl Plan {
                 "pass the output of highwater capture --print to highwater connector create --file",
             ));
         }
+
         let mut defaults =
             BTreeMap::from([("connector.class".to_owned(), url_scheme(&request.url))]);
         defaults.extend(form.defaults(&name));
         if writes_trail(&given) {
             defaults.insert(RETENTION_POLICY.to_owned(), "readers".to_owned());
         }
+
         defaults.extend(["name", form.key(TRAIL)].map(|key| (key.to_owned(), name.clone())));
         // A table include list cannot be combined with an exclude list.
         defaults.extend(schema_tables.map(|list| match given.contains_key(EXCLUDED_TABLES) {
@@ -251,12 +257,14 @@ impl Plan {
                  connector with highwater connector patch {name} KEY=VALUE"
             )));
         }
+
         if stored.is_some() && !writes_trail(&config) {
             let what = format!("connector {} already exists, and writes no trail", self.name);
             return Err(
                 CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(RENAME)
             );
         }
+
         // Without --tables, the earlier run's tables stay, and with them their databases.
         let tables_key = self.key(TABLES);
         let has_plain_tables =
@@ -274,6 +282,7 @@ impl Plan {
         if !self.revealed.is_empty() {
             hidden = lists::without(&hidden, &self.revealed);
         }
+
         let left_out = self.key(EXCLUDED_TABLES);
         let lists = [&config, &self.given].map(|it| it.get(left_out).and_then(Value::as_str));
         let [earlier, requested] = lists.map(Option::unwrap_or_default);

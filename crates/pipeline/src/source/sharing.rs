@@ -74,6 +74,7 @@ pub(crate) async fn share(
     {
         return Ok(None);
     }
+
     keep_tables(plan, stored, &requested)?;
     let config = json!(plan.config(Some(stored))?);
     let is_wider = list(&config, key).is_empty()
@@ -84,6 +85,7 @@ pub(crate) async fn share(
         );
         return Err(name_taken(what, "omit --tables"));
     }
+
     let printed = filter_of(list(&requested, key))?;
     if stored[key] != config[key] {
         api.operator()
@@ -97,6 +99,7 @@ pub(crate) async fn share(
             }
         }
     }
+
     if is_wider {
         api.operator().note(&format!("Connector {name} keeps its tables for its other readers, so --tables narrows only the printing."));
     }

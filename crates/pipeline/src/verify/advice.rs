@@ -28,6 +28,7 @@ pub(crate) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&Table
             None => repairable.push(shell_word(&qualified(name))),
         }
     }
+
     sentences.dedup();
     // The operator consents to the removal of rows by running the snapshot.
     if !repairable.is_empty() && may_hide_rows(pipeline) {
@@ -37,6 +38,7 @@ pub(crate) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&Table
                 .to_owned(),
         );
     }
+
     if !repairable.is_empty() {
         sentences.push(format!(
             "check with highwater status that the pipeline runs without lag; to copy the rows \

@@ -57,6 +57,7 @@ impl Verification {
             let urls = [source_url, target_url];
             return Box::pin(rows::verify(kinds, operator, server, urls, options)).await;
         }
+
         let mut source = kinds.source_database(source_url, operator)?;
         let target = kinds.target(target_url)?.target(target_url, operator)?;
         let mut verifier = target.verifier(&source, &options)?;
@@ -64,6 +65,7 @@ impl Verification {
             wait_for_pipeline(&server()?, connector, |sink| writes_to(sink, connector, &*target))
                 .await?;
         }
+
         let Options { statement_timeout, recheck, .. } = options.copy.base;
         let mut database = source.connect(operator, statement_timeout).await?;
         let may_have_sink = verifier.connect(operator, statement_timeout).await?;
@@ -89,6 +91,7 @@ impl Verification {
                 }
             }
         }
+
         let mut side = SourceTables::new(database, source.address(), &tables, options.copy);
         side.is_whole = named.is_empty() && tables.len() == listed;
         let sink = pipeline.as_ref().map(|pipeline| &pipeline.sink);
@@ -118,9 +121,11 @@ impl Verification {
                 recheck_for(interval).as_secs()
             ));
         }
+
         if is_strict && self.tables.iter().any(|table| table.name.is_described()) {
             operator.warn("--strict compares no indexes or sequences of this source");
         }
+
         if is_strict
             && !(self.comparison.definitions.is_empty() && self.comparison.access.is_empty())
         {

@@ -28,6 +28,7 @@ pub(crate) fn text(comparison: &Comparison, has_notes: bool) -> String {
         let lines = facts(&notes).replace('\n', "\n  ");
         sections.push(format!("Notes on what the rows do not show\n  {lines}"));
     }
+
     let mut verdict = "All tables are equal.";
     if !comparison.unchecked.is_empty() {
         let lines: Vec<_> = comparison.unchecked.iter().map(|it| (UNCHECKED, safe(it))).collect();
@@ -82,9 +83,11 @@ fn details(report: &TableReport) -> Option<String> {
         parts.extend((!columns.is_empty()).then(|| format!("in {}", safe(columns.join(", ")))));
         lines.push((verdict.name(), parts.join("  ")));
     }
+
     if report.counts.iter().sum::<u64>() > report.differences.len() as u64 {
         lines.push(("…", "more rows differ; --max-keys limits the list".to_owned()));
     }
+
     let abandoned = "too many rows differ, so the rest of the table was not compared";
     lines.extend(report.is_abandoned.then(|| ("stopped", abandoned.to_owned())));
     lines.extend(

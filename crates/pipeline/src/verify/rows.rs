@@ -73,6 +73,7 @@ impl<'a> UrlSource<'a> {
         if parsed.has_several_databases {
             return Err(invalid("it names several databases"));
         }
+
         let mut selection = form.defaults("verify");
         let class = selection.get("connector.class").map(String::as_str);
         let connector = class.or(form.schemes().first().copied());
@@ -115,6 +116,7 @@ impl<'a> UrlSource<'a> {
             settings.remove(self.form.key("table.exclude.list"));
             settings.extend(table_lists(self.form, &self.database, tables)?);
         }
+
         let mut may_ask = operator.can_prompt();
         loop {
             settings.extend(self.connection.clone());
@@ -183,6 +185,7 @@ pub(super) async fn verify<S: Server>(
         wait_for_pipeline(&server()?, connector, |sink| writes_to(sink, connector, &*target))
             .await?;
     }
+
     let timeout = options.copy.base.statement_timeout;
     let recheck = options.copy.base.recheck;
     let mut known: Option<(S, Pipeline)> = None;
@@ -200,6 +203,7 @@ pub(super) async fn verify<S: Server>(
             }
         }
     }
+
     let mut source = url.open(operator, &options.tables, timeout).await?;
     url.require_tables(operator, &source, &options).await?;
     for column in options.copy.base.ignored_columns.iter().filter(|column| !column.is_empty()) {
@@ -207,6 +211,7 @@ pub(super) async fn verify<S: Server>(
             return Err(unknown("column", column).remedy("correct --ignore-columns"));
         }
     }
+
     let all = source.tables();
     let mut tables = all.clone();
     if let Some((api, pipeline)) = &known {
@@ -218,6 +223,7 @@ pub(super) async fn verify<S: Server>(
         narrow_comparison(api, pipeline, &mut tables, &mut options.copy).await?;
         ignore_hidden_columns(api, &pipeline.source.name, &all, &mut options.copy).await?;
     }
+
     let pipeline = known.map(|(_, pipeline)| pipeline);
     let side = SourceRows::new(source, &tables, options.copy);
     let sink = pipeline.as_ref().map(|it| &it.sink);

@@ -106,6 +106,7 @@ impl StoredPipeline {
         if is_history(&sink.config) {
             return Err(refused("the sink writes a history of changes, which cannot be verified"));
         }
+
         let form = kinds.source_of_class(feed.class).and_then(|source| source.url_form());
         let access = match kinds.engine_of_class(feed.class) {
             Some(engine) => Access::Sql(engine),
@@ -271,6 +272,7 @@ impl StoredPipeline {
         if self.waits {
             self.catch_up(api).await?;
         }
+
         let mut verifier = self.verifier(host, sink)?;
         let mut whole = Comparison::default();
         let mut listed = Vec::new();
@@ -294,6 +296,7 @@ impl StoredPipeline {
             whole.unchecked.extend(uncaptured);
             return Ok((whole, all));
         }
+
         for address in self.addresses(source)? {
             progress.say("connecting to the source and the target");
             let mut options = options.clone();

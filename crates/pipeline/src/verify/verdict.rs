@@ -35,12 +35,14 @@ pub(crate) fn outcome(
         };
         return Err(CommandError::unchanged(Exit::Failed, DIFFERENT, what).remedy(advice));
     }
+
     completeness(&comparison.reports)?;
     if is_strict && !comparison.unchecked.is_empty() {
         let what = "the compared values are equal, but --strict rejects unchecked ones";
         return Err(CommandError::unchanged(Exit::Failed, INCOMPLETE, what)
             .remedy("pass the unchecked columns to --ignore-columns, or omit --strict"));
     }
+
     // Scripts rely on a replica passing without the source's views, defaults or grants.
     let notes = comparison.notes.len();
     if is_strict && notes > 0 {
@@ -60,10 +62,12 @@ fn completeness(reports: &[TableReport]) -> Result<(), CommandError> {
         return Err(CommandError::unchanged(Exit::NotFound, INCOMPLETE, what)
             .remedy("check the source URL and the user's privileges"));
     }
+
     let unknown = reports.iter().filter(|report| !report.is_equal()).count();
     if unknown == 0 {
         return Ok(());
     }
+
     let mut errors = reports.iter().flat_map(|report| &report.error);
     let exit =
         if errors.any(|error| error.cause == Cause::Denied) { Exit::Denied } else { Exit::Failed };

@@ -157,6 +157,7 @@ async fn next_poll(
     if offset >= end {
         return Ok(ControlFlow::Break(offset));
     }
+
     let overview: ConnectorOverview = fetch(api, &own_path(sink, "/overview")).await?;
     let lag = overview.lag_records.and_then(|records| records.parse().ok());
     // The trail may end with a transaction marker, which the sink's offset does not pass. Counting
@@ -166,6 +167,7 @@ async fn next_poll(
         Some(SHORT_LAG..) => return Ok(ControlFlow::Continue(POLL_INTERVAL)),
         Some(0) | None => {}
     }
+
     let trail = trail_end(api, sink).await?;
     if !trail.is_drained || trail.offset < end {
         return Ok(ControlFlow::Continue(POLL_INTERVAL));

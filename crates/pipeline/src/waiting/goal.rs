@@ -42,6 +42,7 @@ impl<'a> Goal<'a> {
         while through_outage(async || awaits_snapshots(api, names).await).await? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+
         loop {
             let end = self.trail_end(api, names).await?;
             let confirmed = catch_up::confirmed_offset(api, names.sink, end).await?;
@@ -92,6 +93,7 @@ impl<'a> Goal<'a> {
                 }
             }
         }
+
         if let Some(source) = &mut self.source {
             log_position::wait(api, names.source, source).await?;
         }
@@ -116,6 +118,7 @@ impl<'a> Goal<'a> {
         if has_rewound(offset) {
             return Ok(TargetState::Unsettled);
         }
+
         let state = self.copies.check(api, names, source.as_mut(), offset).await?;
         // The check can take seconds.
         let offset = catch_up::sink_offset(api, names.sink).await?;

@@ -35,6 +35,7 @@ pub(crate) async fn wait_for_pipeline(
         let [table, reason] = [&stale.table, &stale.reason].map(safe);
         api.operator().warn(&format!("{table} is stale: {reason}"));
     }
+
     let mut sinks = Connector::all(&connectors);
     sinks.retain(|sink| {
         reached.trail.as_deref().is_some_and(|trail| sink.config["topics"] == trail)
@@ -46,6 +47,7 @@ pub(crate) async fn wait_for_pipeline(
             safe(connector)
         ));
     }
+
     let mut progress = api.operator().progress();
     for Connector { name: sink, .. } in &sinks {
         progress.say(&format!("waiting for connector {}", safe(sink)));
@@ -71,6 +73,7 @@ pub(crate) async fn halted(api: &dyn Server, sink: &str) -> CommandError {
         {
             return error;
         }
+
         if let Some(state @ ("PAUSED" | "STOPPED")) = status["connector"]["state"].as_str() {
             let what =
                 format!("connector {} is {state}, so the target cannot catch up", safe(sink));

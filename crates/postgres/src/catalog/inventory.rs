@@ -39,6 +39,7 @@ impl Catalog {
             let via_root = settings.via_root;
             publication = Some(Publication { all_tables: true, via_root, ..Default::default() });
         }
+
         let needs_all = publication.is_none()
             && matches!(settings.autocreate, Autocreate::AllTables | Autocreate::AllIfSafe);
         let sql = TABLES.replace("{hides rows}", HIDES_ROWS).replace("{is original}", IS_ORIGINAL);
@@ -75,6 +76,7 @@ impl Catalog {
                 table.columns.push(attribute(&row));
             }
         }
+
         for row in self.rows(doing, IDENTITIES, &[&oids]).await? {
             let Some(table) = inventory.tables.get_mut(&row.get(0)) else { continue };
             if row.get(1) {
@@ -84,6 +86,7 @@ impl Catalog {
             }
             table.has_deferrable_key |= row.get::<_, bool>(3);
         }
+
         for row in self.rows(doing, KEYS, &[&oids, &has_modes]).await? {
             if let Some(table) = inventory.tables.get_mut(&row.get(0)) {
                 table.key = row.get(2);
@@ -100,6 +103,7 @@ impl Catalog {
         let Some(row) = self.rows(doing, PUBLICATION, &[&settings.publication]).await?.pop() else {
             return Ok(None);
         };
+
         let oid: u32 = row.get(0);
         // Column lists, row filters and whole schemas came with release 15.
         let (sql, schemas) = match self.version {
@@ -211,6 +215,7 @@ impl Catalog {
         if oids.is_empty() {
             return Ok(values);
         }
+
         let rows = match self.rows("reading column defaults", sql, &[&oids]).await {
             // A text may have no UTF-8 form. The tables are then read again.
             Err(error) if error.retry == Retry::Never => Vec::new(),

@@ -91,6 +91,7 @@ impl Catalog {
                 "upgrade PostgreSQL",
             ));
         }
+
         if catalog.version >= 140_000 {
             // A query would otherwise keep its locks after this connection is dropped. A server on a
             // platform without the check rejects the setting.

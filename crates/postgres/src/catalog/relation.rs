@@ -73,12 +73,14 @@ impl Catalog {
                 lineage.inherited.insert(row.get(3), name(&row));
             }
         }
+
         let mut facts = TableFacts { lineage, places, attributes, ..TableFacts::default() };
         let root = facts.root(oid);
         match root == oid {
             true => facts.number_in_root(&facts.attributes.clone()),
             false => facts.number_in_root(&self.attributes(root).await?),
         }
+
         if has_modes {
             facts.columns = formed_columns.iter().map(formed).collect();
             facts.key = key.to_vec();
@@ -183,6 +185,7 @@ impl Catalog {
         if is_being_altered {
             table.attributes.clear();
         }
+
         let enum_type =
             |row: &Row| (row.get(0), EnumType { oid: row.get(1), is_array: row.get(2) });
         let enums = enums.iter().map(enum_type).collect();
@@ -198,11 +201,13 @@ impl Catalog {
         let Some(row) = self.rows(doing, &sql, &[&relation.oid]).await?.pop() else {
             return Ok(facts);
         };
+
         // A rule may name the table as it is now, while the change has an earlier name.
         let present = TableName::new(row.get::<_, String>(4), row.get::<_, String>(5));
         if present.schema != relation.schema || present.table != relation.table {
             table.lineage.related.insert(present);
         }
+
         Ok(RelationFacts {
             exists: true,
             is_partitioned: row.get(0),

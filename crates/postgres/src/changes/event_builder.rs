@@ -273,12 +273,14 @@ impl EventBuilder {
             let is_wanted = filter.is_some_and(|filter| filter.accepts(&prefix));
             return if is_wanted { Err(message_too_large(&prefix, size)) } else { Ok(()) };
         }
+
         let Some((oid, mut values)) = pgoutput::cut_row(prefix) else {
             return Err(unreadable(format!(
                 "the replication stream contains an oversized message of {size} \
                  bytes that is not a row"
             )));
         };
+
         let commit = self.note_row()?;
         let Skipped { insert, update, delete, .. } = self.skipped;
         let is_skipped =
@@ -286,6 +288,7 @@ impl EventBuilder {
         let Some(table) = self.table(oid, true, is_skipped, commit.lsn, out)? else {
             return Ok(());
         };
+
         // The change log cannot apply such a row, so a chunk that lacks it is read again.
         self.changes.note(commit, &table, &Message::StreamStop);
         values.0.resize(table.schema.columns().len(), Cell::Unchanged);
@@ -367,6 +370,7 @@ impl EventBuilder {
         if self.open.is_some() {
             return Err(unreadable("received BEGIN inside another transaction"));
         }
+
         let skip = match self.delivery.at.1 {
             // The server sends no transaction from before the requested position. If it does, all
             // its events are already durable.
@@ -400,6 +404,7 @@ impl EventBuilder {
         if open.commit_lsn < floor {
             return Ok(());
         }
+
         let Delivery { at, tracker, output, .. } = &mut self.delivery;
         let stored = at.1.take_if(|partial| partial.commit_lsn == open.commit_lsn);
         if let Some(partial) = stored.filter(|_| {
@@ -407,6 +412,7 @@ impl EventBuilder {
         }) {
             return Err(changed(partial, open.index));
         }
+
         self.changes.note_commit(open.xid);
         out.extend(self.pending_begin.take().map(SourceItem::Record));
         // Only the last record may cover the whole transaction, so END precedes it.
@@ -421,11 +427,13 @@ impl EventBuilder {
             if open.has_records || has_end {
                 tracker.header_mut();
             }
+
             let from = out.len();
             if tracker.has_changes() {
                 // Only the last record may cover the whole transaction.
                 tracker.flush((floor, stored), output.generation(), out);
             }
+
             at.0 = floor.max(end_lsn);
             open.become_witness(tracker);
             if let Some(SourceItem::Record(last)) = out[from..].last_mut() {
@@ -434,9 +442,11 @@ impl EventBuilder {
             }
             return Ok(());
         };
+
         if tracker.has_changes() {
             tracker.flush((floor, before_last), output.generation(), out);
         }
+
         at.0 = floor.max(end_lsn);
         open.become_witness(tracker);
         self.yielded = Some(*at);
@@ -472,10 +482,12 @@ impl EventBuilder {
             signal::take_row(&mut self.delivery, new);
             self.wants_survey = true;
         }
+
         let table = self.table(oid, is_row, is_skipped, lsn, out)?;
         if !is_row {
             self.delivery.tracker.note_truncation(oid, commit);
         }
+
         let Some(table) = table else { return Ok(()) };
         let mut op = match message {
             Message::Insert { new, .. } => Image::after(&table, new).map(Op::Create),
@@ -504,6 +516,7 @@ impl EventBuilder {
                 }
             }
         }
+
         // A noted change would replace the row in a snapshot chunk, so this check comes first.
         if self.delivery.output.settings.options.skips_unchanged
             && let Ok(update @ Op::Update { before: Some(before), after, .. }) = &op
@@ -512,6 +525,7 @@ impl EventBuilder {
         {
             return Ok(());
         }
+
         self.changes.note(commit, &table, message);
         if !table.enums.is_empty()
             && let Message::Insert { new, .. } | Message::Update { new, .. } = message
@@ -539,6 +553,7 @@ impl EventBuilder {
         {
             return;
         }
+
         let (before, after) = match op {
             Ok(Op::Update { before, after, .. }) => (*before, after),
             Ok(Op::Create(after)) => (None, after),
@@ -569,6 +584,7 @@ impl EventBuilder {
         if described.is_some() || self.known(oid)?.is_captured.is_none() {
             self.attribute(oid, described, commit)?;
         }
+
         let known = self.known(oid)?;
         // A per-table topic has no marks that invalidate an interrupted snapshot, so no change is
         // omitted there.
@@ -581,6 +597,7 @@ impl EventBuilder {
         {
             return Ok(None);
         }
+
         let has_new_key = known.key_pending.is_some_and(|xid| !precedes(commit.xid, xid));
         match known.table.as_ref().filter(|_| !has_new_key) {
             Some(table) => Ok(Some(Arc::clone(table))),
@@ -618,6 +635,7 @@ impl EventBuilder {
             let stored = tracker.under_root(&known.name).map(|it| &it.name);
             restricted = tracker.restricting(stored, &known.relation);
         }
+
         if let Some(partition) = partition.filter(|_| is_captured) {
             let own = tracker.lineage(&partition.relation, &partition.facts);
             let siblings = tracker.under_root(&known.name).filter(|it| !it.is_partitioned);
@@ -627,6 +645,7 @@ impl EventBuilder {
             let names = [&partition.name].into_iter().chain(&own.ancestors).chain(&own.related);
             restricted.extend(tracker.restricting(names, &known.relation));
         }
+
         lineage.related.extend(restricted.iter().cloned());
         for table in partition.into_iter().chain([known]) {
             self.wants_survey |= tracker.note_rows(&SentRows {
@@ -639,6 +658,7 @@ impl EventBuilder {
                 commit,
             });
         }
+
         let is_narrow = partition.is_some_and(|it| it.relation.identity != ReplicaIdentity::Full);
         let first = tracker.snapshots(&known.name).and_then(|it| it.first.as_ref());
         let first = first
@@ -651,6 +671,7 @@ impl EventBuilder {
         if known.lineage != lineage {
             (known.lineage, known.table) = (lineage, None);
         }
+
         known.restricted_partitions = Some(restricted);
         (known.is_captured, known.first) = (Some(is_captured), first);
         Ok(())
@@ -714,6 +735,7 @@ impl EventBuilder {
         if filter.is_none_or(|filter| !filter.accepts(message.0)) {
             return Ok(());
         }
+
         if let Some(open) = self.open.as_mut().filter(|_| is_transactional) {
             let commit_lsn = open.commit_lsn;
             let xid = Some(open.xid);

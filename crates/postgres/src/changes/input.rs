@@ -79,6 +79,7 @@ impl Input {
             // The server would end the stream at a value that is not UTF-8, whatever its table.
             session.query("SET client_encoding = 'SQL_ASCII'").await?;
         }
+
         let version = if protocol.is_streaming {
             "proto_version '2', streaming 'on'"
         } else {
@@ -150,12 +151,14 @@ impl Input {
         if let Some(event) = self.unread.take() {
             return Ok(Some(event));
         }
+
         if let Some((replay, _)) = &mut self.replay {
             return match replay.next().await.map_err(|error| unreadable_spool(&error))? {
                 Some(wal) => decode(wal).map(Some),
                 None => Ok(self.replay.take().map(|(_, commit)| commit)),
             };
         }
+
         while let Some(wal) = self.received.pop_front() {
             let is_stop =
                 matches!(&wal, Wal::Data { payload, .. } if payload.first() == Some(&b'E'));

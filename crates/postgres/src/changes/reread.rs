@@ -31,6 +31,7 @@ pub(crate) async fn is_unchanged(
             input.receive(Duration::from_secs(1)).await?;
             continue;
         };
+
         let result = match event {
             Event::Message(_, Message::Begin { commit_lsn, commit_time, .. }) => {
                 unchecked = Some((commit_lsn, commit_time.0));

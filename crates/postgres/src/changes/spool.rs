@@ -105,10 +105,12 @@ impl Spool {
         let Some(spooled) = self.current.and_then(|xid| self.transactions.get_mut(&xid)) else {
             return Ok(());
         };
+
         let length = self.buffer.len() as u64;
         if self.bytes + length > self.limit {
             return Err(io::Error::other(format!("transaction.spill.max.bytes is {}", self.limit)));
         }
+
         let file = match &mut spooled.file {
             Some(file) => file,
             none => none.insert(File::from_std(tempfile::tempfile_in(&self.folder)?)),

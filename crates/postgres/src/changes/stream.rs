@@ -182,20 +182,24 @@ impl Stream {
             watch.compared(self.engine.delivery.tracker.files());
             watch.hurry();
         }
+
         self.catalog.take_if(|(_, asked)| asked.elapsed() > CATALOG_IDLE);
         if self.input.has_overflowed() {
             self.input.restart(self.engine.floor(), self.stored.0).await?;
         }
+
         let had_turn = self.engine.is_between_transactions();
         if had_turn {
             self.take_turn(watch, items).await?;
         }
+
         if self.engine.delivery.must_store || self.incremental.holds_stream() {
             if items.is_empty() && !self.engine.delivery.must_store {
                 tokio::time::sleep(SHORT_PAUSE).await;
             }
             return Ok(());
         }
+
         let wait = if self.incremental.is_active() { SHORT_PAUSE } else { wait };
         let from = items.len();
         if let Err(error) = self.take_events(Instant::now() + wait, had_turn, items).await {
@@ -205,6 +209,7 @@ impl Stream {
             }
             return Err(error);
         }
+
         if std::mem::take(&mut self.engine.wants_survey) {
             watch.hurry();
         }
@@ -244,6 +249,7 @@ impl Stream {
                 }
                 continue;
             };
+
             match event {
                 Event::Message(_, Message::Begin { commit_lsn, .. })
                     if self.engine.is_between_transactions()
@@ -262,6 +268,7 @@ impl Stream {
                 }
                 Event::Message(lsn, message) => self.apply(&message, lsn, items).await?,
             }
+
             taken += 1;
             // A spilled transaction may have any number of changes that yield no record.
             if taken.is_multiple_of(POLL_RECORDS) && Instant::now() >= deadline {
@@ -341,6 +348,7 @@ impl Stream {
         if self.survey_again.take_if(|at| *at <= Instant::now()).is_some() {
             watch.hurry();
         }
+
         self.survey = self.survey.take().or_else(|| watch.survey());
         if let Some(mut survey) = self.survey.take_if(|survey| survey.barrier <= passed) {
             survey.readers_apply_defaults = !survey.inventory.missing_values.is_empty()
@@ -362,6 +370,7 @@ impl Stream {
             }
             watch.compared(self.engine.delivery.tracker.files());
         }
+
         let EventBuilder { delivery, changes, .. } = &mut self.engine;
         while let Ok(record) = self.signals.records.try_recv() {
             if record.offset < delivery.tracker.header().next_signal {
@@ -372,6 +381,7 @@ impl Stream {
             // The request may name a table that is newer than the last survey.
             watch.hurry();
         }
+
         while let Some(record) =
             self.external_signals.as_mut().and_then(|it| it.records.try_recv().ok())
         {
@@ -379,6 +389,7 @@ impl Stream {
             delivery.checkpoint(items);
             watch.hurry();
         }
+
         if delivery.tracker.jobs.has_changes() {
             delivery.flush(items);
         }
@@ -387,6 +398,7 @@ impl Stream {
         {
             heartbeat.beat(delivery, items);
         }
+
         if self.is_surveyed && !delivery.must_store {
             self.incremental
                 .step(&mut StepContext { delivery, changes, store: &self.store, passed, items })
@@ -395,6 +407,7 @@ impl Stream {
                 watch.hurry();
             }
         }
+
         if self.barrier == Some(Barrier::Reading) && delivery.tracker.jobs.is_idle() {
             self.barrier = Some(Barrier::Passed);
         }
@@ -448,6 +461,7 @@ impl Stream {
         for (_, table) in names.filter(|(_, it)| !outputs.contains(&it.name)) {
             delivery.output.shared.topics.release(&table.name.to_string());
         }
+
         let mut revision = Revision::new(&survey.inventory, passed, true);
         delivery.revise(&mut revision);
         let mut comparison = delivery.tracker.compare(survey)?;
@@ -456,6 +470,7 @@ impl Stream {
             self.incremental.reset(&name);
             delivery.note(notice);
         }
+
         let read: HashSet<_> = delivery
             .tracker
             .jobs
@@ -469,12 +484,14 @@ impl Stream {
         for (name, reason) in omissions.iter().filter(|(name, _)| read.contains(name)) {
             delivery.report_omission(name, reason, passed, items)?;
         }
+
         delivery.confirm_defaults(survey, passed, items)?;
         let revised: Vec<u32> = revision.tables().collect();
         // A chunk that was read before the survey would describe its table as it was.
         for state in revised.iter().filter_map(|oid| delivery.tracker.table(*oid)) {
             self.incremental.reread(&state.name);
         }
+
         let has_changes = delivery.tracker.has_changes();
         delivery.flush(items);
         // The set of tables decides how events are numbered, so a restart must find the same one.
@@ -485,6 +502,7 @@ impl Stream {
         if has_changes {
             self.engine.forget_attributions();
         }
+
         revised.into_iter().for_each(|oid| self.engine.forget_version(oid));
         self.engine.labels.clear();
         self.is_surveyed = true;
@@ -499,6 +517,7 @@ impl Stream {
         if error.code != code::VALUE {
             return error;
         }
+
         let Some(commit) = self.engine.open_commit() else { return error };
         error.what = format!("{}; the value is in {}", error.what, self.engine.suspects());
         error.remedy = format!(
@@ -543,6 +562,7 @@ impl Stream {
         if self.awaits_commit() {
             return "the snapshot has been read; waiting for its offset to be stored".to_owned();
         }
+
         let slot = &self.settings.slot;
         let read = self.engine.floor();
         let stored = self.stored.0;

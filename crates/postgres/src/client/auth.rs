@@ -94,6 +94,7 @@ impl<'a> Authentication<'a> {
         while cursor.left() > 1 {
             offered.push(cursor.text("SASL mechanism")?);
         }
+
         let offers = |name| offered.iter().any(|mechanism| mechanism == name);
         let plus = offers(SCRAM_SHA_256_PLUS) && self.binding.is_some();
         if !plus && self.requires_binding() {
@@ -105,6 +106,7 @@ impl<'a> Authentication<'a> {
         if self.login.password.is_empty() {
             return Err(refused("the server requested a password, but database.password is empty"));
         }
+
         let password = self.login.password.as_bytes();
         let (mechanism, binding) = match self.binding.take() {
             Some(binding) if plus => {
@@ -132,6 +134,7 @@ impl<'a> Authentication<'a> {
                 "the server requested more than {most} SCRAM iterations"
             )));
         }
+
         scram
             .update(message)
             .map_err(|error| refused(&format!("SCRAM-SHA-256 failed: {error}")))?;

@@ -67,6 +67,7 @@ impl FrameBuffer {
         else {
             return Ok(None);
         };
+
         let claimed = u32::from_be_bytes([a, b, c, d]);
         let size = usize::try_from(claimed).unwrap_or(usize::MAX);
         let size = size.checked_sub(4).ok_or(FrameError(claimed))?;
@@ -74,6 +75,7 @@ impl FrameBuffer {
         if self.bytes.len() < 5 + kept {
             return Ok(None);
         }
+
         self.bytes.advance(5);
         let body = self.bytes.split_to(kept).freeze();
         if size > self.limit {

@@ -79,6 +79,7 @@ impl Publication {
             }
             links.extend(level.parent.map(|(_, version)| format!("/{version}")));
         }
+
         paths.extend(self.all_tables.then(|| "*".to_owned()));
         let sent_as = if self.via_root { top } else { table };
         let member = self.members.get(&sent_as.oid);

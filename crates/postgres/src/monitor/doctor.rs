@@ -78,6 +78,7 @@ async fn findings(
     if let Some(service) = capacity.service {
         findings.iter_mut().for_each(|finding| adapt(finding, service, &room));
     }
+
     // A first start is expected to create the publication, so that is not reported.
     findings.extend(
         plan.statements(settings, &inventory)

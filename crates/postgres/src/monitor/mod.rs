@@ -225,6 +225,7 @@ async fn check(
         shared.lock().trouble = Some(trouble);
         return Ok(());
     }
+
     match restore::check(settings, &catalog, &files.delivered, &found.0).await {
         Err(trouble) if trouble.code == code::RESTORED => {
             shared.lock().trouble = Some(trouble);
@@ -232,18 +233,21 @@ async fn check(
         }
         checked => checked?,
     }
+
     let found = survey::withdraw(settings, &catalog, found, &files).await?;
     let (mut inventory, point) = survey::widen(settings, &catalog, found, &files).await?;
     if let Err(trouble) = preflight::lineage::check(settings, &inventory) {
         shared.lock().trouble = Some(trouble);
         return Ok(());
     }
+
     let mut findings = preflight::server_warnings(settings, &capacity);
     findings.extend(preflight::warnings(settings, &inventory));
     let has_unpublished = matches!(plan(settings, &inventory, false), Ok(Plan::Add(_)));
     if settings.announces_defaults() {
         survey::add_missing_values(&catalog, &mut inventory, &files).await?;
     }
+
     let survey = survey::survey(&catalog, inventory, point, &files).await?;
     let survey = Survey { barriers, has_unpublished, ..survey };
     let mut shared = shared.lock();

@@ -46,6 +46,7 @@ fn of_table(inventory: &Inventory, output: &Table) -> Option<OldValues> {
             !table.partitioned && inventory.lineage(table).any(|above| above.oid == output.oid)
         }));
     }
+
     tables.retain(|table| table.identity != ReplicaIdentity::Full);
     // Under FULL, a column list makes updates fail. From release 18, so does a generated column
     // that is not published.

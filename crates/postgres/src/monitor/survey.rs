@@ -46,6 +46,7 @@ pub(crate) async fn publish(
             error
         })?;
     }
+
     if *plan == Plan::CreateForAll {
         tracing::warn!(
             "publication {} also covers future tables: UPDATE and DELETE will fail on any table that has no \
@@ -72,6 +73,7 @@ pub(crate) async fn withdraw(
     if due.is_empty() {
         return Ok(found);
     }
+
     for table in due {
         let statement = format!(
             "ALTER PUBLICATION {} DROP TABLE ONLY {}",
@@ -112,6 +114,7 @@ pub(crate) async fn widen(
     if oids.is_empty() {
         return Ok((inventory, point));
     }
+
     // The wait for a lock blocks other DDL and VACUUM, so it is kept short.
     catalog.statement("setting the lock timeout", "SET lock_timeout = 1000").await?;
     if publish(settings, catalog, &Plan::Add(oids.clone()), &inventory).await.is_err() {
@@ -131,6 +134,7 @@ pub(crate) async fn widen(
             }
         }
     }
+
     catalog.statement("resetting the lock timeout", "RESET lock_timeout").await?;
     let (mut inventory, point) = catalog.inventory(settings, None).await?;
     files.recall(&mut inventory, settings);
@@ -200,6 +204,7 @@ pub(crate) async fn survey(
         if has_new_file && catalog.has_older_row(&table.name, files.horizon.xmin).await? {
             preserved.insert(table.oid);
         }
+
         let is_new = files.by_table.get(&table.oid).is_none_or(|known| known.file == 0);
         if is_new && table.parent.is_some() && !table.partitioned && !table.creation.is_in_place {
             // Through a parent, only bounds keep the probe from scanning the other partitions.
@@ -210,6 +215,7 @@ pub(crate) async fn survey(
             attached.extend(rows.map(|rows| (table.oid, rows)));
         }
     }
+
     catalog.settle(&mut point).await?;
     Ok(Survey {
         inventory,

@@ -214,10 +214,12 @@ impl StoredOffset {
         if debezium::is_debeziums(offset) {
             return Self::taken_over(offset);
         }
+
         match offset.number("v") {
             None | Some(1 | 2) => {}
             Some(other) => return Err(OffsetError::Version(other)),
         }
+
         let state = state(offset)?;
         let text = |field: &str| offset.text(field).map(str::to_owned);
         let position = match (lsn(offset, "lsn")?, state) {
@@ -294,6 +296,7 @@ impl StoredOffset {
                 offset.set(field, text.as_str());
             }
         }
+
         if let Some(timeline) = self.timeline {
             offset.set("timeline", timeline);
         }

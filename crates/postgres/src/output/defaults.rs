@@ -62,6 +62,7 @@ impl Delivery {
                 added.extend(column.map(|column| (column, value)));
             }
         }
+
         let delivered = added.iter().filter(|(column, _)| !column.is_excluded);
         let texts: Vec<_> =
             delivered.map(|(column, value)| (&*column.name, &*value.text)).collect();

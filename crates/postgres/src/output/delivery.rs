@@ -140,6 +140,7 @@ impl Delivery {
         if image.as_ref().is_ok_and(|row| self.output.shared.take_delivered(&table.schema, *row)) {
             return Ok(());
         }
+
         let origin = self.next_origin(stamp);
         let position = self.tracker.position(self.at);
         let source = self.output.source(stamp.xid, stamp.lsn);

@@ -153,6 +153,7 @@ impl Delivery {
             }
             column.key &= !facts.lacks_key;
         }
+
         rename_partition_keys(&mut observed, facts.root(oid), &facts.attributes);
         let mut resolved =
             self.output.shared.history.resolve_generated(&name.to_string(), observed, inputs, at);

@@ -259,6 +259,7 @@ impl Output {
             );
             return ConnectorError::stop(code::VALUE, ErrorKind::Data, what, remedy);
         };
+
         let limit = self.settings.record_limit;
         ConnectorError::stop(
             code::TOO_LARGE,

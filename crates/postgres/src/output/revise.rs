@@ -107,6 +107,7 @@ impl Delivery {
                 revision.is_incomplete = true;
                 continue;
             }
+
             let parent =
                 before.identity.parents.first().and_then(|it| prefix.oid(it.id.as_deref()));
             let order = match table.map(|table| table.parent.map(|(parent, _)| parent)) {
@@ -116,6 +117,7 @@ impl Delivery {
             };
             due.push((order, oid, before));
         }
+
         due.sort_by_key(|(order, ..)| *order);
         for (order, oid, before) in due {
             if order == Order::Departure {
@@ -211,6 +213,7 @@ impl Delivery {
             } else if !has_rules && identity.hidden.is_empty() {
                 continue;
             }
+
             let mut lineage = table.map(|table| inventory.rule_lineage(table)).unwrap_or_default();
             lineage
                 .related
@@ -392,6 +395,7 @@ impl Delivery {
         if before.is_some_and(is_current) || self.output.topic(name).is_err() {
             return;
         }
+
         let facts = &self.checked_facts(inventory, table, &checked);
         let CheckedColumns { columns, origins, dropped } = checked;
         let dropped_columns = dropped_ids(inventory.root(table).oid, &dropped, before, &origins);
@@ -416,6 +420,7 @@ impl Delivery {
         {
             revision.defaults.insert(revision.versions.len(), header);
         }
+
         if let Some(cause) = version.doubt.filter(|_| revision.has_consumers) {
             self.tracker.note_doubt(oid, None, cause);
         }
@@ -458,6 +463,7 @@ impl Delivery {
         if before.columns.iter().all(is_current) && before.columns.len() == checked.columns.len() {
             return;
         }
+
         let mut facts = self.checked_facts(inventory, root, &checked);
         facts.lineage.ancestors = vec![root.name.clone()];
         facts.lacks_key = false;
@@ -465,6 +471,7 @@ impl Delivery {
         for column in &mut columns {
             column.key |= before.columns.iter().any(|old| old.key && old.id == column.id);
         }
+
         let newest = self.output.shared.history.by_id(&self.tracker.table_id(oid));
         let identity = TableIdentity {
             parents: newest.map(|newest| newest.identity.parents.clone()).unwrap_or_default(),
@@ -543,6 +550,7 @@ impl Delivery {
         if self.output.is_per_table() || !self.reports_removals() {
             return;
         }
+
         let inventory = revision.inventory;
         let prefix = &self.tracker.header().id_prefix;
         let has_left = |(oid, old): &(u32, &TableState)| {
@@ -580,6 +588,7 @@ impl Delivery {
                 _ => {}
             }
         }
+
         if place != *before {
             self.add_place(revision, oid, place, false);
         }

@@ -91,6 +91,7 @@ fn relation_and_type_messages_decode() {
         let message = message.u8(1).text("ключ").u32(23).u32(u32::MAX).read();
         assert_eq!(message, Ok(Message::Relation(relation(schema))));
     }
+
     let schema = "s".to_owned();
     let name = "mood".to_owned();
     assert_eq!(

@@ -25,6 +25,7 @@ pub(super) fn problems(
         if table.partitioned || !is_full(table) && table.identity_columns.is_empty() {
             return None;
         }
+
         let is_sent = |column| is_full(table) || table.identity_columns.contains(column);
         let alter =
             |table: &Table| format!("ALTER TABLE {} REPLICA IDENTITY FULL", table.name.sql());
@@ -203,6 +204,7 @@ fn unmatched_columns<'a>(settings: &'a Settings, inventory: &Inventory) -> BTree
         let all = [table].into_iter().chain(inventory.parents(table));
         restricted.extend(all.map(|it| (it.oid, it)));
     }
+
     let [keyed, restricted]: [Vec<String>; 2] =
         [keyed, restricted].map(|tables| tables.into_values().flat_map(qualified).collect());
     rules.unmatched(&restricted).into_iter().chain(rules.unmatched_keys(&keyed)).collect()

@@ -123,6 +123,7 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
             None => {}
         }
     }
+
     let mut findings = Vec::from_iter(work_table_notice(work_tables).map(|what| {
         let reason = "a work table holds another table's rows, without that table's column rules";
         warning(what, reason, "nothing, if a rebuild tool created these tables")

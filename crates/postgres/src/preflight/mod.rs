@@ -109,6 +109,7 @@ pub(crate) fn server_problems(
                 .fixed_by([sql.to_owned()]),
         });
     }
+
     if slots_used + new_slots > *slots {
         let sql = format!("ALTER SYSTEM SET max_replication_slots = {}", slots + 10);
         let what = format!("{slots_used} of {slots} replication slots are in use");
@@ -135,6 +136,7 @@ fn check_role_in_cluster(settings: &Settings, capacity: &Capacity) -> Result<(),
     if capacity.in_recovery && settings.failover {
         return Err(standby("with slot.failover=true, changes are captured from the primary"));
     }
+
     if settings.failover && capacity.version < 170_000 {
         return Err(refusal(
             code::VERSION,
@@ -248,6 +250,7 @@ pub(crate) fn table_problems(
         problems.extend(check_publication(settings, inventory, is_first).err());
         problems.extend(check_column_lists(settings, inventory).err());
     }
+
     let published = plan.applied(settings, inventory);
     problems.extend(lineage::check(settings, &published).err());
     if is_first {
@@ -263,6 +266,7 @@ pub(crate) fn table_problems(
             problems.extend(row_security::check(settings, &published).err());
         }
     }
+
     if let Some(statement) =
         plan.statements(settings, inventory).first().filter(|_| inventory.is_standby)
     {
@@ -298,6 +302,7 @@ fn check_matches(settings: &Settings, inventory: &Inventory) -> Result<(), Conne
             "create the table, or remove it from table.include.list",
         ));
     }
+
     if !inventory.captured().any(|table| table.is_logged) {
         return Err(refusal(
             code::NO_TABLES,
@@ -346,12 +351,14 @@ pub(crate) fn check_publication(
         let what = format!("publication {name} does not publish {}", omitted.join(", "));
         return Err(refusal(code::PUBLISH, what, format!("{sql}{then}")).fixed_by([sql]));
     }
+
     let has_filter = |table: &&Table| table.published.as_ref().is_some_and(|it| it.has_row_filter);
     let filtered: Vec<&TableName> =
         inventory.outputs().filter(has_filter).map(|it| &it.name).collect();
     if filtered.is_empty() {
         return Ok(());
     }
+
     Err(refusal(
         code::FILTER,
         format!(
@@ -389,6 +396,7 @@ fn check_column_lists(settings: &Settings, inventory: &Inventory) -> Result<(), 
     if names.is_empty() {
         return Ok(());
     }
+
     Err(refusal(
         code::COLUMN_LIST,
         format!(

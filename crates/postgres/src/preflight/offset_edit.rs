@@ -93,12 +93,14 @@ fn settled(
     if without_publication.as_ref() == Some(&wanted) && wanted.tables.is_some() {
         return Ok(wanted);
     }
+
     if unfinished {
         return Err((
             "the snapshot is not finished, so there is no position to move".to_owned(),
             "wait for the snapshot to finish".to_owned(),
         ));
     }
+
     if wanted.state != State::Streaming {
         return Err(only("state can only be streaming"));
     }
@@ -109,10 +111,12 @@ fn settled(
     if current.is_some_and(|current| current.lsn != wanted.lsn) {
         wanted.partial = None;
     }
+
     let known = current.map(|current| current.snapshot.as_slice()).unwrap_or_default();
     if !wanted.snapshot.is_empty() && wanted.snapshot != known {
         return Err(only("snapshot cannot be set"));
     }
+
     let published = current.and_then(|current| current.publication.as_ref());
     // The state topic holds only the state that the stored offset covers.
     wanted.tables = current.and_then(|current| current.tables);
@@ -120,6 +124,7 @@ fn settled(
     if wanted.publication.is_some() && wanted.publication.as_ref() != published {
         return Err(only("publication can be removed but not set"));
     }
+
     // The snapshot points still identify the changes that the snapshot already contains.
     wanted.snapshot = known.to_vec();
     Ok(wanted)
@@ -132,6 +137,7 @@ fn within(lsn: Lsn, slot_name: &str, slot: &Slot, server: &Server) -> Result<(),
             format!("specify an lsn of at most {}", server.wal_end),
         ));
     }
+
     match slot.confirmed_flush.filter(|confirmed| lsn < *confirmed) {
         None => Ok(()),
         Some(confirmed) => Err((

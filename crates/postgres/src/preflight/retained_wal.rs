@@ -84,6 +84,7 @@ impl WalRetention {
             let (cause, prevention) = invalidation(self.invalidation.as_deref());
             return format!("{place} was invalidated: {cause}; to prevent this, {prevention}");
         }
+
         let held = self.held.map_or_else(|| "an unknown amount".to_owned(), bytes);
         let from = self.restart_lsn.map(|lsn| format!(" from {lsn}")).unwrap_or_default();
         let limit = match self.limit {

@@ -53,6 +53,7 @@ pub(crate) fn problems(
         };
         lacks("does not have the REPLICATION attribute".to_owned(), vec![sql]);
     }
+
     let schemas: BTreeSet<&String> = plan
         .applied(settings, inventory)
         .outputs()
@@ -65,6 +66,7 @@ pub(crate) fn problems(
             vec![format!("GRANT USAGE ON SCHEMA {schemas} TO {user}")],
         );
     }
+
     let owns = |oids: &[u32]| {
         oids.iter().filter_map(|oid| inventory.tables.get(oid)).all(|it| it.is_owned)
     };

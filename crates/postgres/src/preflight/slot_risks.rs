@@ -26,6 +26,7 @@ fn failover(capacity: &Capacity) -> Option<Finding> {
     if !capacity.has_standby || capacity.in_recovery || capacity.copies_slots || !promotes_standby {
         return None;
     }
+
     let remedy = match capacity.version >= 170_000 {
         true => format!(
             "set sync_replication_slots = on on the standby, then {}",

@@ -267,6 +267,7 @@ fn compatible(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorE
             "choose another slot.name",
         ));
     }
+
     if slot.database.as_deref() != Some(server.database.as_str()) {
         let other = slot.database.as_deref().unwrap_or("none");
         return Err(refusal(
@@ -299,6 +300,7 @@ fn missing(situation: &StartInputs<'_>, stored: &StoredOffset) -> ConnectorError
     if let Err(error) = same_server(stored, server) {
         return error;
     }
+
     let promoted = match stored.timeline {
         Some(timeline) if timeline != server.timeline => format!(
             " on this promoted standby (timeline {timeline} switched to {}; a standby does not have its \
@@ -337,9 +339,11 @@ fn resume(
             resnapshot(situation.slot_name),
         ));
     }
+
     if let Some(confirmed) = slot.confirmed_flush.filter(|confirmed| stored.lsn < *confirmed) {
         return Err(behind(situation.slot_name, stored.lsn, confirmed));
     }
+
     let identity = StoredOffset {
         slot: Some(situation.slot_name.to_owned()),
         system_id: Some(server.system_id.clone()),

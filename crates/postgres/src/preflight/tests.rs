@@ -125,6 +125,7 @@ fn generated_columns_of_an_identity_must_be_published() {
         let plan = check(&settings(&[]), &inventory(&[], &tables, Some(with_option)), true);
         assert_eq!(plan.unwrap(), Plan::Add(vec![1]));
     }
+
     assert!(
         !has_option(&[generated(table(1, "a"), 2, false)]),
         "records keep their columns unless the option is needed"

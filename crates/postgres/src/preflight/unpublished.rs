@@ -87,6 +87,7 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
             groups.entry(obstacle).or_default().push(table);
         }
     }
+
     let mut findings: Vec<Finding> =
         groups.into_iter().map(|(obstacle, tables)| warning(settings, obstacle, &tables)).collect();
     let unmatched = unmatched(settings, inventory);
@@ -99,6 +100,7 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
             "correct the entry, or remove it from table.include.list",
         ));
     }
+
     let tables: Vec<&TableName> = inventory.tables.values().map(|table| &table.name).collect();
     findings.extend(settings.filter.ineffective(&tables).into_iter().map(|(key, item)| {
         Finding::new(

@@ -74,6 +74,7 @@ pub(crate) fn siblings(
     if is_via_root(inventory) {
         return Vec::new();
     }
+
     let mut leaving = leaving(settings, inventory, identified);
     let has_left = |parent: &&Table| {
         parent.published.is_none()
@@ -83,6 +84,7 @@ pub(crate) fn siblings(
     if leaving.is_empty() {
         return Vec::new();
     }
+
     let blocked = unpublished::blocked(settings, inventory);
     let partitions = leaving.into_iter().flat_map(|parent| sound_partitions(inventory, parent));
     let missing = partitions.filter(|it| !is_member(inventory, it) && !blocked.contains(&it.oid));

@@ -90,6 +90,7 @@ impl ColumnFacts {
                 item().map(|it| T::Array(it.into()))
             };
         }
+
         Some(match (self.logical_type(), self.type_name.as_str()) {
             (T::Other, "char" | "name" | "isbn") => T::Text,
             (T::Other, "ltree") => T::NamedText("Ltree"),

@@ -16,6 +16,7 @@ impl EnumType {
         if !self.is_array {
             return take(text);
         }
+
         // Explicit dimensions precede the first brace, as in `[0:1]={a,b}`.
         let mut characters = text.chars().skip_while(|character| *character != '{');
         let mut label = String::new();

@@ -72,16 +72,19 @@ fn bounds(clause: &str, key: Vec<String>) -> Option<Bounds> {
     if clause == "DEFAULT" {
         return Some(Bounds::Default { columns: key });
     }
+
     if let Some(hash) = clause.strip_prefix("FOR VALUES WITH (modulus ") {
         let (modulus, remainder) = hash.strip_suffix(')')?.split_once(", remainder ")?;
         let modulus = modulus.parse().ok()?;
         let remainder = remainder.parse().ok()?;
         return Some(Bounds::Hash { columns: key, modulus, remainder });
     }
+
     if let Some(list) = clause.strip_prefix("FOR VALUES IN (") {
         let values = items(list)?.0.into_iter().map(Item::value).collect();
         return Some(Bounds::List { column, values });
     }
+
     let (from, rest) = items(clause.strip_prefix("FOR VALUES FROM (")?)?;
     let (to, _) = items(rest.strip_prefix(" TO (")?)?;
     let [from, to] = [from, to].map(|limits| limits.into_iter().map(Item::limit).collect());
@@ -99,6 +102,7 @@ fn items(mut text: &str) -> Option<(Vec<Item>, &str)> {
             quoted.push(part);
             text = rest;
         }
+
         let (word, rest) = text.split_at(text.find([',', ')'])?);
         found.push(match (quoted.is_empty(), word) {
             (true, word) => Item::Bare(word.to_owned()),

@@ -175,6 +175,7 @@ impl Table {
         if let Some((at, _)) = schema.key_columns().find(|(_, column)| is_uncovered(column)) {
             return Err(unsupported_key(&name, &described[at], facts));
         }
+
         // Snapshots store the last row key in the log, so it cannot be hidden either.
         let is_hidden =
             |it: &&ColumnSchema| names.iter().chain(&related).any(|name| rules.hides(name, it));
@@ -182,6 +183,7 @@ impl Table {
         if let Some(column) = keys.filter(|it| !is_uncovered(it)).find(is_hidden) {
             return Err(hidden_key(&name, &column.name));
         }
+
         let identity = relation.iter().flat_map(|it| &it.columns).map(|it| it.key).collect();
         let money = |(at, column): (usize, &ColumnSchema)| {
             let is_money = facts.columns.get(&column.name).is_some_and(|it| it.oid == MONEY);

@@ -267,18 +267,22 @@ pub(crate) fn fingerprint(config: &Config) -> String {
     if is_per_table(config) {
         add("table");
     }
+
     let further =
         ["signal.data.collection", "message.prefix.include.list", "message.prefix.exclude.list"];
     for key in further.into_iter().filter(|key| config.given(key).is_some()) {
         add(&format!("{key}={}", config.text(key)));
     }
+
     if config.given("signal.data.collection").is_some() {
         add(config.text("signal.enabled.channels"));
     }
+
     let skipping = highwater_cdc::debezium::skipping_fingerprint(config);
     if !skipping.is_empty() {
         add(&skipping);
     }
+
     let Skipped { insert, update, delete, truncate } = Skipped::of(config);
     let skipped = [(insert, "c"), (update, "u"), (delete, "d"), (truncate, "t")];
     skipped.into_iter().filter(|(is_skipped, _)| *is_skipped).for_each(|(_, letter)| add(letter));
@@ -324,12 +328,14 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
                 .to_owned(),
         ));
     }
+
     for kind in ["table", "schema"] {
         let lists = ["include", "exclude"].map(|list| format!("{kind}.{list}.list"));
         if lists.iter().all(|list| !config.text(list).trim().is_empty()) {
             return Err(wrong(format!("{} and {} cannot both be set", lists[0], lists[1])));
         }
     }
+
     if config.text("snapshot.read.order") == "page" && is_per_table(config) {
         return Err(wrong(
             "snapshot.read.order=page needs topic.routing=trail, because only a trail tells its \
@@ -337,6 +343,7 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
                 .to_owned(),
         ));
     }
+
     let slot = config.text("slot.name");
     let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     if slot.is_empty() || slot.len() > 63 || !slot.bytes().all(fits) {

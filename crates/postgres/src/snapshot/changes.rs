@@ -161,6 +161,7 @@ impl ChangeLog {
         if self.changes.is_empty() {
             return;
         }
+
         let key = |tuple: &Tuple| Image::after(table, tuple).ok()?.key();
         let keyed = rows.iter().enumerate().filter_map(|(at, row)| Some((key(row.as_ref()?)?, at)));
         let index: HashMap<Key, usize> = keyed.collect();

@@ -94,6 +94,7 @@ pub(super) async fn read(
     if query.condition.is_some() {
         catalog.use_search_path(source).await?;
     }
+
     let mut condition = query.condition();
     let mut end = End::Table;
     match (&query.rows, &layout.order) {
@@ -113,6 +114,7 @@ pub(super) async fn read(
         }
         (Rows::Probe | Rows::All, _) => condition = format!("false AND {condition}"),
     }
+
     let mut rows = Vec::new();
     let mut bytes = 0;
     let statement = catalog.prepare_copy(source, &layout, &condition).await?;
@@ -125,11 +127,13 @@ pub(super) async fn read(
         bytes += line.len() + layout.columns.len() * size_of::<crate::pgoutput::Cell>();
         rows.push(Some(copy_text::row(&line, layout.columns.len()).unwrap_or_default()));
     }
+
     // Closing the connection is the only way to abandon a COPY.
     let catalog = if end == End::Full { Catalog::connect(&settings.login).await? } else { catalog };
     if query.rows != Rows::All && end != End::Full {
         catalog.end().await?;
     }
+
     match query
         .previous
         .as_ref()

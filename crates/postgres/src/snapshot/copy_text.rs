@@ -17,6 +17,7 @@ pub(crate) fn row(line: &Bytes, columns: usize) -> Result<Tuple, RowError> {
     if columns == 0 && line.is_empty() {
         return Ok(Tuple::default());
     }
+
     let mut cells = Vec::with_capacity(columns);
     let mut start = 0;
     let has_escapes = memchr(b'\\', line).is_some();
@@ -29,6 +30,7 @@ pub(crate) fn row(line: &Bytes, columns: usize) -> Result<Tuple, RowError> {
         });
         start = end + 1;
     }
+
     if cells.len() == columns {
         Ok(Tuple(cells))
     } else {

@@ -149,6 +149,7 @@ impl Source {
         if !columns.iter().all(|name| self.offered.contains(name)) {
             return Ok(Outcome::Declined("the sink needs a column that is excluded".to_owned()));
         }
+
         let mut readers = JoinSet::new();
         for _ in 0..connections {
             // A connection limit that the trail's one reader would meet must not stop the snapshot.
@@ -160,6 +161,7 @@ impl Source {
             let batch = Batch { data: BytesMut::new(), sender: rows.clone() };
             readers.spawn(Arc::clone(&self).read(catalog, columns.clone(), is_binary, batch));
         }
+
         let read = async {
             while let Some(ended) = readers.join_next().await {
                 ended.map_err(|_| connection("a snapshot reader ended early"))??;

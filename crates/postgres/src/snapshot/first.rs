@@ -148,6 +148,7 @@ fn plan(tracker: &mut Tracker, inventory: &Inventory) -> Vec<(Target, Option<Key
             tracker.jobs.queue(&name, Job::default());
             continue;
         };
+
         let mut after =
             tracker.snapshots(&name).and_then(|it| it.first.as_ref()?.frontier().cloned());
         let is_unchanged = |(oid, old): (u32, &TableState)| {
@@ -161,6 +162,7 @@ fn plan(tracker: &mut Tracker, inventory: &Inventory) -> Vec<(Target, Option<Key
         if after.is_none() && tracker.restart_first(&name) == Restart::AsJob {
             continue;
         }
+
         let mut target = super::target(tracker, table.oid, &TableState::of(inventory, table));
         target.has_generated = inventory.publication.as_ref().is_some_and(|it| it.generated);
         tables.push((target, after));
@@ -188,6 +190,7 @@ impl FirstReader {
                 it.first.get_or_insert_default().order = order
             });
         }
+
         let estimates =
             catalog.row_estimates(tables.iter().map(|(table, _)| table.oid).collect()).await?;
         let waiting = tables.iter().map(|(table, _)| estimates.get(&table.oid).copied()).collect();
@@ -207,6 +210,7 @@ impl FirstReader {
         {
             tracing::warn!("snapshot.direct.sink has no effect, because {reason}");
         }
+
         let (pieces, planner) =
             readers::spawn(settings, catalog, &exported.name, tables, direct_sink.is_some());
         Ok(Self {
@@ -258,6 +262,7 @@ impl FirstReader {
                     self.row(SnapshotMark::True, delivery, items)?;
                     continue;
                 }
+
                 let Ok(batch) = timeout_at(deadline, rows.recv()).await else { break };
                 match batch.ok_or_else(ended)?? {
                     Some(lines) => current.lines.extend(lines),
@@ -270,6 +275,7 @@ impl FirstReader {
                 }
                 continue;
             }
+
             if let Some(direct) = &mut self.direct {
                 let Ok(outcome) = timeout_at(deadline, &mut direct.transfer.work.0).await else {
                     break;
@@ -277,6 +283,7 @@ impl FirstReader {
                 self.conclude(outcome.map_err(|_| ended())??, delivery, items)?;
                 continue;
             }
+
             let Ok(piece) = timeout_at(deadline, self.pieces.recv()).await else { break };
             match (piece.ok_or_else(ended)??, &mut self.current) {
                 (Piece::Chunk { rows, through, end }, Some(current)) => {
@@ -291,6 +298,7 @@ impl FirstReader {
                 }
             }
         }
+
         if self.logged.elapsed() >= LOG_PAUSE {
             self.logged = Instant::now();
             tracing::info!("{}", self.activity());
@@ -344,6 +352,7 @@ impl FirstReader {
             );
             return Ok(());
         };
+
         let transfer = candidate.offer(&delivery.output.settings, &sink, &self.exported, columns);
         self.stamp.mark = SnapshotMark::True;
         delivery.announce_direct(&table, &sink, transfer.id.clone(), &self.stamp, items)?;
@@ -362,6 +371,7 @@ impl FirstReader {
         let Some(Direct { candidate, is_copied, transfer, offers }) = self.direct.take() else {
             return Ok(());
         };
+
         let name = &candidate.target.name;
         let reason = match outcome {
             Outcome::Copied | Outcome::Unwanted => {
@@ -424,16 +434,19 @@ impl FirstReader {
         if is_described {
             delivery.report_omission(name, &lost_with_slot(name), self.point, items)?;
         }
+
         let table = delivery.describe(target, &layout, &self.stamp, !is_resumed, items)?;
         if has_gap && !is_described {
             delivery.report_omission(name, &lost_with_slot(name), self.point, items)?;
         }
+
         if self.is_resumed && delivery.output.is_per_table() {
             let first = delivery.tracker.snapshots(name).and_then(|it| it.first.as_ref());
             let from = first.map_or(0, |first| first.index);
             recovery::load_delivered(delivery, store, table.schema.topic(), from, Lsn(u64::MAX))
                 .await?;
         }
+
         if !is_resumed {
             delivery
                 .tracker
@@ -441,6 +454,7 @@ impl FirstReader {
             let cleanup = before_first_row(&delivery.output.settings, FIRST_READ);
             delivery.clean_up(&table, cleanup, ReadReason::First, &self.stamp, items)?;
         }
+
         self.notify_begun(name, delivery);
         delivery.flush_notifications(items);
         // A restart takes the trail's last key for the table's progress, unless it finds this flag.
@@ -455,6 +469,7 @@ impl FirstReader {
             });
             delivery.checkpoint(items);
         }
+
         self.current = Some(Current {
             table,
             layout,
@@ -484,6 +499,7 @@ impl FirstReader {
             delivery.output.shared.delivered.clear();
             self.end_table(&current.table.name, current.rows, delivery);
         }
+
         self.reach(&current.table.name, through, delivery);
         delivery.flush(items);
         current.chunk = None;

@@ -217,6 +217,7 @@ impl Incremental {
             turn.changes.follow(None);
             return Ok(());
         }
+
         let current = self
             .active
             .take()
@@ -229,6 +230,7 @@ impl Incremental {
             turn.changes.follow(None);
             return Ok(());
         };
+
         let step = std::mem::replace(&mut active.step, Step::Pausing(Instant::now()));
         let first_item = turn.items.len();
         active.step = match step {
@@ -266,6 +268,7 @@ impl Incremental {
                 }
             }
         }
+
         // An ended job must not be mistaken for an equal one that follows it.
         let job = turn.delivery.tracker.jobs.job(&active.name);
         self.active = Some(active).filter(|it| job.map(identity).as_ref() == Some(&it.identity));
@@ -280,6 +283,7 @@ impl Incremental {
         let Some((name, mut job)) = next.map(|(name, job)| (name.clone(), job.clone())) else {
             return Ok(None);
         };
+
         delivery.output.shared.delivered.clear();
         match job.cursor.begun.filter(|_| delivery.output.is_per_table()) {
             // The search for vanished keys distinguishes them from delivered keys by generation and
@@ -305,6 +309,7 @@ impl Incremental {
             }
             _ => {}
         }
+
         turn.changes.follow(Some(&name));
         Ok(Some(Active {
             name,
@@ -359,6 +364,7 @@ impl Incremental {
                 _ => self.finish(active, &job, turn),
             };
         };
+
         let query = Query {
             output: super::target(tracker, output.0, output.1),
             source: super::target(tracker, source.0, source.1),
@@ -396,15 +402,18 @@ impl Incremental {
         if !is_whole {
             self.connection = chunk.catalog.take().or(self.connection.take());
         }
+
         turn.changes.forget_seen(&chunk.point.visibility);
         if turn.passed < chunk.point.barrier {
             return Ok(Step::Due(chunk));
         }
+
         active.previous = Some(chunk.point.clone());
         if is_newly_attached(&chunk, &turn.delivery.tracker) {
             active.wants_survey = true;
             return Ok(Step::Pausing(Instant::now() + ERROR_PAUSE));
         }
+
         active.obstacle =
             obstacle(active, &chunk, turn.changes).or_else(|| outdated(&chunk, turn.delivery));
         if active.obstacle.is_some() {
@@ -414,6 +423,7 @@ impl Incremental {
             active.is_unordered = true;
             return Ok(Step::Pausing(Instant::now()));
         }
+
         let mark = if active.identity.repairs() && active.identity.request.is_none() {
             SnapshotMark::True
         } else {
@@ -429,12 +439,14 @@ impl Incremental {
                 .change_job(&active.name, |job| job.cursor.is_repeat = is_repeat);
             active.identity.cursor.is_repeat = is_repeat;
         }
+
         let replaces = active.identity.repairs() && active.identity.cursor.begun.is_none();
         let table = describe(&chunk, &stamp, replaces, turn)?;
         // Every consumer needs the schema change that the description may have written.
         if active.identity.is_baseline() {
             stamp.mark = SnapshotMark::Baseline;
         }
+
         match chunk.query.rows {
             Rows::Probe => begin(active, &table, &stamp, turn)?,
             Rows::All => {
@@ -503,23 +515,27 @@ impl Incremental {
         if (TableRead { is_repeat, ..read }).keeps_vanished_rows(&self.settings) {
             delivery.warnings.raise_vanished_rows(&active.name);
         }
+
         let cleanup = after_last_row(&self.settings, read);
         // Emptying a name that a partitioned table has taken would remove its partitions' rows.
         let description = description.filter(|table| !delivery.describes_merged_root(table));
         let Some(description) = description.filter(|_| cleanup != Cleanup::Nothing) else {
             return Ok(complete(active, turn));
         };
+
         let table = delivery.output.bare_table(&description)?;
         let id = description.identity.id.as_deref().filter(|_| job.cursor.scope == Scope::Empty);
         let holder = id.and_then(|id| delivery.output.shared.history.by_id(id));
         if let Some(holder) = holder.filter(|holder| holder.table == description.table) {
             delivery.tracker.note_emptied(&holder);
         }
+
         let reason = read_reason(job);
         if !job.cursor.is_read {
             let begin = before_first_row(&self.settings, read);
             delivery.clean_up(&table, begin, reason, &stamp, turn.items)?;
         }
+
         delivery.clean_up(&table, cleanup, reason, &stamp, turn.items)?;
         let has_merged = job.cursor.has_merged && job.rows > 0 && cleanup == Cleanup::EndMark;
         if let Some(SourceItem::Record(end)) = turn.items.last_mut().filter(|_| has_merged) {
@@ -528,6 +544,7 @@ impl Incremental {
         if cleanup != Cleanup::Tombstones {
             return Ok(complete(active, turn));
         }
+
         let began = job
             .cursor
             .begun
@@ -548,6 +565,7 @@ impl Incremental {
                 .is_paused
                 .then(|| "a signal has paused snapshots".to_owned());
         };
+
         let rows = grouped(delivery.tracker.jobs.job(&active.name)?.rows + active.copied);
         let state = match (&active.obstacle, &active.step) {
             (_, Step::Deleting(..)) => ", changes wait while tombstones are written".to_owned(),
@@ -607,6 +625,7 @@ fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Opti
         active.is_verified = false;
         return Some("reading a chunk again after a large transaction".to_owned());
     }
+
     if active.identity.reason.is_some() && active.identity.cursor.begun.is_none() {
         let blockers = active.blockers.get_or_insert_with(|| chunk.writers.clone());
         blockers.retain(|xid| chunk.writers.contains(xid));
@@ -616,11 +635,13 @@ fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Opti
             ));
         }
     }
+
     if let Some(xid) = changes.missed_writer(&chunk.writers, &chunk.point.visibility) {
         return Some(format!(
             "waiting for transaction {xid} to end or to reach a synchronous standby"
         ));
     }
+
     active.is_verified = true;
     let is_current = match chunk.query.rows {
         Rows::Probe => true,
@@ -686,6 +707,7 @@ fn begin(
     if let Some(repair) = &active.repair {
         turn.delivery.removals(table, repair, stamp, turn.items)?;
     }
+
     let begun = Some((turn.passed, turn.delivery.output.generation()));
     let index = turn.delivery.index;
     turn.delivery
@@ -711,6 +733,7 @@ fn deliver(
             chunk.rows.iter().rev().flatten().find_map(|row| Image::after(table, row).ok()?.key());
         chunk.end = End::Key(last.ok_or_else(|| connection("a chunk has no readable key"))?);
     }
+
     turn.changes.apply(table, &mut chunk.rows);
     let rows = chunk.rows.iter().flatten();
     rows.clone().try_for_each(|row| turn.delivery.row(table, Ok(row), stamp, turn.items))?;
@@ -719,6 +742,7 @@ fn deliver(
     if count > 0 {
         turn.delivery.tracker.jobs.notify_progress(&active.name);
     }
+
     turn.delivery.tracker.jobs.change_job(&active.name, |job| {
         (job.rows, job.cursor.index) = (job.rows + count, index);
         match (&chunk.query.rows, chunk.end) {
@@ -784,6 +808,7 @@ fn fail(
             });
             turn.delivery.checkpoint(turn.items);
         }
+
         let obstacle = Some(format!("retrying after: {}", error.what));
         if active.obstacle != obstacle {
             active.wants_survey = true;
@@ -797,9 +822,11 @@ fn fail(
         (active.obstacle, active.previous) = (obstacle, None);
         return Ok(Step::Pausing(Instant::now() + ERROR_PAUSE));
     }
+
     if !active.identity.is_optional() {
         return Err(error);
     }
+
     tracing::warn!(code = error.code, "the snapshot of {} failed: {}", active.name, error.what);
     turn.delivery.tracker.end_job(
         &active.name,

@@ -123,6 +123,7 @@ impl Planner {
                 break;
             }
         }
+
         for tables in tables.chunks(LAYOUTS) {
             let targets: Vec<_> = tables.iter().map(|(target, _)| target).collect();
             let has_modes = self.settings.modes.is_some();
@@ -168,9 +169,11 @@ impl Planner {
                 return Ok(());
             }
         }
+
         if after.is_none() && self.prefers_pages(&target, &layout, size).await? {
             layout.order = None;
         }
+
         let layout = Arc::new(layout);
         match layout.order {
             Some(_) => self.by_key(&target, &layout, size, after, end).await,

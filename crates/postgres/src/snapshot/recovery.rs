@@ -106,6 +106,7 @@ pub(crate) async fn catch_up_with_trail(
     if point.is_none() && !has_job {
         return Ok(());
     }
+
     if newest.is_none() || !delivery.output.settings.options.has_row_keys() {
         // Retention removed the rows or transforms changed them, so the end of the interrupted table is unknown.
         for name in pending(&delivery.tracker) {
@@ -115,6 +116,7 @@ pub(crate) async fn catch_up_with_trail(
         delivery.index = delivery.index.max(hw.map_or(0, |hw| hw.index + 1));
         return Ok(());
     }
+
     let last = newest.as_ref().and_then(LastRecord::of);
     let Some(last) = last.filter(|last| last.hw.index >= delivery.index) else { return Ok(()) };
     let stored_index = std::mem::replace(&mut delivery.index, last.hw.index + 1);

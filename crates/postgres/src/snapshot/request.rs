@@ -56,6 +56,7 @@ async fn resolve(
     for name in &arguments.tables {
         tables.extend(outputs_of(&inventory, name)?);
     }
+
     tables.sort_by_key(|table| &table.name);
     tables.dedup_by_key(|table| table.oid);
     for table in &tables {
@@ -70,6 +71,7 @@ async fn resolve(
                 remedy,
             ));
         }
+
         let Some(condition) = condition else { continue };
         check_partial_read(arguments, &table.name, !table.key.is_empty())?;
         let oid = table.oid;
@@ -155,6 +157,7 @@ pub(crate) async fn report(
         }
         return Ok(serde_json::json!(report));
     }
+
     let jobs = tracker.jobs.tables().iter();
     let mut tables: BTreeMap<_, _> =
         jobs.map(|(name, jobs)| (name.clone(), jobs.report(name))).collect();

@@ -42,6 +42,7 @@ async fn try_to_end(settings: &Settings, catalog: &Catalog) -> Result<bool, Conn
             return Ok(false);
         }
     }
+
     catalog.end_reader(&reader).await?;
     tracing::warn!(pid = reader.pid, "ended this connector's dead session, which held the slot");
     Ok(true)

@@ -26,6 +26,7 @@ impl Starter<'_> {
         let (Action::Resume(stored), Some(confirmed)) = (&action, confirmed) else {
             return Ok((self, action));
         };
+
         // An operator who removes `publication` accepts another one, which sends other rows.
         let witness = stored.witness.filter(|_| stored.publication.is_some());
         let started = self.capacity.started_us;
@@ -34,12 +35,14 @@ impl Starter<'_> {
         else {
             return Ok((self, action));
         };
+
         // The server would never reach the stored position.
         let is_waiting = settings.failover && !self.capacity.absent_standbys.is_empty();
         if let Some(stall) = preflight::stall(settings, &self.capacity).filter(|_| is_waiting) {
             let error = ConnectorError::again(code::STALLED, ErrorKind::Source, stall.what);
             return Err(ConnectorError { remedy: stall.remedy, ..error });
         }
+
         let session = self.connections.session;
         let is_raw = self.connections.catalog.is_raw();
         let is_unchanged =
@@ -49,6 +52,7 @@ impl Starter<'_> {
         if is_unchanged || self.has_other_publication(stored).await? {
             return Ok((self, action));
         }
+
         let what = format!(
             "the server's WAL between {confirmed} and the stored position {} has other transactions \
              than those that were delivered: the server was restored, and written to since",

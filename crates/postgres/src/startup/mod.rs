@@ -104,6 +104,7 @@ pub(crate) async fn open(
             return Err(ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy));
         }
     }
+
     let connections = Connections::reopen(settings, stored.as_ref()).await?;
     let capacity = connections.catalog.capacity().await?;
     let starter = Starter {
@@ -131,6 +132,7 @@ pub(crate) async fn open(
             .try_for_each(|it| output.topic(&it.name).map(drop))?;
         survey::publish(settings, &starter.connections.catalog, &plan, &inventory).await?;
     }
+
     let was_interrupted = stored.as_ref().is_some_and(StoredOffset::has_lost_changes);
     let replaces = is_first && stored.is_some_and(|it| it.state != State::Intent);
     let has_delivered = output.shared.history.tables().next().is_some();
@@ -145,6 +147,7 @@ pub(crate) async fn open(
         let (lsn, time) = known.map_or((offset.lsn, None), |it| (it.lsn, it.time));
         offset.witness = Some(Witness { server_start, lsn, time });
     }
+
     output.set_generation(starter.generation);
     let mut tracker = stored::tracker(settings, store, offset).await?;
     let doubt = tracker.choose_ids(&output.shared.history, &inventory, is_first);
@@ -154,6 +157,7 @@ pub(crate) async fn open(
         tracker.offset.partial = None;
         output.set_generation(store.start_generation(&tracker.offset.write()).await?);
     }
+
     restore_topics(&mut output, &tracker, &inventory)?;
     let mut delivery = Delivery::new(output, tracker);
     doubt.into_iter().for_each(|notice| delivery.note(notice));
@@ -175,6 +179,7 @@ impl Starter<'_> {
                 None,
             ));
         }
+
         let catalog = &self.connections.catalog;
         let mut slot = released(catalog, &settings.slot).await?;
         if slot.as_ref().is_some_and(|slot| slot.active_pid.is_some())
@@ -182,6 +187,7 @@ impl Starter<'_> {
         {
             slot = released(catalog, &settings.slot).await?;
         }
+
         let stored = stored.filter(|it| !it.state.is_slotless());
         let is_from_primary = stored.is_some_and(|it| !it.is_standby && it.state != State::Intent);
         if self.capacity.in_recovery && slot.as_ref().map_or(is_from_primary, |slot| slot.is_synced)
@@ -190,6 +196,7 @@ impl Starter<'_> {
                 "the slot belongs to the primary and can be read on this server only after a promotion",
             ));
         }
+
         let situation = StartInputs {
             slot_name: &settings.slot,
             stored,
@@ -241,6 +248,7 @@ impl Starter<'_> {
                 .query(&format!("ALTER_REPLICATION_SLOT {} (FAILOVER true)", quoted(name)))
                 .await?;
         }
+
         let offset = match action {
             Action::Resume(offset) => {
                 return Ok(StoredOffset { is_standby: self.capacity.in_recovery, ..*offset });
@@ -250,6 +258,7 @@ impl Starter<'_> {
                 if action == Action::DropAndBegin {
                     drop_slot(&self.connections.catalog, name).await?;
                 }
+
                 let is_once = settings.snapshot == SnapshotMode::InitialOnly;
                 let first = self.offset(
                     if is_once { State::SnapshotOnly } else { State::Intent },
@@ -259,9 +268,11 @@ impl Starter<'_> {
                     true => self.generation = self.store.start_generation(&first.write()).await?,
                     false => self.store.store(&first.write()).await?,
                 }
+
                 if is_once {
                     return Ok(first);
                 }
+
                 let export =
                     slot::create(&mut self.connections, settings, name, Purpose::Stream).await?;
                 let state =
@@ -295,6 +306,7 @@ impl Starter<'_> {
         if !delivery.output.is_per_table() {
             recovery::catch_up_with_trail(delivery, self.store, &settings.prefix).await?;
         }
+
         let Delivery { tracker, output, .. } = delivery;
         tracker.check_publication(inventory)?;
         // Without a stored state, a crash would forget that a table was added. The watch adds it later.
@@ -307,22 +319,26 @@ impl Starter<'_> {
             }
             return Ok(HashSet::new());
         }
+
         tracker.forget_excluded();
         restore::check(settings, catalog, &tracker.delivered_tables(), inventory).await?;
         if tracker.offset.publication.is_none() {
             tracker.accept_publication(inventory);
         }
+
         let published: HashSet<u32> = plan.added(inventory).iter().map(|table| table.oid).collect();
         if !published.is_empty() {
             let found = (std::mem::take(inventory), Default::default());
             (*inventory, _) = survey::widen(settings, catalog, found, &tracker.files()).await?;
         }
+
         if settings.snapshot == SnapshotMode::Always && tracker.offset.state == State::Streaming {
             let is_queued = |name| tracker.jobs.job(name).is_some_and(Job::repairs);
             let names: Vec<_> =
                 inventory.outputs().map(|it| &it.name).filter(|it| !is_queued(it)).collect();
             names.into_iter().for_each(|name| tracker.jobs.queue(name, Job::default()));
         }
+
         // Snapshot rows must not interrupt a transaction that is delivered in part.
         let can_join = settings.snapshot.reads_data() && tracker.offset.partial.is_none();
         let mut joining = tracker.joining(inventory, &published);
@@ -357,6 +373,7 @@ impl Starter<'_> {
             self.export =
                 Some(slot::create(&mut self.connections, settings, name, Purpose::Snapshot).await?);
         }
+
         let Connections { session, catalog, .. } = self.connections;
         if let Some((name, _)) = &self.export {
             let point;
@@ -371,6 +388,7 @@ impl Starter<'_> {
                 });
                 sweep_replaced(settings, tracker, &inventory, &output.shared.history);
             }
+
             tracker.join(&inventory, joining, &empty);
             for name in joining {
                 tracing::warn!(
@@ -382,6 +400,7 @@ impl Starter<'_> {
                 });
             }
         }
+
         let is_new_state = is_new_state && self.export.is_some();
         let items = describe_tables(&mut delivery, &inventory, is_new_state)?;
         let tracker = &mut delivery.tracker;
@@ -397,6 +416,7 @@ impl Starter<'_> {
             if tracker.offset.state == State::Streaming {
                 tracker.offset.state = State::Snapshot;
             }
+
             tracker.header_mut().is_direct |= is_new_trail && settings.direct_sink.is_some();
             let exported = Exported {
                 name,
@@ -481,6 +501,7 @@ fn sweep_replaced(
     if settings.snapshot == SnapshotMode::InitialOnly {
         return;
     }
+
     let existing: HashSet<&TableName> = inventory.tables.values().map(|it| &it.name).collect();
     for description in history.current().iter().filter(|it| !it.columns.is_empty()) {
         let oid = tracker.header().id_prefix.oid(description.identity.id.as_deref());
@@ -491,9 +512,11 @@ fn sweep_replaced(
             _ => {}
         }
     }
+
     if !settings.snapshot.may_start_over() {
         return;
     }
+
     for name in first::pending(tracker).iter().filter(|name| needs_job(settings, history, name)) {
         tracker.change_snapshots(name, |it| it.first = None);
         let reason = Some(first::lost_with_slot(name));

@@ -97,6 +97,7 @@ fn moved(verdict: OffsetDecision, from: Option<&StoredOffset>) -> Result<MovePla
         }
         None => {}
     }
+
     plan.again = RedeliveryCount::InLog(redelivery(&to));
     "until the connector is resumed, because PostgreSQL never sends changes from before the slot's \
      confirmed position"
@@ -137,6 +138,7 @@ fn start_over(
         "only if the slot is restored".clone_into(&mut plan.undo);
         return plan;
     };
+
     "until the slot is dropped".clone_into(&mut plan.undo);
     // The connector's own task may still be reading the slot.
     let idle = Slot { active_pid: None, ..slot.clone() };

@@ -57,6 +57,7 @@ pub(super) async fn create(
         Ok(Err(error)) => return Err(error.into()),
         Err(_) => {}
     }
+
     let open = catalog.open_transactions().await.unwrap_or_default();
     let cause = match open.is_empty() {
         true => "open transactions, or an idle primary: run SELECT pg_log_standby_snapshot() there"

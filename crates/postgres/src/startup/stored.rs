@@ -74,6 +74,7 @@ pub(super) async fn tracker(
             .await?;
         tracker.header_mut().next_signal = next;
     }
+
     let stored = tracker.header().next_external_signal.as_ref().map(|(topic, _)| topic);
     if let Some(topic) =
         settings.options.signal_topic.as_ref().filter(|topic| stored != Some(topic))

@@ -53,6 +53,7 @@ impl Tracker {
         if filter.captures(name, &facts.table.lineage.ancestors) {
             return true;
         }
+
         let state = self.tables.get(&relation.oid);
         if let Some(state) = state.filter(|it| it.first_seen.is_none()) {
             return filter.captures(name, &state.ancestor_names());
@@ -61,12 +62,14 @@ impl Tracker {
         if !filter.is_explicit() {
             return false;
         }
+
         // A partition that came and went between two comparisons has left no record of its parent.
         let is_detached = |xid| self.horizon.is_some_and(|horizon| !precedes(xid, horizon.xmax));
         if facts.exists && !facts.all_columns_changed_by.is_some_and(is_detached) && state.is_none()
         {
             return false;
         }
+
         let Some(parent) = self.possible_parent(relation) else { return false };
         tracing::warn!(
             code = code::TABLE_CHANGED,
@@ -88,6 +91,7 @@ impl Tracker {
         if filter.excludes(name) || filter.is_work_table(name, exists) {
             return true;
         }
+
         // A table that joins another partitioned table leaves its former parent's exclusion behind.
         let state = self.tables.get(&relation.oid).filter(|_| !facts.exists);
         let stored = state.map(TableState::ancestor_names).unwrap_or_default();
@@ -100,6 +104,7 @@ impl Tracker {
         if filter.excluded_parent(name, parents.chain(former)).is_some() {
             return true;
         }
+
         let published = self.possible_families(relation, facts).filter(|(_, it)| it.is_published);
         let namesakes = self.namesakes(relation, facts);
         let possible = published.map(|(parent, _)| parent).chain(&namesakes);
@@ -233,6 +238,7 @@ impl Tracker {
             self.set_table(oid, is_captured.then_some(state));
             return is_captured;
         };
+
         let is_other = state.output.as_ref() != Some(output);
         let is_followed = is_captured
             && state.published_as == published_as
@@ -242,6 +248,7 @@ impl Tracker {
             state.other_names.retain(|(other, _)| other != output);
             state.other_names.push((output.clone(), commit));
         }
+
         state.is_empty = false;
         self.written.insert(oid, commit);
         self.set_table(oid, Some(state));

@@ -131,12 +131,14 @@ pub(crate) fn number_released(
             numbers[index] = numbers[index].or(free);
         }
     }
+
     if !numbers.iter().flatten().is_sorted() {
         let is_in_place = |(index, number): (usize, &Option<i16>)| {
             number.filter(|number| state.columns.get(index).is_some_and(|it| it.number == *number))
         };
         numbers = numbers.iter().enumerate().map(is_in_place).collect();
     }
+
     let root = table.map_or(oid, |table| inventory.root(table).oid);
     let in_root = |number: i16| match (table, live.iter().find(|column| column.number == number)) {
         (Some(table), Some(column)) => Some(inventory.number_in_root(table, column)),
@@ -148,6 +150,7 @@ pub(crate) fn number_released(
             None => unproven_id(root, &column.name, at),
         });
     }
+
     let may_be_renamed = |column: &Attribute| {
         let stored = state.column(column.number);
         !numbers.contains(&Some(column.number))

@@ -232,6 +232,7 @@ impl Comparer<'_> {
         if row == self.tracker.offset.publication.as_ref() || has_new_owner {
             return;
         }
+
         let publication = &self.tracker.settings.publication;
         for table in inventory.outputs() {
             let reason = format!(
@@ -259,6 +260,7 @@ impl Comparer<'_> {
             self.carry_over(stored, &mut new)?;
             doubt = self.doubted(stored, &mut new);
         }
+
         let is_paused = |old: &&TableState| {
             new.output.is_none()
                 && old.output.is_some()
@@ -336,6 +338,7 @@ impl Comparer<'_> {
                 false => Some(was.name.clone()),
             };
         }
+
         for (other, commit) in &old.other_names {
             if !visibility.sees(*commit) {
                 new.other_names.push((other.clone(), *commit));
@@ -407,11 +410,13 @@ impl Comparer<'_> {
             let reason = format!("{} now names another table", output.name);
             return self.report(&output.name, Scope::Whole, reason, DriftKind::Changed);
         }
+
         let cause =
             doubt.or_else(|| self.changed_since_creation(table, new).filter(|_| !new.is_empty));
         if is_spare || is_streamed && cause.is_none() {
             return;
         }
+
         let is_attached =
             table.parent.is_some_and(|(parent, _)| self.tracker.tables.contains_key(&parent));
         let (reason, kind) = match (cause.filter(|_| is_streamed), new.ancestors.first()) {
@@ -514,6 +519,7 @@ impl Comparer<'_> {
             self.result.tables.insert(oid, old.clone());
             return Ok(());
         }
+
         // Consumers keep what they have of a table that the configuration no longer captures.
         let filter = &self.tracker.settings.filter;
         let now = self.survey.inventory.tables.get(&oid);
@@ -521,6 +527,7 @@ impl Comparer<'_> {
         if old.first_seen.is_none() && (is_left_out || !old.is_captured_by(filter)) {
             return Ok(());
         }
+
         for (other, _) in &old.other_names {
             self.lose(
                 other,
@@ -528,6 +535,7 @@ impl Comparer<'_> {
                 DriftKind::Removed,
             )?;
         }
+
         self.leave(
             old,
             self.survey
@@ -551,6 +559,7 @@ impl Comparer<'_> {
         {
             return Ok(());
         }
+
         let cause = match new {
             None => "was dropped".to_owned(),
             Some(new) if new.name != old.name => format!("was renamed to {}", new.name),
@@ -579,6 +588,7 @@ impl Comparer<'_> {
         if self.withdrawn_roots.values().any(|root| *root == name) {
             return Ok(());
         }
+
         let inventory = &self.survey.inventory;
         let table = self.named.get(name).copied();
         match table.map(|table| (table, inventory.output_of(table))) {
@@ -630,6 +640,7 @@ impl Comparer<'_> {
             self.report(&table.name, Scope::Whole, what, DriftKind::Changed);
             return Ok(());
         }
+
         let leave_out = match settings.filter.includes() {
             true => "remove it from table.include.list",
             false => "add it to table.exclude.list",

@@ -72,6 +72,7 @@ impl Evidence<'_> {
         let Some(found) = found.filter(|_| !self.catalog().is_empty()) else {
             return self.without_catalog();
         };
+
         let mut columns = Vec::new();
         let mut unproven = None;
         let mut highest = 0;
@@ -88,6 +89,7 @@ impl Evidence<'_> {
                 let numbers = numbers.filter(|_| !self.is_key(&column.name));
                 may_be.extend(numbers.map(|number| column_id(self.root, number)));
             }
+
             let id = match proved {
                 Some(number) => self.proved_id(number),
                 None => self.guessed_id(&column.name, &possible),
@@ -103,6 +105,7 @@ impl Evidence<'_> {
                 later_names: later_names.collect(),
             });
         }
+
         // A higher number may have been added after the change, and then appears in a later one.
         let known = self.previous.into_iter().flat_map(ids);
         highest = known.filter_map(|id| number_in(self.root, id)).fold(highest, i16::max);

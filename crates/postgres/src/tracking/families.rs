@@ -40,9 +40,11 @@ impl Files {
                 family.is_published |= parent.published.is_some();
             }
         }
+
         for table in tables().filter(|table| settings.filter.excludes_exactly(&table.name)) {
             families.0.entry(table.name.clone()).or_default().members.insert(table.oid);
         }
+
         families.0.retain(|name, family| is_restricted(settings, name, &family.columns));
         for table in tables().filter(|it| self.may_be_detached(it)) {
             let columns = table.columns.iter().map(|it| &it.name).collect();
@@ -58,6 +60,7 @@ impl Files {
                 family.members.insert(table.oid);
             }
         }
+
         for table in tables() {
             for parent in inventory.parents(table) {
                 for (name, family) in &mut families.0 {

@@ -88,12 +88,14 @@ impl Comparer<'_> {
         if !settings.follows_ids {
             return false;
         }
+
         let Some(root) = old.published_as else {
             let holder = old.output.as_ref().and_then(|name| self.named.get(name));
             return !old.is_under_root()
                 && (new.is_some_and(|new| new.output.is_some())
                     || holder.is_some_and(|holder| self.is_followed(holder)));
         };
+
         // If the root has left as well, the root's own change covers its partitions.
         let root = inventory.tables.get(&root).and_then(|root| inventory.output_of(root));
         let Some(root) = root else { return true };
@@ -120,6 +122,7 @@ impl Comparer<'_> {
         if !tracker.settings.follows_ids {
             return;
         }
+
         let has_left = |(oid, old): &(u32, &TableState)| {
             let new = self.result.tables.get(oid);
             !old.places.is_empty()
@@ -142,6 +145,7 @@ impl Comparer<'_> {
                 newer.doubt = Some(Doubt { commit: newer.first_seen, cause: OVERLAPS.to_owned() });
             }
         }
+
         let kind = match tracker.settings.snapshot.reads_data() {
             true => DriftKind::Added,
             false => DriftKind::Changed,

@@ -116,6 +116,7 @@ impl Tracker {
         if !is_whole && offset.publication.is_some() {
             return Err(state_lost(&topic));
         }
+
         let mut tracker = Self {
             settings: Arc::clone(settings),
             horizon: offset.tables.filter(|_| is_whole).map(|mark| mark.horizon),
@@ -144,6 +145,7 @@ impl Tracker {
                 }
             }
         }
+
         tracker.changed.clear();
         tracker.jobs.take_changed();
         tracker.jobs.is_paused = tracker.header.is_paused;
@@ -303,6 +305,7 @@ impl Tracker {
         if !self.changed.is_empty() {
             out.extend(self.journal.take_obsolete(self.stored).map(|key| record(key, None)));
         }
+
         for id in std::mem::take(&mut self.changed) {
             let entry = match id {
                 EntryId::Header => Entry::Header(self.header.clone()),
@@ -318,6 +321,7 @@ impl Tracker {
             let (key, value) = self.journal.append(entry, generation);
             out.push(record(key, Some(value)));
         }
+
         let Mark { epoch, sequence, entries } = self.journal.mark();
         self.offset.tables =
             self.horizon.map(|horizon| StateMark { epoch, sequence, entries, horizon });

@@ -61,6 +61,7 @@ pub(super) fn candidates(
             completes[column][slot] = is_taken || can_skip(slot) && completes[column][slot + 1];
         }
     }
+
     let mut found: Vec<Vec<usize>> = Vec::with_capacity(columns.len());
     for (index, column) in columns.iter().enumerate() {
         let mut possible = Vec::new();

@@ -31,6 +31,7 @@ impl Tracker {
         if described.is_empty() {
             return None;
         }
+
         let offset = &self.offset;
         let [system_id, database] =
             [&offset.system_id, &offset.database].map(|it| it.as_deref().unwrap_or(""));
@@ -58,6 +59,7 @@ impl Tracker {
             self.header_mut().id_prefix = kept;
             return None;
         }
+
         let is_broken = is_at_start
             && tables_of(prefix(breaks))
                 .any(|(oid, it)| is_lost(it) || contradicts(inventory, oid, it, was_promoted));
@@ -66,6 +68,7 @@ impl Tracker {
         if is_broken && !needs_ids {
             tracing::warn!("the database may have been restored, so its tables get new ids");
         }
+
         let prefix = prefix(breaks + u32::from(is_broken && !needs_ids));
         self.header_mut().id_prefix = prefix;
         let text = "the database may have been restored, but its tables keep their ids, which a renamed \
@@ -83,6 +86,7 @@ fn upgraded_prefix(inventory: &Inventory, described: &[Arc<TableDescription>]) -
         let Some(oid) = prefix.oid(known.identity.id.as_deref()) else {
             return known.identity.is_dropped;
         };
+
         let root = inventory.tables.get(&root_of(known).unwrap_or(oid));
         let has_column = |id: &Option<String>, name: &String| {
             let found = root.zip(id.as_ref()).and_then(|(root, id)| {

@@ -60,6 +60,7 @@ impl Tracker {
             self.header.fingerprint = fingerprint.clone();
             self.header_mut().publication = publication;
         }
+
         self.keep_families(inventory);
         self.forget_unused_names();
         // The whole table comes first, and makes reading a partition unnecessary.
@@ -145,6 +146,7 @@ impl Tracker {
             }
             (false, _) => self.jobs.mark_stale(name, reason.clone()),
         }
+
         tracing::warn!(code = code::TABLE_CHANGED, "{reason}; {response}");
         let is_whole = !matches!(scope, Scope::Empty | Scope::Partition(_));
         let snapshot = (is_read && is_whole).then(|| name.clone());
@@ -188,6 +190,7 @@ impl Tracker {
         {
             return;
         }
+
         self.jobs.change_table(name, |table| {
             if table.jobs.is_empty() {
                 let cursor = JobCursor { is_read: true, ..JobCursor::new(Scope::Repair) };

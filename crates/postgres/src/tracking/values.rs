@@ -73,6 +73,7 @@ impl Comparer<'_> {
         {
             return None;
         }
+
         let is_altered = new.columns.iter().any(|column| {
             old.columns.iter().any(|it| it.number == column.number && it.version != column.version)
         });

@@ -144,6 +144,7 @@ impl BatchBuilder {
                 reason: "a batch must contain at least one record",
             });
         }
+
         let mut batch = self.batch;
         if self.compression != Compression::None {
             let records = batch.get(HEADER_SIZE..).unwrap_or_default();
@@ -151,11 +152,13 @@ impl BatchBuilder {
             // A new buffer, so that a waiting batch does not keep its uncompressed capacity.
             batch = [&[0; HEADER_SIZE][..], &body].concat();
         }
+
         let mut header = self.header.with_compression(self.compression);
         header.set_body_size(batch.len() - HEADER_SIZE);
         if let Some(room) = batch.first_chunk_mut::<HEADER_SIZE>() {
             *room = header.to_bytes();
         }
+
         let crc = crc(&batch);
         if let Some(field) = batch.get_mut(CRC_AT..CRC_FROM) {
             field.copy_from_slice(&crc.to_be_bytes());

@@ -79,6 +79,7 @@ impl BatchHeader {
         if magic != 2 {
             return Err(BatchError::Magic { magic });
         }
+
         Self {
             base_offset,
             batch_length,

@@ -144,12 +144,14 @@ impl Selection {
                 Some(base) => put_with_delta(&mut body, record, timestamp.wrapping_sub(base)),
             }
         }
+
         if horizon.is_some() {
             header.set_delete_horizon(horizon);
         }
         if header.timestamp_type() == TimestampType::CreateTime {
             header.max_timestamp = self.chosen.iter().map(|chosen| chosen.0).max().unwrap_or(-1);
         }
+
         header.record_count = i32::try_from(self.len()).unwrap_or(i32::MAX);
         match header.compression()? {
             Compression::None => Ok(assemble(header, &body)),

@@ -33,6 +33,7 @@ impl Batch {
                 reason: "a batch must contain at least one record",
             });
         }
+
         // The walk checks that offsets increase and stay within the batch. With this count, that
         // rules out gaps.
         if self.header.last_offset_delta != count - 1 {
@@ -64,6 +65,7 @@ impl Batch {
                 });
             }
         }
+
         greatest
             .map(|greatest| Validated { min_timestamp: least, ..greatest })
             .ok_or(BatchError::Count { count, reason: "the batch contains no records" })

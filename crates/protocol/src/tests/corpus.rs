@@ -31,6 +31,7 @@ impl Visitor for Write {
             if !M::VERSIONS.contains(&version) {
                 continue;
             }
+
             let (_, body) = sampled::<M>(&choices, version);
             let mut bytes = BytesMut::new();
             if self.response {
@@ -46,6 +47,7 @@ impl Visitor for Write {
                 RequestHeader { api_key, api_version, correlation_id, client_id }
                     .encode(&mut bytes);
             }
+
             bytes.extend_from_slice(&body);
             let entry = if self.response { "kafka-response" } else { "kafka-request" };
             write(entry, &format!("{:?}-{version}", M::KEY), &bytes);

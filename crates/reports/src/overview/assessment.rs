@@ -111,11 +111,13 @@ pub(super) fn decide(
         }
         return verdict;
     }
+
     if let Some(task) = tasks.iter().find(|task| task["highwater"]["facts"]["filling"].is_string())
     {
         let sentence = "Copying the existing rows as the source reads them".to_owned();
         return ConnectorAssessment { sentence, ..of_part(State::Snapshot, task) };
     }
+
     let has_snapshot = |task: &&Value| {
         let facts = &task["highwater"]["facts"];
         facts["snapshot_table"].is_string() || facts["snapshot_paused"].is_string()
@@ -261,6 +263,7 @@ mod tests {
                 decide(&connector(state, &[running(), task.clone()]), Trend::default(), NOW);
             assert_eq!(verdict.state, expected, "{state} {task}");
         }
+
         let state = |connector| decide(&connector, Trend::default(), NOW).state;
         assert_eq!(state(connector("STOPPED", &[])), State::Stopped);
         assert_eq!(state(connector("RUNNING", &[])), State::Waiting);

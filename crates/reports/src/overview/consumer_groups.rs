@@ -103,6 +103,7 @@ impl ConsumerGroups {
                 totals.committed.saturating_add(u64::try_from(*committed).unwrap_or(0));
             totals.lag = totals.lag.saturating_add(u64::try_from(lag).unwrap_or(0));
         }
+
         let mut rates = self.rates.lock();
         let now = Instant::now();
         let mut progress = BTreeMap::new();

@@ -159,6 +159,7 @@ async fn report(
     for connector in &connectors {
         *counts.entry(connector.state.clone()).or_default() += 1;
     }
+
     let blocked = counts.keys().any(|state| *state <= ConnectorHealth::Blocked)
         || streams.iter().any(|stream| stream.error.is_some())
         || log.as_ref().is_some_and(|log| matches!(log.error, Some(Some(_))));

@@ -97,6 +97,7 @@ fn number(text: &str) -> Option<String> {
     if ["NaN", "Infinity"].iter().any(|word| word.eq_ignore_ascii_case(unsigned)) {
         return Some(format!("{sign}{}", unsigned.to_ascii_lowercase()));
     }
+
     let amount = unsigned.strip_prefix('$').map(|amount| amount.replace(',', ""));
     let unsigned = amount.as_deref().unwrap_or(unsigned);
     let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
@@ -106,6 +107,7 @@ fn number(text: &str) -> Option<String> {
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let significant = digits.trim_start_matches('0');
     if significant.is_empty() {
         return Some("0".to_owned());
@@ -217,6 +219,7 @@ impl KeyDefinition {
                 return Err(invalid(format!("column {} has two values; {known}", names[index])));
             }
         }
+
         let part = |(column, typed): (&KeyColumn, Option<&str>)| {
             let name = &column.name;
             let typed = typed.ok_or_else(|| invalid(format!("{name} has no value; {known}")))?;

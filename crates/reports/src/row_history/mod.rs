@@ -160,6 +160,7 @@ async fn search(
             format!("topic {name} has {partitions} partitions; the limit is {MAX_PARTITIONS}");
         return Err(unavailable(what).remedy("search one partition of the topic for a text"));
     }
+
     let scan = Scan { reader: &cluster.reader, topic: name };
     // A description is written before its rows, so those read after the ends cover every record.
     let retained = scan.retained(partitions).await?;

@@ -178,6 +178,7 @@ fn summary(topic: &str, cursor: &Cursor, is_compacted: bool) -> String {
     if let Some((first, last)) = cursor.first_ms.zip(cursor.last_ms) {
         text += &format!(", written from {} to {} UTC", moment(first), moment(last));
     }
+
     text += ".";
     if !cursor.is_complete() {
         let left = counted(cursor.total() - searched, "later offset");
@@ -186,6 +187,7 @@ fn summary(topic: &str, cursor: &Cursor, is_compacted: bool) -> String {
     if partitions.iter().any(|partition| partition.from > partition.start) {
         text += " Earlier records were not searched.";
     }
+
     text += &match partitions {
         _ if partitions.iter().all(|partition| partition.start == 0) => {
             " Retention has deleted no earlier records.".to_owned()

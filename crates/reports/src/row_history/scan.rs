@@ -172,6 +172,7 @@ impl Scan<'_> {
                     }
                 }
             }
+
             let Some(index) = earliest(&buffers) else { break };
             let buffer = &mut buffers[index];
             let progress = &mut cursor.partitions[index];
@@ -187,6 +188,7 @@ impl Scan<'_> {
                 }
                 Err(_) => timeline.count_unreadable(),
             }
+
             let time = record.timestamp;
             cursor.first_ms = Some(cursor.first_ms.map_or(time, |first| first.min(time)));
             cursor.last_ms = cursor.last_ms.max(Some(time));

@@ -126,6 +126,7 @@ impl ChangeTopic {
             let orphan = Self { description, writer: None, schema_topic };
             return if has_schemas { Ok(orphan) } else { Err(foreign()) };
         };
+
         let layout = worker.record_layout(&connector.name).ok_or_else(|| {
             unavailable(format!(
                 "the configuration of the connector that writes {topic} is invalid, so its hidden \
@@ -137,6 +138,7 @@ impl ChangeTopic {
         if matches!(&layout.routing, Routing::Trail(trail) if trail != topic) {
             return Err(foreign());
         }
+
         if layout.is_converted {
             return Err(unavailable(format!(
                 "the records of {topic} pass through converters or transforms, and only \

@@ -123,12 +123,14 @@ impl Table {
             let named = versions.entry(description.table.clone()).or_default();
             named.insert(description.version, Some(version));
         }
+
         let mut has_namesake = false;
         for description in all {
             let Some(named) = versions.get_mut(&description.table) else { continue };
             let version = named.entry(description.version).or_default();
             has_namesake |= version.is_none() && description.table == name;
         }
+
         let current = newest.identity.hidden.iter().map(|column| column.name.clone());
         let hidden: BTreeSet<_> = hidden.into_values().chain(current).collect();
         let mut cascades = all.iter().flat_map(|description| &description.identity.cascades);
@@ -175,6 +177,7 @@ fn check_key(
         return Err(unavailable(format!("table {name} has no key, so its rows have no identity"))
             .remedy("give the table a primary key, or search the topic for a text"));
     }
+
     let names = rule_names(newest);
     let is_hidden = |column: &&&Column| {
         let mut described = newest.identity.hidden.iter();
@@ -285,6 +288,7 @@ impl<'a> Family<'a> {
                 }
             }
         }
+
         let delivered: BTreeSet<_> =
             self.newest.columns.iter().map(|column| self.identity(self.newest, column)).collect();
         let tables: BTreeSet<_> = self.members.iter().flat_map(|it| rule_names(it)).collect();
@@ -336,6 +340,7 @@ impl<'a> Family<'a> {
                 columns.push(VisibleColumn { name: column.name.clone(), identity });
             }
         }
+
         let key: Option<Vec<_>> = key_identities.iter().map(|it| keys.remove(it)).collect();
         let is_later_name = |other: &&TableDescription| {
             self.is_own(other)

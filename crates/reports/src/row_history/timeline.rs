@@ -157,6 +157,7 @@ impl<'a> Timeline<'a> {
             let entry = entry_of(EntryKind::Gap, place, event);
             self.gap(entry.outside_transaction().note(note));
         }
+
         let version = match (event.operation, self.membership(event)) {
             (Operation::Ddl, _) => return self.schema_change(place, event),
             (_, Membership::Other) => return,
@@ -307,6 +308,7 @@ impl<'a> Timeline<'a> {
         if let Some(snapshot) = &mut self.state.snapshot {
             snapshot.has_rows |= event.operation == Operation::SnapshotRow;
         }
+
         let key_before = || key_in(columns, event.envelope.before.and_then(Image::parse));
         let own = parse_key(columns, event.key)
             .or_else(|| key_in(columns, event.envelope.after.and_then(Image::parse)))
@@ -318,6 +320,7 @@ impl<'a> Timeline<'a> {
             }
             return;
         };
+
         let is_update = event.operation == Operation::Update;
         let other = if is_update { key_before() } else { parse_key(columns, event.other_key) };
         let is_own_searched = self.key.matches(columns, &own);
@@ -326,6 +329,7 @@ impl<'a> Timeline<'a> {
         if !(is_own_searched || is_update && is_other_searched) {
             return;
         }
+
         let other = other.filter(|_| !(is_update && is_own_searched && is_other_searched));
         let row = RowEvent::new(event, version, place);
         match (event.operation, other) {
@@ -359,6 +363,7 @@ impl<'a> Timeline<'a> {
         if kind == EntryKind::Insert {
             self.values.clear();
         }
+
         let is_known = !self.values.is_empty();
         let mut entry = entry_of(kind.clone(), row.place, row.event);
         entry.columns = self.differences(row, if kind == EntryKind::Update { key } else { &[] });
@@ -386,6 +391,7 @@ impl<'a> Timeline<'a> {
         if !is_leaving {
             self.values.clear();
         }
+
         let columns = row.version.key.as_deref().unwrap_or_default();
         let mut entry = entry_of(EntryKind::KeyChange, row.place, row.event);
         for ((column, old), new) in columns.iter().zip(old).zip(new) {
@@ -393,6 +399,7 @@ impl<'a> Timeline<'a> {
                 entry.columns.push(difference(&column.name, Some(cell(old)), Some(cell(new))));
             }
         }
+
         entry.columns.extend(self.differences(row, columns));
         let named = |texts: &[&str]| {
             let value = |(column, json): (&KeyColumn, &&str)| {

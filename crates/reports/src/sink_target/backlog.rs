@@ -83,9 +83,11 @@ impl Backlog {
         {
             *self = Self { topic_id, baselines_until, ..Self::default() };
         }
+
         if confirmed > end {
             return Ok(self.unconfirmed(Some("The sink's position is after the end of the trail.")));
         }
+
         self.confirm(confirmed);
         let began = Instant::now();
         while self.next < end {

@@ -114,6 +114,7 @@ impl Targets {
             }
             feeds.push(entry);
         }
+
         Ok(Some(build!(SinkTarget {
             name: sink.name.clone(),
             kind: kind.name().to_owned(),
@@ -144,6 +145,7 @@ impl Targets {
             entry.tables = tables::delivered(&kind, inputs, feed);
             return entry;
         };
+
         entry.replication = true;
         let replication = self.replication(sink, inputs, source, trail).await;
         entry.tables = tables::replicated(&kind, inputs, feed, replication.as_ref().ok());

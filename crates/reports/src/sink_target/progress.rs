@@ -174,12 +174,14 @@ impl Replication {
                 "The source has not listed its tables.",
             ));
         };
+
         let Some(read) = captured.get(table) else {
             return Some(Progress::because(
                 State::NoLongerUpdated,
                 "The source no longer captures it. A copy keeps its rows.",
             ));
         };
+
         let pending = self.unconfirmed.tables.get(table);
         let rows_unconfirmed = pending.filter(|it| it.rows > 0).map(|it| it.rows.to_string());
         let state = snapshot["state"].as_str().unwrap_or_default();
@@ -194,10 +196,12 @@ impl Replication {
                 ..self.copying(true)
             });
         }
+
         if is_queued {
             let waiting = Progress::because(State::Waiting, "The source has yet to read it.");
             return Some(Progress { rows_unconfirmed, ..waiting });
         }
+
         let reason = stale["reason"].as_str().or(snapshot["reason"].as_str());
         if stale.is_object()
             || *read == ReadState::Stale
@@ -227,6 +231,7 @@ impl Replication {
             let reason = "Retention had deleted changes before the sink started.";
             return Progress::because(State::Stale, reason);
         }
+
         // The offset outlives a change of the target, until the sink reads that target's checkpoint.
         // A task that has failed or is restarted reports no facts, and so none of its defects.
         let is_connected = fact(&self.sink, "rows_written").is_some();
@@ -244,6 +249,7 @@ impl Replication {
         if self.began_at_end || !self.position.captured.reads_data {
             return Progress::because(State::ChangesOnly, "The settings skip the existing rows.");
         }
+
         let halt = if !self.position.captured.takes_requests {
             "The source reads no changes."
         } else if !is_running(&self.sink) {

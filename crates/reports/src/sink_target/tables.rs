@@ -102,6 +102,7 @@ pub(super) fn delivered(kind: &SinkKind, inputs: &SinkInputs, feed: &Feed) -> Ve
     if !rules.is_empty() {
         feed.descriptions.iter().for_each(|table| lineage.add(Arc::new(table.clone())));
     }
+
     let entry = |(table, description): (String, Arc<TableDescription>)| {
         let topic = naming.trail.or_else(|| topic_of(&table, &feed.topics))?;
         let progress = if !rules.selects_table(&table, lineage.aliases(&description.key()).as_ref())

@@ -79,6 +79,7 @@ fn is_equivalent(sent: &str, shown: &str) -> bool {
         // Decimal columns are rounded to two places.
         return (one - other).abs() < 0.006;
     }
+
     // A phone number column adds its own punctuation.
     let is_phone = shown.starts_with(['+', '(']) && !shown.contains(char::is_alphabetic);
     let digits = |text: &str| text.matches(char::is_numeric).collect::<String>();
@@ -155,6 +156,7 @@ mod tests {
         for (sent, cell, expected) in cases {
             assert_eq!(effect(sent, Some(&cell), ""), expected, "{sent} as {cell}");
         }
+
         assert_eq!(effect("7", None, ""), Unknown);
         for (sent, stored) in [("7", "007"), ("<p>new</p>", "<p>old</p>"), ("no id", &id)] {
             assert_eq!(effect(sent, Some(&json!(stored)), "string"), Discarded, "{sent}");

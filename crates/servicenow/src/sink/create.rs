@@ -44,6 +44,7 @@ impl Writer<'_> {
                 self.attempts.await_instance().await?;
                 self.engine.state().is_in_doubt = false;
             }
+
             let fault = match self.attempts.send(&call).await? {
                 Sent::Done(answer) if imports => match import::results(&answer) {
                     Ok(results) => return self.imported(answer, &results),

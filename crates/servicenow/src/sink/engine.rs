@@ -197,6 +197,7 @@ impl Engine {
         if self.context.keeps_dead_letters() {
             self.context.report(&job.record, error.clone()).await?;
         }
+
         match self.settings.on_errors {
             OnErrors::Fail => {
                 let remedy = format!("{}; or {}", error.remedy, job.skip());

@@ -58,6 +58,7 @@ impl Writer<'_> {
             let refusal = Refusal { status, excerpt: describe(failed), request_id };
             return Err(Rejection::Refused(refusal).into());
         }
+
         let applied = results.iter().find(|result| result.is_applied());
         // A transform script may skip rows on purpose, so this is not an error.
         if let (None, Some(first)) = (applied, results.first())

@@ -121,6 +121,7 @@ impl Lanes {
         else {
             return false;
         };
+
         self.accepted += 1;
         let write = Write::of(record, settings);
         let opened = partition.opened;

@@ -137,6 +137,7 @@ impl Settings {
         if unknown_fields == UnknownFields::Report && reporter.error_topic.is_none() {
             needed(config, keys::ERROR_TOPIC, keys::UNKNOWN_FIELDS)?;
         }
+
         Ok(Self {
             uses_import_sets: uses_import_sets(config)?,
             routing: routing(config)?,

@@ -60,6 +60,7 @@ impl Write {
                 operation.name()
             ));
         }
+
         let had_fields = fields.as_ref().is_some_and(|fields| !fields.is_empty());
         let body = match (operation, fields) {
             (Operation::Delete, _) => Body::new(),
@@ -139,6 +140,7 @@ fn target(
             false => Ok((None, Operation::Create)),
         };
     }
+
     let id = id(record, value, settings)?;
     let operation = match (stated, &id) {
         (Stated::Exactly(operation), _) => operation,
@@ -182,6 +184,7 @@ fn stated_operation(record: &SinkRecord, settings: &Settings) -> Result<Stated, 
     if !is_command && !is_header_required {
         return Ok(fixed.map_or(Stated::Nothing, Stated::Exactly));
     }
+
     Ok(Stated::Exactly(match header(record, name).map(str::to_uppercase).as_deref() {
         None => return Err(format!("header {name} is missing or is not text")),
         Some("CREATE" | "POST") => Operation::Create,
@@ -220,6 +223,7 @@ fn check_no_id(
     if matches!(settings.creates, Creates::Correlated(_)) {
         return Ok(());
     }
+
     let key = body::fields(&record.key);
     let folded = |name: &str| name.replace('_', "").to_lowercase();
     let places = [
@@ -238,6 +242,7 @@ fn check_no_id(
             }
         }
     }
+
     let is_invalid = match &record.key.value {
         _ if key.is_some_and(|key| key.contains_key(&settings.id_key_field)) => false,
         Value::String(text) => !text.trim().is_empty(),
@@ -264,6 +269,7 @@ fn id(
     if has_header(record, ID_HEADER) && header(record, ID_HEADER).is_none() {
         return Err(format!("header {ID_HEADER} is not text"));
     }
+
     let key = body::fields(&record.key);
     let whole_key = body::text(&record.key.value).filter(|key| is_guid(key.trim()));
     let of_key = field(key.as_ref(), &settings.id_key_field)?.or(whole_key);
@@ -275,6 +281,7 @@ fn id(
     {
         return checked(id).map(Some);
     }
+
     let mut ids = named.into_iter().flatten().map(checked);
     let Some(first) = ids.next().transpose()? else { return Ok(None) };
     if ids.any(|other| other.as_ref() != Ok(&first)) {

@@ -75,6 +75,7 @@ impl Writer<'_> {
         if settings.unknown_fields == UnknownFields::Passthrough || write.body.is_empty() {
             return Ok(());
         }
+
         let definition = loop {
             match columns.of(client, write).await {
                 Err(Error::Unavailable(why)) => self.attempts.pause(&Fault::NotDone(why)).await,
@@ -124,6 +125,7 @@ impl Writer<'_> {
         if columns.is_empty() {
             return Ok(());
         }
+
         let why = format!(
             "the instance answered {}, but did not store the value of {columns} in {}; check \
              access rules, business rules and column lengths",
@@ -162,6 +164,7 @@ impl Writer<'_> {
                     && self.engine.state().lanes.is_doomed(self.job, write);
                 return self.not_found(write, missing, is_repeat.then_some(id)).await;
             }
+
             match self.post_as(write, id).await? {
                 Sent::Done(answer) => return Ok(answer.into()),
                 Sent::Unknown(fault) => self.attempts.pause_or_settle(&fault).await,
@@ -219,6 +222,7 @@ impl Writer<'_> {
         if let Creates::Correlated(column) = &settings.creates {
             fields.insert(column);
         }
+
         fields.extend(body.keys().map(String::as_str).filter(|column| self.is_compared(column)));
         let fields = Vec::from_iter(fields).join(",");
         let compares = settings.on_unapplied != OnUnapplied::Ignore;
@@ -252,6 +256,7 @@ impl Writer<'_> {
             ))
             .into());
         }
+
         let exact = rows.iter().filter(|row| row.text(column) == Some(value));
         let ids = exact.filter_map(|row| row.text("sys_id")).map(str::to_owned).collect();
         let count = match count {

@@ -74,6 +74,7 @@ fn judged(change: &OffsetChange, table: &Table) -> Result<Option<Offset>, (Strin
             return Err((what, "to skip these rows, use --allow-skip"));
         }
     }
+
     if let Some(snapshot) = wanted.as_ref().and_then(|it| it.snapshot.as_ref()) {
         let invalid = |it: Problem| (format!("snapshot_where {}", it.message), "correct the query");
         table.snapshot(&snapshot.range).map_err(invalid)?;
@@ -228,6 +229,7 @@ impl SourceConnector for ServiceNowSource {
             let hidden_rows = vetting.hidden_rows().await;
             of_deletes = Omissions { hidden_rows, ..Omissions::default() }.findings(audit);
         }
+
         // This comes last, because another request would wait until the search has ended.
         let future_rows = future_rows_soon(client, table).await.unwrap_or(0);
         let omissions = Omissions { hidden_rows, future_rows, ..Omissions::default() };

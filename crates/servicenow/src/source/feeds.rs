@@ -89,6 +89,7 @@ impl Feeds {
         if next.due > Instant::now() {
             sleep_until(next.due).await;
         }
+
         let rows = match (next.step().await, next.feed) {
             (Ok(None), _) => return Ok(Event::SnapshotEnded(None)),
             (Err(error @ (Error::Unavailable(_) | Error::Login(_))), _) => return Err(error),

@@ -103,6 +103,7 @@ impl Snapshot {
         let Some(request) = stored.text("snapshot_request").filter(|id| !id.is_empty()) else {
             return Ok(None);
         };
+
         let text = |field| stored.text(field).unwrap_or_default().to_owned();
         let state = SnapshotState::ALL.into_iter().find(|it| it.name() == text("snapshot_state"));
         Ok(Some(Self {
@@ -176,15 +177,18 @@ impl Offset {
         if ![VERSION, EXTENDED_VERSION].contains(&version) {
             return Err(format!("the offset version is not {VERSION} or {EXTENDED_VERSION}"));
         }
+
         if text("fingerprint")? != expected {
             return Err(format!(
                 "the offset fingerprint does not match {expected}, the fingerprint of the \
                  table and query"
             ));
         }
+
         if version == VERSION {
             text("timestamp").and(text("sys_id"))?;
         }
+
         let named = text("phase")?;
         let phase = [Phase::Backfill, Phase::Stream].into_iter().find(|it| it.name() == named);
         Ok(Self {

@@ -167,9 +167,11 @@ async fn place(
                 row_data(format_args!("{id} with timestamp {second}"))
             )));
         }
+
         for column in table.columns.iter().filter(|column| !row.0.contains_key(*column)) {
             *page.missing.entry(column.clone()).or_default() += 1;
         }
+
         // An ID that a query cannot express does not serve as a position, so its row is read again.
         if is_literal(&cursor.id) {
             page.evidence.reach = Some(RowBoundary::at(&cursor, table));

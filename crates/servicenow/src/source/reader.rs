@@ -230,6 +230,7 @@ impl Reader {
             self.anchor = self.anchor.max(Some(self.horizon));
             self.counters.add(counters::BISECTIONS, 1);
         }
+
         let hidden = self.count_hidden(window.from, &evidence).await;
         self.note(|omissions| {
             omissions.hidden_rows += hidden;
@@ -375,6 +376,7 @@ impl Reader {
             self.counters.add(counters::NARROWINGS, 1);
             tracing::warn!(%fault, table = self.table.name, "narrowing the time window");
         }
+
         if shrinks {
             (self.ask.limit, self.good_pages) = (self.ask.limit / 2, 0);
             tracing::warn!(%fault, limit = self.ask.limit, "reducing the page size");

@@ -90,6 +90,7 @@ impl RowSchema {
             let entry = |(name, it): (&String, _)| (Value::text(&**name), shown(name, it, table));
             return Ok(SchemaAndValue::schemaless(Value::map(row.0.iter().map(entry))));
         }
+
         let mut values = Vec::new();
         for (name, cell) in &row.0 {
             let is_declared =
@@ -114,6 +115,7 @@ impl RowSchema {
             self.fields.insert(name.to_owned(), Schema::new(Type::String).optional(true));
             self.schema = None;
         }
+
         let (place, _, schema) =
             self.fields.get_full(name).ok_or("the row has too many columns")?;
         let value = match cell {

@@ -103,6 +103,7 @@ impl TableValidator<'_> {
                 ))));
             }
         }
+
         // With `glide.invalid_query.returns_no_rows`, an unrecognized term matches nothing instead
         // of being dropped.
         for column in query.terms.iter().map(|term| &term.column).collect::<BTreeSet<_>>() {
@@ -110,6 +111,7 @@ impl TableValidator<'_> {
                 return Ok(Some(Error::QueryIgnored(format!("column {column} is not recognized"))));
             }
         }
+
         if self.finds(witness, &format!("{time_column}={}", witness.second)).await? {
             return Ok(None);
         }

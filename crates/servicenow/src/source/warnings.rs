@@ -90,6 +90,7 @@ pub(super) fn of_aliases(config: &Config, table: &Table) -> Vec<Finding> {
     if tables.first().is_none_or(|first| first.alias != table.alias) {
         return Vec::new();
     }
+
     let warning = |what, reason, remedy| {
         Finding::new(Severity::Warning, "CONFIG_INVALID", what, reason, remedy)
     };

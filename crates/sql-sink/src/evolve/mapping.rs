@@ -292,6 +292,7 @@ impl Mapping {
                 false
             });
         }
+
         let mut lost: Vec<_> = unplaced.into_iter().filter_map(MappedColumn::id).collect();
         // Without numbers, columns in another order may have been moved or may have swapped names.
         let held = || old.iter().filter_map(MappedColumn::id);
@@ -333,6 +334,7 @@ fn is_renamed_already(
         names.extend([own.name.as_str(), *to]);
         chain.push((*own, *to));
     }
+
     chain.sort_by_key(|(own, _)| own.number);
     let found: Option<Vec<&Column>> =
         chain.iter().map(|(_, to)| table.column(engine, to)).collect();
@@ -342,6 +344,7 @@ fn is_renamed_already(
         // After a swap every name still exists, so only the order of the columns can show it.
         return found.is_sorted_by_key(|column| column.number);
     }
+
     // The first name is gone, or a new column has it.
     let is_new = |name: &str| all.iter().all(|own| own.name != name);
     chain.iter().any(|(own, _)| table.column(engine, &own.name).is_none())

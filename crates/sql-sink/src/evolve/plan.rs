@@ -43,6 +43,7 @@ impl Planner<'_> {
         if let Some(step) = self.rename(mapping)? {
             return Ok(Some(step));
         }
+
         let extension = |mapping: &Mapping| {
             alterations(
                 self.settings,
@@ -121,6 +122,7 @@ impl Planner<'_> {
                 mapping.cleared.push(wanted.name.clone());
                 continue;
             };
+
             let column = &mut mapping.columns[index];
             let mut source = self.source_column(at);
             match &column.holds {
@@ -148,9 +150,11 @@ impl Planner<'_> {
             mapping.cleared.retain(|name| *name != column.name);
             column.holds = Some(source);
         }
+
         if is_first {
             mapping.key = self.shape.key_ids();
         }
+
         mapping.key.sort();
         let surplus = Vec::from_iter(mapping.columns.iter().map(|it| mapping.is_surplus(&it.name)));
         for ((index, column), is_surplus) in mapping.columns.iter_mut().enumerate().zip(surplus) {
@@ -213,11 +217,13 @@ impl Planner<'_> {
                 }
             }
         }
+
         taken.extend(self.unmapped(mapping).iter().filter_map(|(_, new)| self.occupant(&new.name)));
         let Some(MappedColumn { name, holds, .. }) = taken.first().map(|at| &mapping.columns[*at])
         else {
             return Ok(None);
         };
+
         let Some(source) = holds else {
             let step = Step::Rename { from: name.clone(), to: set_aside(name, "") };
             let what = format!(
@@ -241,11 +247,13 @@ impl Planner<'_> {
             else {
                 continue;
             };
+
             let declared = declared_type(engine, self.shape, at);
             let column = self.actual(name)?;
             if source.declared == declared {
                 continue;
             }
+
             // The sink would replace an enum or the like by text, so the target's own type stays.
             let is_custom = wanted.column_type.kind == SqlType::Other
                 && wanted.column_type.native.is_none()
@@ -313,6 +321,7 @@ impl Planner<'_> {
         if mapping.key == key || !self.shape.is_complete {
             return None;
         }
+
         let placed = mapping.place(self.shape, false);
         let names: Vec<_> = placed.key.iter().map(|at| placed.columns[*at].name.clone()).collect();
         // The partitions of one table can have different keys. Their rows must not take turns at
@@ -377,6 +386,7 @@ impl Planner<'_> {
                 _ => refused = Some(format!("has renamed column {from} to {to}")),
             }
         }
+
         for (_, new) in self.unmapped(mapping) {
             let Some(other) = self.occupant(&new.name).map(|at| &mapping.columns[at]) else {
                 continue;
@@ -389,6 +399,7 @@ impl Planner<'_> {
                 format!("has given the name {} to another column", new.name)
             });
         }
+
         let Some(change) = refused else { return Ok(None) };
         let what =
             format!("the source {change}, so table {} would have wrong values", self.table.name);

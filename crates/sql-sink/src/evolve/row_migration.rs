@@ -26,6 +26,7 @@ impl RowMigration {
         if old.key != new.key || old.marker != new.marker || new.is_dropped {
             return None;
         }
+
         let mut names = BTreeMap::new();
         for column in &old.columns {
             let successor = match column.id() {
@@ -42,6 +43,7 @@ impl RowMigration {
             }
             names.insert(column.name.clone(), successor.name.clone());
         }
+
         // An explicit NULL keeps a default that the column gets later out of the row.
         let is_new = |id| old.column(id).is_none() && new.delivered_column(id).is_some();
         let added = new.columns.iter().filter(|column| column.id().is_some_and(is_new));

@@ -129,6 +129,7 @@ impl Scopes<'_> {
         let ([column, columns @ ..], [limit, limits @ ..]) = (columns, limits) else {
             return constant(is_lower);
         };
+
         let value = match limit {
             Limit::Min => return constant(is_lower),
             Limit::Max => return constant(!is_lower),

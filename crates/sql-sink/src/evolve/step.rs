@@ -92,6 +92,7 @@ impl Step {
         if let Self::Inspect { name, .. } = self {
             mapping.cleared.push(name.clone());
         }
+
         let columns = &mut mapping.columns;
         let (Self::Rename { from: name, .. }
         | Self::Copy { from: name, .. }
@@ -101,10 +102,12 @@ impl Step {
         else {
             return;
         };
+
         let Some(column) = columns.iter_mut().find(|column| column.name == *name) else { return };
         if let Self::Drop { .. } = self {
             mapping.unfilled.retain(|id| Some(id.as_str()) != column.id());
         }
+
         match (self, &mut column.holds) {
             (Self::Rename { to, .. }, _) => column.name.clone_from(to),
             (Self::Retype { declared, .. }, Some(source)) => source.declared.clone_from(declared),

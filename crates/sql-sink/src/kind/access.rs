@@ -150,11 +150,13 @@ pub(super) async fn record_privileges(
     if !is_copied(endpoints, &pipeline.sink) {
         return Ok(Vec::new());
     }
+
     let mut sides = Sides::connect(endpoints.map(Endpoint::address), STATEMENT_TIMEOUT).await?;
     sides.select_pipeline(pipeline, narrowing).await?;
     let Some(mut present) = freeze::read(&mut sides.source, &sides.scope).await? else {
         return Ok(Vec::new());
     };
+
     let document = holdings_of(&pipeline.sink.name);
     let earlier = document.read::<Vec<Holding>>(&mut sides.target).await?.filter(|_| !is_new);
     let mut warnings = Vec::new();
@@ -165,6 +167,7 @@ pub(super) async fn record_privileges(
         }
         present.holdings.extend(loss.holdings);
     }
+
     if earlier.as_ref() != Some(&present.holdings) {
         document.store(endpoints[1], &present.holdings).await?;
     }

@@ -138,6 +138,7 @@ pub(super) async fn target(
             ));
         }
     }
+
     let is_captured = match source.engine {
         Engine::Postgres => source.name == target.name,
         Engine::MySql => {
@@ -151,6 +152,7 @@ pub(super) async fn target(
             "choose another database as the target; it can be on the same server",
         ));
     }
+
     let wanted = copies.keys().map(|copy| (copy, existing.contains(copy)));
     let mut found = Vec::from_iter(missing_privileges(target, wanted, setup).await?);
     let written =
@@ -165,6 +167,7 @@ pub(super) async fn target(
     if setup.new_sink.is_some() && !setup.folds_names {
         found.extend(folded_names::check(source, target, tables, &names).await?);
     }
+
     found.extend(features.unwritable());
 
     let mut joining = copies.keys().filter(|copy| !written.contains(*copy)).collect();
@@ -172,6 +175,7 @@ pub(super) async fn target(
     if !setup.earlier_narrowing.is_empty() {
         remove_written(target, setup.sink, &mut joining).await?;
     }
+
     guard.check(target, &joining, &existing).await?;
     if !setup.may_overwrite {
         joining.retain(|copy| existing.contains(*copy));
@@ -222,6 +226,7 @@ pub(super) async fn filled_tables(
             has_rows => filled.extend(has_rows?.then(|| table.to_string())),
         }
     }
+
     let subject = match &filled[..] {
         [] => return Ok(None),
         [table] => format!("table {table} already has"),
@@ -277,6 +282,7 @@ pub(super) async fn missing_privileges(
             "choose a primary server that accepts writes",
         ));
     }
+
     let user = target.value(user).await?;
     let mut grants = BTreeSet::new();
     let mut tables: Vec<_> = tables.collect();
@@ -289,6 +295,7 @@ pub(super) async fn missing_privileges(
         let mut found = find_rows(target, &queries).await.into_iter();
         tables.retain(|(_, exists)| !(*exists && matches!(found.next(), Some(Ok(true)))));
     }
+
     for (table, exists) in tables {
         let lacking = match target.engine {
             Engine::Postgres => postgres_lacks(target, table, exists).await?,
@@ -296,6 +303,7 @@ pub(super) async fn missing_privileges(
         };
         grants.extend(lacking.map(|what| format!("GRANT {what} TO {user}")));
     }
+
     Ok((!grants.is_empty()).then(|| Obstacle {
         exit: Exit::Denied,
         what: format!("user {user} cannot create or write the tables of the target"),

@@ -161,6 +161,7 @@ impl<'a> Copies<'a> {
         if !is_lost && !self.keep_lasting(&mut tables) {
             return Ok(TargetState::Unsettled);
         }
+
         // Without snapshot marks a refill never counts as complete, and repeats rows that have no key.
         let is_archive = skips_deletes && !is_lost && tables.iter().any(|table| table.is_written);
         tables.retain(|table| table.is_written || !is_archive);
@@ -168,6 +169,7 @@ impl<'a> Copies<'a> {
         let Some(first) = tables.first() else {
             return Ok(if is_lost { self.refilled() } else { TargetState::Complete });
         };
+
         let what = if is_lost {
             "the target has lost the sink's checkpoint".to_owned()
         } else {
@@ -196,12 +198,14 @@ impl<'a> Copies<'a> {
             }
             return Err(incomplete(&what, remedy));
         }
+
         if !stale.is_empty() {
             api.operator().warn(&format!(
                 "some changes could not be applied completely; running highwater snapshot {connector} {}",
                 printable(stale.join(" ").as_bytes())
             ));
         }
+
         api.operator().note(&format!(
             "{}; reading {} of the source's tables again",
             printable(what.as_bytes()),
@@ -267,6 +271,7 @@ impl<'a> Copies<'a> {
             }
             existing.insert(folded(&qualified(&name)), name);
         }
+
         // These settings can rename a table, or leave it out.
         let is_predictable =
             settings["transforms"].is_null() && settings["schema.evolution"] != "none";
@@ -299,6 +304,7 @@ impl<'a> Copies<'a> {
             if !described.contains(&table) {
                 continue;
             }
+
             // A partition without a table of its own in the target is part of its root's copy.
             let name = match evolution::follows(settings) && copy_of(&listed.name).is_none() {
                 true => root_of(listed, &all),
@@ -323,6 +329,7 @@ impl<'a> Copies<'a> {
             let presence = if found == Some(None) { Presence::Missing } else { Presence::Present };
             expected.push(Expected { table, presence, is_written, defect });
         }
+
         let contents = contents(target, &copies, checks_rows).await?;
         for at in lost_copies(source, originals, contents).await {
             expected[at].presence = Presence::Missing;
@@ -359,6 +366,7 @@ impl TargetCheck for Copies<'_> {
             }
             return Ok(TargetState::Behind);
         }
+
         // The sink stores the rows that violate a unique index under names that begin with `!`.
         let own = own_rows(&mut target, sink, [TABLES, "target_table, source_table, source_name"])
             .await?;
@@ -370,6 +378,7 @@ impl TargetCheck for Copies<'_> {
             }
             return Err(rows_waiting(api, sink).await?);
         }
+
         let mut tables = match source {
             Some(source) => self.expected(api, names, source, &mut target).await?,
             None => written_tables(api, names, &mut target).await?,
@@ -412,6 +421,7 @@ async fn lost_copies(
             Content::Other => {}
         }
     }
+
     let filled = empty.into_iter().zip(find_rows(source, &queries).await);
     lost.extend(filled.filter(|(_, has_rows)| matches!(has_rows, Ok(true))).map(|(at, _)| at));
     lost
@@ -469,10 +479,12 @@ async fn written_tables(
         } else if is_written {
             presence = Presence::Missing;
         }
+
         let state = states.iter().find(|state| state["source"].as_str().is_some_and(is_own));
         let defect = state.and_then(|state| state["defect"].as_str()).map(str::to_owned);
         expected.push(Expected { table, presence, is_written, defect });
     }
+
     for (at, content) in places.into_iter().zip(contents(target, &copies, true).await?) {
         expected[at].presence = match content {
             Content::Replaced => Presence::Missing,

@@ -24,6 +24,7 @@ pub(super) async fn unseen(
     if source.engine != Engine::MySql {
         return Ok(sentences);
     }
+
     let flavour = "SELECT VERSION() LIKE '%MariaDB%'";
     let is_one_engine = target.engine == Engine::MySql;
     if is_one_engine && source.value(flavour).await? != target.value(flavour).await? {
@@ -33,6 +34,7 @@ pub(super) async fn unseen(
                 .to_owned(),
         );
     }
+
     if is_one_engine || sink.is_some_and(|sink| sink.setting(LEVEL) == "full") {
         let grants = Grants::new(source.rows("SHOW GRANTS").await?.concat(), false);
         let database = source.engine.quoted(&source.name);
@@ -67,6 +69,7 @@ pub(super) async fn compare(
     if std::mem::discriminant(addresses[0]) != std::mem::discriminant(addresses[1]) {
         return Ok(Vec::new());
     }
+
     let own = |name: highwater_verify::TableName| TableName {
         schema: Some(name.schema),
         table: name.table,

@@ -18,6 +18,7 @@ pub(super) fn database(shown: &Settings) -> Place {
     let Some(target) = target_settings(&anonymous).ok().filter(|_| is_literal) else {
         return Place::new("Database", None);
     };
+
     let system = match target.engine {
         Engine::Postgres => "PostgreSQL",
         Engine::MySql => "MySQL or MariaDB",

@@ -51,6 +51,7 @@ impl Document<'_> {
             rows.push(format!("({sink}, '={}.{:05}', {part}, '')", self.name, rows.len()));
             rest = tail;
         }
+
         let otherwise = match engine {
             Engine::Postgres => {
                 "ON CONFLICT (target_table, connector) DO UPDATE SET source_name = excluded.source_name"

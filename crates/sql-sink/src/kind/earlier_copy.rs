@@ -64,6 +64,7 @@ pub(super) async fn compare(
     if !existing.iter().any(|table| is_bookkeeping(&table.name)) {
         return Ok(Differences::default());
     }
+
     let of_source = read_columns(source).await?;
     let mut of_target = read_columns(target).await?;
     // The schema copy also creates the columns that the source excludes, and they stay NULL.
@@ -82,6 +83,7 @@ pub(super) async fn compare(
             }
         }
     }
+
     Ok(Differences {
         missing: missing(selected, &of_source, &of_target, configs)?,
         orphans: orphans(selected, &existing),
@@ -122,10 +124,12 @@ fn missing(
     for (table, columns) in target {
         copies.entry(folded(table)).or_default().extend(columns.iter().map(|it| it.to_lowercase()));
     }
+
     // The bookkeeping is then that of a pipeline with other tables.
     if !selected.iter().any(|pair| copies.contains_key(&folded(&pair.copy))) {
         return Ok(Vec::new());
     }
+
     let filters = [name_filter(configs[0], "column")?, name_filter(configs[1], "column")?];
     let mut missing = Vec::new();
     for Pair { table, copy } in selected {

@@ -19,10 +19,12 @@ pub(super) async fn check(
     if [source.engine, target.engine] != [Engine::MySql, Engine::Postgres] {
         return Ok(None);
     }
+
     let existing = read_columns(target).await?;
     if existing.is_empty() {
         return Ok(None);
     }
+
     let originals = read_columns(source).await?;
     let mut twins = Vec::new();
     for Listed { name, .. } in tables {
@@ -38,6 +40,7 @@ pub(super) async fn check(
         let folded = originals.get(name).into_iter().flatten().filter(is_folded);
         twins.extend(folded.map(|column| format!("{name}.{column}")));
     }
+
     Ok((!twins.is_empty()).then(|| Obstacle {
         exit: Exit::Refused,
         what: format!(

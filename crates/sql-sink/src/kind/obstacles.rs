@@ -182,6 +182,7 @@ impl Features {
         if given == Some(true) {
             return Ok(None);
         }
+
         let problem = "these would fire for the sink's writes, and change the copy";
         obstacles.extend(match self.engine {
             Engine::Postgres => self.obstacle("firing", problem, ""),
@@ -211,6 +212,7 @@ impl Features {
         if is_needed && !may_suspend {
             obstacles.push(self.role_obstacle(target).await?);
         }
+
         Ok(Some(match is_useful && may_suspend {
             true => (CHECKS_KEY, "false"),
             false => ("foreign.key.suspend.enabled", "true"),
@@ -301,6 +303,7 @@ async fn mysql_features(
                 if !is_own(&table) && (kind != "link" || !is_own(&detail)) {
                     continue;
                 }
+
                 let (description, removal) = match kind.as_str() {
                     "storage" => (
                         format!("{table} ({detail})"),

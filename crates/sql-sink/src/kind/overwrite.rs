@@ -106,6 +106,7 @@ impl OverwriteGuard {
                 }
                 self.by_schema.insert(schema.clone(), protection);
             }
+
             let Some(protection) = self.by_schema.get(&schema) else { continue };
             if self.options.reverses.is_some() {
                 continue;

@@ -118,12 +118,14 @@ impl PgDump {
                         command.env(name, value)
                     };
                 }
+
                 let Ok(done) = command.env("LC_MESSAGES", "C").stdin(Stdio::null()).output() else {
                     continue;
                 };
                 if done.status.success() {
                     return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
                 }
+
                 cause = String::from_utf8_lossy(&done.stderr)
                     .split_whitespace()
                     .collect::<Vec<_>>()

@@ -78,6 +78,7 @@ fn replacement(engine: Engine, copy: &TableName, marker: &Value) -> String {
     if table.is_empty() {
         return "SELECT 1 FROM (SELECT 1) unknown_table WHERE 1 = 0".to_owned();
     }
+
     let [scope, table] = [scope, table].map(|text| engine.literal(text));
     match engine {
         // A restore changes all OIDs, including that of the sink's own table.

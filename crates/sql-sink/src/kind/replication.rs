@@ -176,6 +176,7 @@ impl SqlTarget {
         {
             config.insert(TABLE_FORMATS[1].to_owned(), format.into());
         }
+
         let needed = self.needed_settings.iter().flatten();
         config.extend(needed.map(|(key, value)| ((*key).to_owned(), (*value).into())));
         if self.evolution.is_some_and(|evolution| evolution.sets_sink) {
@@ -184,6 +185,7 @@ impl SqlTarget {
         if draft.options.lower_case_names {
             config.extend(self.lower_case_settings(draft)?);
         }
+
         config.extend(draft.options.sink_settings.clone());
         let mut config = Value::from(config);
         let source = draft.source.as_ref();
@@ -199,6 +201,7 @@ impl SqlTarget {
             };
             request.configure(&mut config)?;
         }
+
         let is_other = |stored: &Value| {
             ["connector.class", "topics"].iter().any(|key| stored[key] != config[key])
                 || sink_place(stored) != sink_place(&config)
@@ -311,6 +314,7 @@ impl Target for SqlTarget {
         if let Some(stored) = draft.stored_sink.as_ref().and_then(sink_settings) {
             self.endpoint.keep_schema_of(stored, api.operator());
         }
+
         let configs = evolution::Configs {
             source: &draft.source_config,
             sink: &self.config(draft)?,
@@ -346,6 +350,7 @@ impl Target for SqlTarget {
         if let Some(source) = &draft.source {
             checks::no_cycle(&connectors, source, &self.endpoint)?;
         }
+
         let mut target = self.endpoint.connect(api.operator(), STATEMENT_TIMEOUT).await?;
         let mut guard =
             OverwriteGuard::open(api, &mut target, &self.endpoint, &self.label(), draft).await?;
@@ -439,6 +444,7 @@ impl Target for SqlTarget {
                 Err(_) => {}
             }
         }
+
         if is_examined || draft.options.until_caught_up {
             self.narrowing = draft.narrowing(api).await?;
             self.schema = self.schema_of(draft, &draft.sink_config);
@@ -455,6 +461,7 @@ impl Target for SqlTarget {
             self.routine_source =
                 draft.source.as_ref().filter(has_routines).map(|it| it.address().clone());
         }
+
         // A failure of pg_dump must leave nothing behind.
         if let Some(schema) = &self.schema
             && (draft.stored_sink.is_none() || draft.options.schema.is_some())

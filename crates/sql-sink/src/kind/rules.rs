@@ -37,6 +37,7 @@ pub(super) async fn store(
     if !has_table(&mut reader, TABLES).await? {
         return Ok(false);
     }
+
     let engine = reader.engine;
     // An empty record counts as none, which is safer than an outdated one.
     let record = if engine == Engine::MySql && record.len() > MYSQL_BYTES { "" } else { record };
@@ -46,6 +47,7 @@ pub(super) async fn store(
     if !is_owner(trail_id, &reader.rows(&sql).await?.concat()) {
         return Ok(false);
     }
+
     let sql = format!(
         "SELECT t.source_name FROM {OFFSETS} o LEFT JOIN {TABLES} t \
          ON t.connector = o.connector AND t.target_table = {ROW} WHERE o.connector = {name}"
@@ -55,6 +57,7 @@ pub(super) async fn store(
         Some(stored) if stored == record => return Ok(true),
         Some(_) => drop(reader),
     }
+
     let otherwise = match engine {
         Engine::Postgres => "ON CONFLICT (target_table, connector) DO UPDATE SET",
         Engine::MySql => "ON DUPLICATE KEY UPDATE",

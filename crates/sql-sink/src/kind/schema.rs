@@ -50,6 +50,7 @@ fn conflict(source: &Value, sink: &Value, may_fold: bool) -> Option<&'static str
     if !evolution::follows(sink) {
         return Some(evolution::KEY);
     }
+
     let usual = [
         ("quote.identifiers", "true"),
         ("primary.key.mode", "record_key"),
@@ -105,6 +106,7 @@ impl Request<'_> {
         if sink[LEVEL] == "full" && self.may_bypass_links && sink["foreign.key.checks"].is_null() {
             sink["foreign.key.checks"] = "false".into();
         }
+
         // Every level takes the order of a key's columns from the catalog.
         let reads_catalog = is_copied(sink) || self.is_sink_new && conflict.is_none();
         if !reads_catalog || !sink[SOURCE_URL].is_null() {
@@ -114,6 +116,7 @@ impl Request<'_> {
             sink[SOURCE] = "connector".into();
             return Ok(());
         };
+
         // The server may reach the source under another address than this command does.
         let [host, port, _] = source.place();
         let [own_host, own_port] = [("database.hostname", host), ("database.port", port)]
@@ -326,6 +329,7 @@ impl Schema {
                 pg_dump.run(others.map(|name| name.quoted(Engine::Postgres)).collect()).await?,
             );
         }
+
         let roots: BTreeSet<_> = tables.iter().map(|table| root_of(table, &all).clone()).collect();
         let tables = roots
             .into_iter()
@@ -421,6 +425,7 @@ impl Schema {
         for sentence in BTreeSet::from_iter(copier.unread()) {
             operator.warn(&printable(sentence.as_bytes()));
         }
+
         omissions.sort();
         omissions.dedup();
         for group in omissions.chunk_by(|first, second| first.reason == second.reason) {
@@ -446,11 +451,13 @@ impl Schema {
                 Reason::Rejected(_) => operator.warn(&heading),
                 _ => operator.note(&heading),
             }
+
             for kinds in group.chunk_by(|first, second| first.kind == second.kind) {
                 lines(kinds, is_by_hand)
                     .iter()
                     .for_each(|line| operator.note(&format!("  {}", printable(line.as_bytes()))));
             }
+
             if let Some(grant) =
                 self.grant.as_ref().filter(|_| group[0].reason == Reason::AtCutover)
             {

@@ -59,6 +59,7 @@ pub(super) async fn forget_at(sink: &str, address: &Address) -> Result<(), Comma
     if !has_table(&mut reader, OFFSETS).await? {
         return Ok(());
     }
+
     let mut writer = WritableSession::connect(address, "target", STATEMENT_TIMEOUT).await?;
     let name = reader.engine.literal(sink);
     // An interrupted direct copy leaves its table without the primary key.
@@ -72,6 +73,7 @@ pub(super) async fn forget_at(sink: &str, address: &Address) -> Result<(), Comma
             tracing::warn!(sink, "unless its table has a primary key or is gone, run {statement}");
         }
     }
+
     let deletions = [
         (OFFSETS, vec![format!("DELETE FROM {OFFSETS} WHERE connector = {name}")]),
         (SNAPSHOT_KEYS, vec![SnapshotKeys::discard_all(sink)]),
@@ -90,6 +92,7 @@ pub(super) async fn forget_at(sink: &str, address: &Address) -> Result<(), Comma
             existing.push(table);
         }
     }
+
     drop(reader);
     if !is_used {
         writer.rows(&format!("DROP TABLE {}", existing.join(", "))).await?;

@@ -63,6 +63,7 @@ pub(super) async fn target(
     } else if setup.earlier.is_some() {
         remove_written(target, setup.sink, &mut copies).await?;
     }
+
     guard.check(target, &copies, &existing.iter().cloned().collect()).await?;
     if !setup.may_overwrite {
         let filled = filled_tables(target, copies, found.is_empty()).await?;
@@ -75,6 +76,7 @@ pub(super) async fn target(
             ..obstacle
         }));
     }
+
     let mut checked = conclude(target, setup, &features, found).await?;
     if setup.may_overwrite && setup.new_sink.is_some() {
         checked.earlier_copy = Differences::of_unlisted(&existing);

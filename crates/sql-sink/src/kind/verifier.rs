@@ -52,6 +52,7 @@ impl UrlVerifier {
                 CommandError::usage(what).remedy("replace any other placeholder with its value")
             );
         }
+
         check_rules(&options.sink_settings)?;
         Ok(Self {
             url_format: endpoint.table_format(source.into()),
@@ -217,6 +218,7 @@ async fn compare_tables(
             CommandError::usage(what).remedy("correct the target URL, or add --table-format")
         );
     }
+
     let is_cut_over = !sinks_of(&mut target).await.is_empty()
         && is_released(&mut target, &source.name, sink.map(|sink| sink.name.as_str())).await;
     let is_one_engine = source.engine == target.engine;
@@ -229,6 +231,7 @@ async fn compare_tables(
     if comparison.definitions.is_empty() {
         definitions::drop_index_notes([address, target_address], &mut comparison);
     }
+
     if is_one_engine {
         let timeout = options.base.statement_timeout;
         let mut sides = Sides::connect([address, target_address], timeout).await?;

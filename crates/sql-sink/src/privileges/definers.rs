@@ -95,6 +95,7 @@ pub(super) async fn compare(
                 plan.notes.push(fix.difference.text());
             }
         }
+
         let Some(copy) = group.iter().find(|copy| wanted(copy) != copy.definer) else { continue };
         let definer = wanted(copy);
         let actual = &copy.definer;

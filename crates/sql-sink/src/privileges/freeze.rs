@@ -134,6 +134,7 @@ impl Holdings {
                 lost.entry(&old.role).or_default().push(holding);
             }
         }
+
         let mut losses = Vec::new();
         for (role, holdings) in lost {
             let writing = self.holdings.iter().filter(|own| own.role == role && own.writes());

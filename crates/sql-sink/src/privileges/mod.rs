@@ -192,6 +192,7 @@ pub(crate) async fn close_routines(
     if closed.is_empty() {
         return Ok(());
     }
+
     // A routine that is older than Highwater's tables is somebody else's.
     let first = writer.rows("SELECT coalesce(to_regclass('highwater_tables')::oid, 0)").await?;
     let open = routines(&format!(

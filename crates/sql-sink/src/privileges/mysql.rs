@@ -166,6 +166,7 @@ pub(super) async fn holdings(
             is_revoked: false,
         }));
     }
+
     holdings.retain(|holding| subjects.contains(&holding.subject));
     let roles = catalog.accounts.iter().map(Account::to_string).collect();
     let users = source.rows(LOCAL_USERS).await?.concat();
@@ -229,9 +230,11 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
             }
         }
     }
+
     for sql in OTHERS {
         catalog.others.extend(database.rows(sql).await?.concat());
     }
+
     let [members, defaults] = match catalog.is_mariadb {
         true => [
             "CONCAT(user, '@', host), CONCAT(role, '@') FROM mysql.roles_mapping",
@@ -280,6 +283,7 @@ pub(super) async fn plan(
         plan.fixes.extend(compare(source, target, scope));
         return Ok(plan);
     }
+
     let has_grants = original.as_ref().is_some_and(|source| {
         let others = source.grants.iter().filter(|(account, _)| **account != source.user);
         others.flat_map(|(_, grants)| grants.keys()).any(|level| *level != Level::Server)
@@ -316,6 +320,7 @@ async fn compare_settings(
         if wanted == actual {
             continue;
         }
+
         let label = format!("setting {name}");
         let quoted = ENGINE.quoted(&wanted);
         let what = format!("is '{wanted}' in the source, and '{actual}' in the target");
@@ -376,6 +381,7 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
     {
         wanted.insert(member.clone(), Grants::new());
     }
+
     let mut fixes = Vec::new();
     for (account, grants) in wanted.iter().filter(|(own, _)| !target.accounts.contains(own)) {
         let sql = match account.host.is_empty() || members.iter().any(|[_, it]| it == account) {
@@ -392,6 +398,7 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
         let impact = if is_minor { Impact::Minor } else { Impact::Essential };
         fixes.push(Fix::manual(&format!("role {account}"), what, impact, vec![sql]));
     }
+
     for pair @ [member, role] in members.symmetric_difference(&target.memberships) {
         let is_administrator = member.is_built_in() || [&login, &target.user].contains(&member);
         if is_administrator || !wanted.contains_key(role) {
@@ -407,6 +414,7 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
         let fix = Fix::manual(&format!("role {member}"), what, Impact::Essential, vec![sql]);
         fixes.push(Fix { is_more_open, ..fix });
     }
+
     let mut defaults: BTreeSet<_> = source.default_roles.iter().map(mapped).collect();
     defaults.retain(|pair| members.contains(pair) && wanted.contains_key(&pair[1]));
     // The target's other roles belong to other databases, or differ in their membership.
@@ -487,6 +495,7 @@ fn grant_fixes(
                 Fix::manual(&name, what, Impact::Essential, vec![sql]).automatic_if(is_allowed),
             );
         }
+
         if !surplus.is_empty() && *account != target.user {
             let subject = subject(pattern.unwrap_or(own_pattern));
             let sql = format!("REVOKE {surplus} ON {subject} FROM {grantee};");

@@ -40,6 +40,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
     for copy in roles.target.objects.iter().rev() {
         copies.entry(key(copy, &copy.schema, &copy.name)).or_default().push(copy);
     }
+
     let mut pairs = Vec::new();
     for object in &roles.source.objects {
         let Object { schema, name, .. } = object;
@@ -61,6 +62,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
             let own = copy.grants.iter().filter(|grant| grant.grantee == *user);
             wanted.extend(own.cloned());
         }
+
         pairs.push(Pair {
             name: format!("privileges on {}", label(copy)),
             prefix: String::new(),
@@ -76,6 +78,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
             },
         });
     }
+
     let is_schema = |copy: &&Object| copy.kind == "SCHEMA";
     let copied = pairs.iter().filter_map(|pair| Some(pair.objects?[1])).filter(is_schema);
     let copied: BTreeSet<_> = copied.map(|copy| copy.schema.as_str()).chain([""]).collect();
@@ -182,6 +185,7 @@ impl Pair<'_> {
                 parts.push(format!("only the {side} grants {}", clauses.join(" and ")));
             }
         }
+
         let is_unprotected =
             self.objects.is_some_and(|[own, copy]| own.has_row_security && !copy.has_row_security);
         if is_unprotected && !missing.is_empty() {
@@ -191,6 +195,7 @@ impl Pair<'_> {
         if parts.is_empty() {
             return None;
         }
+
         let what = format!("differ: {}", parts.join(", and "));
         let heir = self.objects.map(|[own, _]| roles.mapped(&own.owner));
         let fix = Fix::manual(&self.name, what, Impact::Essential, self.statements(true));
@@ -248,6 +253,7 @@ impl Pair<'_> {
         if stays || wanted == copy.owner {
             return None;
         }
+
         let is_database = copy.kind == "DATABASE";
         // Nobody loses access to what a superuser owned.
         let is_minor = is_database || is_superuser(roles.source, &object.owner);
@@ -256,6 +262,7 @@ impl Pair<'_> {
             let sql = vec![format!("GRANT {} TO {};", quoted(wanted), quoted(user))];
             return Some(Fix::manual(&format!("role {wanted}"), what, Impact::Essential, sql));
         }
+
         let is_allowed = !self.is_shared
             && roles.controls(wanted)
             && roles.controls(&copy.owner)

@@ -47,6 +47,7 @@ impl RoleMap {
         if source.engine != target.engine {
             return vec![format!("{ROLE_MAP} has no effect between different engines")];
         }
+
         let sql = match source.engine {
             Engine::Postgres => "SELECT rolname FROM pg_roles",
             Engine::MySql => "SELECT user, CONCAT(user, '@', host) FROM mysql.user",
@@ -98,9 +99,11 @@ impl RoleMap {
                 Some(new) => result += &spelled(new),
                 None => result += word,
             }
+
             if is_last || tail.is_empty() || tail.starts_with(';') {
                 return result + tail;
             }
+
             is_role |= word == "TO";
             result += &tail[..1];
             rest = &tail[1..];

@@ -76,10 +76,12 @@ impl<'a> Roles<'a> {
             all.extend(grantees.filter(|name| *name != object.owner));
             all.extend(object.policy_roles.iter().map(String::as_str));
         }
+
         for defaults in &source.defaults {
             all.insert(&defaults.owner);
             all.extend(defaults.grants.iter().map(|grant| grant.grantee.as_str()));
         }
+
         all.extend(source.settings.iter().filter(|it| it.is_local).map(|it| it.role.as_str()));
         all.extend(&owners);
         all.retain(|name| !name.is_empty() && !name.starts_with("pg_"));
@@ -105,6 +107,7 @@ impl<'a> Roles<'a> {
                 self.target.user, self.source.user
             ));
         }
+
         // PostgreSQL has no statement that changes the owner of an extension.
         for (name, owner) in &self.source.extension_owners {
             let wanted = self.mapped(owner);
@@ -136,6 +139,7 @@ impl<'a> Roles<'a> {
             let groups = role.groups.iter().filter(is_relevant);
             wanted.extend(groups.map(|group| (self.mapped(name), self.mapped(group))));
         }
+
         for &(member, group) in wanted.iter().filter(|(member, group)| member != group) {
             let role = self.target.roles.get(member);
             if role.is_some_and(|it| it.is_superuser || it.groups.iter().any(|own| own == group)) {
@@ -149,6 +153,7 @@ impl<'a> Roles<'a> {
             let sql = vec![format!("GRANT {} TO {};", quoted(group), quoted(member))];
             fixes.push(Fix::manual(&format!("role {subject}"), what, Impact::Essential, sql));
         }
+
         let names: BTreeSet<_> = involved.all.iter().map(|name| self.mapped(name)).collect();
         let privileged = involved.all.iter().filter(|name| bypasses_grants(self.source, name));
         let privileged: BTreeSet<_> = privileged.map(|name| self.mapped(name)).collect();
@@ -197,9 +202,11 @@ impl<'a> Roles<'a> {
             // A user that only serves the pipeline is not needed afterwards.
             return Some(fix(what, name == self.source.user && !is_owner, sql));
         };
+
         if new == self.target.user {
             return None;
         }
+
         // NOLOGIN is also a way to stop an application for the cut-over, so LOGIN is never surplus.
         let pairs = attributes(role).into_iter().zip(attributes(copy));
         let differing = pairs.filter(|(own, other)| own != other && *own != "NOLOGIN");

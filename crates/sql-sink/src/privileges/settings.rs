@@ -58,10 +58,12 @@ pub(super) fn fixes(roles: &Roles<'_>, involved: &Involved<'_>, scope: &Scope) -
             values.entry(Key { role, name: &own.name }).or_default()[0] = Some(value);
         }
     }
+
     let names: BTreeSet<_> = involved.all.iter().map(|it| roles.mapped(it)).chain([""]).collect();
     for own in target.settings.iter().filter(|own| names.contains(&*own.role)) {
         values.entry(Key { role: &own.role, name: &own.name }).or_default()[1] = Some(&own.value);
     }
+
     let differing = values
         .iter()
         .filter(|(key, [wanted, actual])| wanted != actual && !IGNORED.contains(&key.name));
@@ -80,6 +82,7 @@ pub(super) fn fixes(roles: &Roles<'_>, involved: &Involved<'_>, scope: &Scope) -
             fixes.push(fix);
         }
     }
+
     if normalized(&source.locale) != normalized(&target.locale) {
         let what = format!(
             "has {} in the source and {} in the target, so text may sort and compare differently",
@@ -128,6 +131,7 @@ fn fix(roles: &Roles<'_>, scope: &Scope, key: Key<'_>, values: [Option<&str>; 2]
     if is_path && !scope.has_own_path && ["", &target.user].contains(&role) {
         sql.push(relocation(&target.user, &target.own_tables));
     }
+
     // Applications keep keys and tokens in settings of their own.
     let is_custom = name.contains('.');
     let [shown, other] = values.map(|value| match value {

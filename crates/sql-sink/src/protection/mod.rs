@@ -154,6 +154,7 @@ impl Protection {
             let Ok([connector, name, json, source_table]) = <[String; 4]>::try_from(row) else {
                 continue;
             };
+
             let sink = sinks.entry(connector).or_default();
             match name.as_str() {
                 _ if !source_table.is_empty() => {

@@ -32,6 +32,7 @@ pub(super) fn action(
         let values = [from.topic.to_string(), from.partition.to_string(), offset.to_string()];
         after.splice(..COORDINATES.len(), values.map(|text| Cell::Text(text.into())));
     }
+
     let missing = |image| unreadable(format!("the record has no {image} image"));
     Ok(Some(match event.operation {
         Operation::Ddl if event.shape.identity.is_none() => return Ok(None),

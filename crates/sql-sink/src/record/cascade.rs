@@ -80,6 +80,7 @@ impl ParentChange {
         if acting.is_empty() {
             return None;
         }
+
         let kept =
             |(new, old): (&Cell, &Cell)| if *new == Cell::Missing { old } else { new }.clone();
         let new = new.map(|new| new.iter().zip(old).map(kept).collect());

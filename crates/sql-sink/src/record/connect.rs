@@ -124,6 +124,7 @@ impl ConnectReader {
         if name.is_some_and(|name| SIDE_RECORDS.iter().any(|end| name.ends_with(end))) {
             return Ok(None);
         }
+
         let image = |name| member(value, name).and_then(members);
         let (operation, mut before, mut after) = match envelope_op(value) {
             Some("c") => (Operation::Insert, None, image("after")),
@@ -145,6 +146,7 @@ impl ConnectReader {
         if operation == Operation::Tombstone && key.is_empty() {
             return Ok(None);
         }
+
         let source = if operation == Operation::Tombstone {
             let Some(source) = self.tables.of_tombstone(settings, record)? else { return Ok(None) };
             source
@@ -196,6 +198,7 @@ impl ConnectReader {
         if let Some(found) = known.iter().rev().find(|it| matches(it)) {
             return Ok(Arc::clone(&found.shape));
         }
+
         let typed: Vec<(String, ColumnType)> =
             columns.iter().map(|it| (it.0.to_owned(), column_type(it.1, it.2))).collect();
         let key: Vec<_> = typed.iter().take(key_length).map(|it| it.0.clone()).collect();

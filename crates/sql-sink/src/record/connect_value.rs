@@ -38,6 +38,7 @@ pub(super) fn column_type(schema: Option<&Schema>, value: &Value) -> ColumnType 
             Value::String(_) => T::Text(None),
         });
     };
+
     let postgres = |kind, name: String| ColumnType {
         kind,
         native: Some((Origin::Postgres, name)),
@@ -123,6 +124,7 @@ pub(super) fn text(schema: Option<&Schema>, value: &Value) -> Option<String> {
     if let Some(number) = integer(value) {
         return integer_text(name, number, matches!(value, Value::Moment(_)));
     }
+
     Some(match (value, schema.map(Schema::kind)) {
         (Value::Boolean(flag), _) => flag.to_string(),
         (Value::Float32(number), _) => highwater_data::float_text::of_f32(*number),
@@ -271,6 +273,7 @@ mod tests {
         ] {
             assert_eq!(text(Some(&schema), &value).as_deref(), Some(expected));
         }
+
         assert_eq!(
             text(Some(&named(Type::Int64, "time.Timestamp")), &Value::Int64(i64::MAX)),
             None

@@ -103,11 +103,13 @@ impl Decoder {
         if has_row && event.operation != Operation::Tombstone && !(is_trail && record.is_raw()) {
             self.connect.tables.note(original, hw, &shape.source_names, is_delete);
         }
+
         let commit_time_us = hw.and_then(|hw| hw.commit_time_us).or_else(|| source_time_us(record));
         let mut parent_change = None;
         if shape.cascades.is_some() && header(original, NO_CASCADE_HEADER).is_none() {
             parent_change = ParentChange::of(&event, header(original, NEW_KEY_HEADER).is_some());
         }
+
         let change = action(settings, event, original, commit_time_us)?.map(|action| Change {
             shape,
             action,

@@ -161,10 +161,12 @@ impl Described<'_> {
                 fields.key.push(column.name.clone());
             }
         }
+
         if self.has_row_id && fields.key.is_empty() {
             fields.columns.push((ROW_ID.to_owned(), SqlType::Text(Some(255)).into()));
             fields.key.push(ROW_ID.to_owned());
         }
+
         // A record without rows does not show whether Oracle's rows are keyed by ROWID.
         fields.is_complete =
             self.has_rows || origin != Some(Origin::Oracle) || !fields.key.is_empty();
@@ -173,6 +175,7 @@ impl Described<'_> {
             let server = self.source.name.as_deref().unwrap_or_default();
             fields.identity = Identity::of(description, server, generation, *is_trail);
         }
+
         let root = self.root(description, &fields)?;
         fields.identity.iter_mut().for_each(|identity| identity.root.clone_from(&root));
         Ok(fields)
@@ -189,6 +192,7 @@ impl Described<'_> {
         let (Some(identity), Some(root)) = (&fields.identity, parents.last()) else {
             return Ok(None);
         };
+
         let Some(root_id) = root.id.as_ref().filter(|_| self.is_trail) else { return Ok(None) };
         let root_id = identity.scoped(root_id);
         let own = Shape::new(self.settings, self.topic, fields.clone())?;

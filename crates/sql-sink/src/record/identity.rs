@@ -121,6 +121,7 @@ impl Identity {
             self.former_parents =
                 Some(if self.is_dropped { change.parents.clone() } else { Vec::new() });
         }
+
         // Such a partition is described without columns until it is detached.
         let had_no_columns =
             description_before(change).is_some_and(|before| before.columns.is_empty());
@@ -275,6 +276,7 @@ pub(super) fn description_before(change: &SchemaChange) -> Option<TableDescripti
             _ => {}
         }
     }
+
     for action in &change.actions {
         if let SchemaAction::KeyChanged { from, .. } = action {
             before.columns.iter_mut().for_each(|column| column.key = from.contains(&column.name));

@@ -111,6 +111,7 @@ impl NameFormat {
             }
             rest = &rest[letter.len_utf8()..];
         }
+
         parts.extend(Some(part).filter(|_| !format.trim().is_empty()));
         match parts.len() > 2 || parts.iter().any(Vec::is_empty) {
             true => Err("must have the form TABLE or SCHEMA.TABLE".to_owned()),

@@ -64,6 +64,7 @@ impl Patterns {
             self.paused_for -= 1;
             return None;
         }
+
         let Some(at) = self.find(record, hw) else {
             self.misses += 1;
             if self.misses > MAX_MISSES {
@@ -71,10 +72,12 @@ impl Patterns {
             }
             return None;
         };
+
         self.misses = self.misses.saturating_sub(1);
         if at > 0 {
             self.recent[..=at].rotate_right(1);
         }
+
         let Pattern { text, shape, operation, is_trail, .. } = self.recent.first()?;
         let value = record.value.as_deref()?;
         let mut input = JsonScanner(str::from_utf8(&value[..value.len() - text.len()]).ok()?);
@@ -106,6 +109,7 @@ impl Patterns {
         {
             return;
         }
+
         let [before, after] =
             [envelope.before, envelope.after].map(|image| image.map_or("null", RawValue::get));
         let rest = record.value.as_deref().and_then(|value| {
@@ -180,6 +184,7 @@ fn variable_bytes(json: &[u8]) -> Vec<u8> {
             variable[at - 1] = kind_of(*byte) & DIGIT;
             continue;
         }
+
         let is_position = json[..at].ends_with(br#"":""#)
             && POSITIONS.iter().any(|name| name.as_bytes() == last_string);
         let start = at;

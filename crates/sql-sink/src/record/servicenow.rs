@@ -31,6 +31,7 @@ pub(super) fn with_named_key(record: &SinkRecord, is_raw: bool) -> Result<SinkRe
     if matches!(record.key.value, Value::Map(_) | Value::Struct(_)) {
         return Ok(record);
     }
+
     let value = &record.value.value;
     let id = ["after", "before"].into_iter().find_map(|image| member(member(value, image)?, ID));
     // With display values, a cell is a map.

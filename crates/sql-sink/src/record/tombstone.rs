@@ -74,6 +74,7 @@ impl TopicTables {
         if !settings.deletes {
             return Ok(None);
         }
+
         let original = &record.original;
         let seen = || self.0.get(&original.from.topic).into_iter().flatten();
         let named = header(original, TABLE_HEADER).map(String::from_utf8_lossy);
@@ -89,6 +90,7 @@ impl TopicTables {
         if named.is_none() && deletes.any(|delete| *delete == id) {
             return Ok(None);
         }
+
         // If the sink's transforms remove the envelopes, the topic names the target table. The worker
         // then removes the header from the converted record.
         let has_envelopes = record.headers.iter().any(|it| &*it.name == SOURCE_HEADER)
@@ -98,6 +100,7 @@ impl TopicTables {
             let invalid = |_| unreadable(format!("the header {SOURCE_HEADER} is not readable"));
             return serde_json::from_slice(json).map(Some).map_err(invalid);
         }
+
         let mut candidates = Vec::new();
         for (source, _) in of_generation() {
             candidates.push(match &named {
@@ -105,6 +108,7 @@ impl TopicTables {
                 _ => source.clone(),
             });
         }
+
         let target = |source| Some(table_name(settings, &record.topic, source).ok()?.to_string());
         let targets: BTreeSet<_> = candidates.iter().filter_map(target).collect();
         if targets.len() > 1 {

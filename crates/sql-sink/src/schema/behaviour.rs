@@ -21,6 +21,7 @@ impl Catalog {
         if keeps_case || [self.engine, target] != [Engine::MySql, Engine::Postgres] {
             return;
         }
+
         let fold = |name: &mut String| *name = name.to_lowercase();
         for table in &mut self.tables {
             table.columns.iter_mut().map(|column| &mut column.name).for_each(fold);
@@ -74,6 +75,7 @@ impl Translator<'_> {
         if !self.is_same_engine() || self.source.is_mariadb == self.target.is_mariadb {
             return;
         }
+
         for column in &mut table.columns {
             let mut parts = words(&column.other_clauses);
             if let [.., "CHECK", condition] = parts[..] {
@@ -88,6 +90,7 @@ impl Translator<'_> {
                 });
                 parts.truncate(parts.len() - 2);
             }
+
             // Each flavour ignores the other's versioned comments, but both know INVISIBLE.
             let mut is_comment = false;
             parts.retain(|word| {
@@ -107,6 +110,7 @@ impl Translator<'_> {
         if !self.keeps_behaviour() || self.is_same_engine() || self.target.is_mariadb {
             return Vec::new();
         }
+
         let primary =
             Object { name: "pkey".to_owned(), columns: source.key.clone(), ..Object::default() };
         let index = |key: &Object| {
@@ -129,10 +133,12 @@ impl Translator<'_> {
                     ignores_case = true;
                     part = format!("lower({part})");
                 }
+
                 let is_hashed =
                     engine == Engine::MySql && (is_text || matches!(kind, SqlType::Binary(_)));
                 parts.push(if is_hashed { format!("(UNHEX(SHA2({part}, 256)))") } else { part });
             }
+
             let name = helper_name(&table.name, &key.name, "ci");
             let definition = match engine {
                 Engine::Postgres => format!("({})", parts.join(", ")),

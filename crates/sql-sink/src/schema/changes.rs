@@ -132,6 +132,7 @@ impl Editor<'_> {
                 Change { effect, ..clause("definition of column", format!("MODIFY {text}")) };
             return if text == old.definition(engine) { Vec::new() } else { vec![change] };
         }
+
         let name = engine.quoted(&old.name);
         let mut changes = Vec::new();
         let alter = |kind: &str, text: &str| clause(kind, format!("ALTER {name} {text}"));
@@ -139,12 +140,14 @@ impl Editor<'_> {
         if !old.identity.is_empty() && new.identity.is_empty() {
             changes.push(alter("identity of column", "DROP IDENTITY"));
         }
+
         if !old.default.is_empty() && (new.default.is_empty() || is_retyped) {
             changes.push(Change {
                 effect: effect.clone().filter(|_| new.default.is_empty()),
                 ..alter("default of column", "DROP DEFAULT")
             });
         }
+
         if is_retyped {
             let Column { declared, collation, .. } = new;
             let using = if old.generated.is_empty() {
@@ -156,12 +159,14 @@ impl Editor<'_> {
             changes
                 .push(Change { column: Some(old.name.clone()), ..alter("type of column", &text) });
         }
+
         if old.is_nullable != new.is_nullable {
             changes.push(alter(
                 "NOT NULL of column",
                 if new.is_nullable { "DROP NOT NULL" } else { "SET NOT NULL" },
             ));
         }
+
         if !new.default.is_empty() && (effect.is_some() || is_retyped) {
             changes.push(Change {
                 effect,
@@ -173,6 +178,7 @@ impl Editor<'_> {
                 changes.push(Change::new("owner of sequence", &new.sequence, sql));
             }
         }
+
         if old.identity.is_empty() && !new.identity.is_empty() {
             changes.push(alter("identity of column", &format!("ADD {}", new.identity)));
         }
@@ -200,6 +206,7 @@ impl Editor<'_> {
             };
             otherwise = (!old.generated.is_empty()).then(|| self.drop_column(old).sql());
         }
+
         let effect =
             Effect::Generated { column: column.name.clone(), expression: column.generated.clone() };
         let change = self.clause("generated column", &column.name, text);
@@ -388,6 +395,7 @@ impl Comparison<'_> {
                 generated.push(editor.generate(new));
                 continue;
             };
+
             let mut column = old.clone();
             // The sink itself follows changes between other types.
             let is_refined = match editor.target.engine {
@@ -404,6 +412,7 @@ impl Comparison<'_> {
             if is_refined {
                 (column.declared, column.collation) = (new.declared.clone(), new.collation.clone());
             }
+
             column.is_nullable &= new.is_nullable;
             let is_changed =
                 created.defaults.get(&new.name).is_some_and(|applied| *applied != new.default);
@@ -418,6 +427,7 @@ impl Comparison<'_> {
             }
             changes.extend(editor.alter_column(old, &column));
         }
+
         changes.extend(self.counter_indexes().into_iter().map(|index| editor.add_object(index)));
         changes.extend(generated);
         changes
@@ -474,11 +484,13 @@ impl Comparison<'_> {
                 created.objects.insert(object.key(), object.definition.clone());
             }
         }
+
         for new in &self.wanted.columns {
             let old = table.column(&new.name);
             if !new.default.is_empty() {
                 created.defaults.entry(new.name.clone()).or_insert_with(|| new.default.clone());
             }
+
             let target = match old.filter(|old| !old.generated.is_empty()) {
                 _ if new.generated.is_empty() => continue,
                 Some(old) if self.is_current(old, new) => old.generated.clone(),

@@ -202,6 +202,7 @@ impl Copier {
             )?;
             sink_names.insert(table.name.clone(), copy);
         }
+
         let mut session = read_only(&self.settings.address, "target").await?;
         let mut reader = Reader::Separate(&mut session);
         let mut target = target_catalog(&self.settings, &mut reader).await?;
@@ -262,6 +263,7 @@ impl Copier {
         for created in &script.tables {
             runner.store().set_created(&created.target, created).await?;
         }
+
         runner.target.end_prefetch().await?;
         runner.store().claim(script.claims.clone()).await?;
         let pass = self.begin_pass(&mut runner, Stage::CaughtUp).await?;
@@ -270,6 +272,7 @@ impl Copier {
             pass.refresh().await?;
             pass.end(&mut runner).await?;
         }
+
         runner.unlock().await?;
         Ok(Preview {
             sql: script.text(self.settings.engine()),
@@ -346,6 +349,7 @@ impl Copier {
         if let Some(pass) = &mut pass {
             pass.clear_way(&mut runner).await?;
         }
+
         let mut omissions = Vec::new();
         for round in 1..=ROUNDS {
             runner.rejected.clear();
@@ -360,6 +364,7 @@ impl Copier {
                 break;
             }
         }
+
         if let Some(pass) = pass {
             pass.postpone_partitioning(&mut omissions);
             pass.end(&mut runner).await?;
@@ -402,6 +407,7 @@ impl Copier {
         else {
             return Ok(None);
         };
+
         let target = target_catalog(settings, &mut Reader::Own(runner.target, engine)).await?;
         let names = self.copy_names(&target)?;
         let copies_all = match engine {
@@ -436,6 +442,7 @@ impl Copier {
                 self.selection.tables.iter().any(is_source)
             });
         }
+
         let source = self
             .source(&managed.iter().map(|table| table.source.clone()).collect::<Vec<_>>())
             .await?;
@@ -469,6 +476,7 @@ impl Copier {
                     script.after.extend(entry.repeated());
                 }
             }
+
             script.at_cutover.retain(|_| !is_cutover);
             script.omissions.extend(
                 outcome.omissions.into_iter().filter(|own| own.reason != Reason::AtCutover),
@@ -489,6 +497,7 @@ impl Copier {
                 script.after.append(&mut script.at_cutover);
             }
         }
+
         runner.create_all(std::mem::take(&mut script.after)).await?;
         self.refresh_views(runner, is_cutover).await?;
         Ok(script.all_omissions())
@@ -507,6 +516,7 @@ impl Copier {
         if views.is_empty() {
             return Ok(());
         }
+
         let sql = format!(
             "SELECT schemaname, matviewname, format('REFRESH MATERIALIZED VIEW %I.%I{ending}', schemaname, matviewname)
              FROM pg_matviews WHERE {refreshes_all} OR NOT ispopulated"

@@ -95,6 +95,7 @@ impl Planner<'_> {
                 statements.push(statement.unwrap_or_else(|| missing(&what, counter)));
             }
         }
+
         for sequence in &self.source.sequences {
             let what = format!("sequence {}", sequence.name.dotted());
             let statement = self.of_sequence(sequence);

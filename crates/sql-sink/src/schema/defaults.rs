@@ -49,6 +49,7 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
         _ if is_number(text) => return Some(Value::Text(text.to_owned())),
         _ => {}
     }
+
     if source == Engine::MySql {
         if let Some(bits) = text.strip_prefix("b'") {
             return Some(Value::Bits(bits.trim_end_matches('\'').to_owned()));
@@ -57,6 +58,7 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
         let literal = if text.starts_with('_') { &text[text.find('\'')?..] } else { text };
         return string_value(literal).map(Value::Text);
     }
+
     let lower = text.to_ascii_lowercase();
     let in_utc = lower.strip_suffix(" at time zone 'utc'::text");
     if let Some(time) =
@@ -64,6 +66,7 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
     {
         return matches!(parse(source, time)?, Value::Now).then_some(Value::UtcNow);
     }
+
     let (literal, cast) = text.rsplit_once("::")?;
     // PostgreSQL before 10 stored the current time in this form, and upgrades keep it.
     match (literal, cast) {
@@ -72,6 +75,7 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
         ("ARRAY[]", _) => return Some(Value::Text("{}".to_owned())),
         _ => {}
     }
+
     // A literal has two casts after its column has changed from one character type to another.
     let first_cast = ["::text)", "::character varying)"]
         .iter()

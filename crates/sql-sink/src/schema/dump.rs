@@ -148,6 +148,7 @@ pub(super) fn parse(dump: &str) -> Vec<Entry> {
         {
             sql = before.trim_end();
         }
+
         let entry = |kind: &str, sql: &str, phase| Entry {
             kind: kind.to_owned(),
             schema: schema.to_owned(),
@@ -164,6 +165,7 @@ pub(super) fn parse(dump: &str) -> Vec<Entry> {
         if let Some(line) = &forcing {
             sql = sql.replace(line, "").trim_end().to_owned();
         }
+
         // A partitioned table's key is usable only once the partitions' keys are attached.
         let is_key_of_partition = |key: &Entry| {
             key.kind == "CONSTRAINT"
@@ -177,6 +179,7 @@ pub(super) fn parse(dump: &str) -> Vec<Entry> {
         entries.push(entry(kind, &sql, phase));
         entries.extend(forcing.map(|line| entry("FORCED ROW SECURITY", &line, Phase::Cutover)));
     }
+
     // A comment must wait for its object.
     let postponed: Vec<_> = entries
         .iter()

@@ -140,14 +140,17 @@ impl Follower {
         if settings.schema_copy.level == Level::None || is_early {
             return Ok(false);
         }
+
         (self.due, self.is_postponed) = (Instant::now() + INTERVAL, false);
         if !self.may_log_in(settings).await {
             return Ok(false);
         }
+
         let mut runner = Runner::new(target, settings);
         if !runner.lock(occasion != Occasion::Periodic).await? {
             return Ok(false);
         }
+
         let outcome = self.apply(&mut runner, occasion).await;
         runner.unlock().await?;
         let connector = &settings.connector;
@@ -155,6 +158,7 @@ impl Follower {
             Ok(()) => (self.failures, self.warning) = (0, self.unread.clone()),
             Err(error) => self.note_failure(settings, &error),
         }
+
         for omission in &runner.rejected {
             if let Reason::Rejected(error) = &omission.reason {
                 tracing::warn!(
@@ -203,6 +207,7 @@ impl Follower {
         if managed.is_empty() {
             return Ok(false);
         }
+
         let mut names: Vec<_> = managed.iter().map(|table| table.source.clone()).collect();
         let mut source = read_source(settings, self.trail.as_ref(), &names).await?;
         let objects = names.iter().filter_map(|name| source.table(name)).flat_map(|it| &it.objects);
@@ -214,9 +219,11 @@ impl Follower {
                 managed.push(Managed::unexamined(origin, mapping.table.clone()));
             }
         }
+
         if names.iter().any(|name| source.table(name).is_none()) {
             source = read_source(settings, self.trail.as_ref(), &names).await?;
         }
+
         let scope = Scope {
             tightens: false,
             skips_lagging: true,
@@ -239,6 +246,7 @@ impl Follower {
         if key.len() < 2 || !settings.schema_copy.has_catalog() {
             return;
         }
+
         let name = source_table(name);
         // After a failure, each further table would wait for the same timeout.
         let is_due = self.failures == 0 || self.due <= Instant::now();
@@ -250,6 +258,7 @@ impl Follower {
                 Err(error) => self.note_failure(settings, &error),
             }
         }
+
         match self.keys.remove(&name) {
             Some(own) if own.len() == key.len() && key.iter().all(|it| own.contains(it)) => {
                 key.clone_from_slice(&own);
@@ -287,6 +296,7 @@ impl Follower {
         if !is_mirror || !store.ledger().await?.copies_all || !self.may_log_in(settings).await {
             return Ok(plain);
         }
+
         let read = read_source(settings, None, std::slice::from_ref(name)).await;
         let catalog = read.inspect_err(|error| self.note_failure(settings, error)).ok();
         let source = catalog.as_ref().and_then(|catalog| catalog.table(name));
@@ -302,6 +312,7 @@ impl Follower {
         if created != Created::default() || !source.partitioning.is_empty() {
             store.set_created(name, &created).await?;
         }
+
         Ok(match &statements[..] {
             // An expression can need a function or a column that the target has yet to get.
             [whole, plain] => {
@@ -333,10 +344,12 @@ impl Follower {
                 return;
             }
         }
+
         // Nothing follows the source at this level, and no check would clear the warning.
         if settings.schema_copy.level == Level::None {
             return;
         }
+
         let remedy = if settings.schema_copy.source.is_none() {
             format!("fix the cause, and run highwater connector restart {connector}")
         } else if self.is_refused {
@@ -359,6 +372,7 @@ impl Follower {
         if managed.is_empty() && prepared.is_empty() {
             return Ok(());
         }
+
         let names: Vec<_> = managed.iter().map(|it| &it.source).chain(&prepared).cloned().collect();
         let source = read_source(settings, self.trail.as_ref(), &names).await?;
         // Only a full copy has the defaults and sequences for which a grant is needed.
@@ -372,6 +386,7 @@ impl Follower {
         if occasion == Occasion::Periodic && !is_retry && self.applied.as_ref() == Some(&source) {
             return Ok(());
         }
+
         let scope = Scope {
             tightens: occasion == Occasion::Periodic
                 && !runner.store().has_running_snapshot().await?,
@@ -417,6 +432,7 @@ fn add_generated(table: &mut NewTable, source: &Table, created: &mut Created) {
         let Some(next) = source.columns[at..].iter().find_map(|own| place(table, own)) else {
             break;
         };
+
         table.columns.insert(next, bare(column));
         // An input needs its final type now, because the expression prevents a change.
         for input in source.columns.iter().filter(|own| own.is_custom || !own.collation.is_empty())
@@ -445,6 +461,7 @@ async fn read_source(
         source.fold_names(settings.keeps_case, settings.engine());
         return Ok(source);
     }
+
     let read = match trail {
         Some(Trail { context, topic }) => context.source_definitions(topic).await,
         None => Ok(None),

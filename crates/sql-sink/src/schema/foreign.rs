@@ -57,6 +57,7 @@ impl Converter<'_> {
                 }),
             }
         }
+
         let prerequisites: Vec<_> = sequences.iter().map(|own| self.sequence(own)).collect();
         others.extend(sequences.iter().map(|own| Other {
             kind: "sequence".to_owned(),
@@ -123,6 +124,7 @@ impl Converter<'_> {
                 _ => {}
             }
         }
+
         let indexes = source.indexes.iter().map(|index| self.index(source, index));
         let keys = source.foreign_keys.iter().map(|key| self.foreign_key(source, key));
         let objects = indexes.chain(keys).collect();
@@ -145,6 +147,7 @@ impl Converter<'_> {
         } else if !is_null(self.definitions.dialect, &source.default) {
             column.default.clone_from(&source.default);
         }
+
         let counter = source.identity.or(sequence.map(|own| own.counter));
         column.increment = counter.map(|own| own.increment).filter(|step| *step != 1);
         column

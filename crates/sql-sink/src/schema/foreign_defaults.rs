@@ -78,6 +78,7 @@ pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<Va
         name @ ("true" | "false") => return Some(Value::Boolean(name == "true")),
         _ => {}
     }
+
     let quote = text.find('\'').unwrap_or_default();
     let prefix = text[..quote].trim().to_ascii_lowercase();
     let value = match prefix.as_str() {

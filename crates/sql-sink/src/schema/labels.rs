@@ -33,6 +33,7 @@ pub(super) async fn remove_surplus(
         if surplus.is_empty() {
             continue;
         }
+
         let name = actual.references.concat();
         let cause = if !is_replaceable(runner, actual, tables).await? {
             "Highwater did not create the type, or other objects than its tables use it".to_owned()
@@ -59,6 +60,7 @@ async fn settle_claims(runner: &mut Runner<'_>, target: &Catalog) -> Result<()> 
     if enums.is_empty() {
         return Ok(());
     }
+
     let stored = runner.store().ledger().await?;
     let mut ledger = stored.clone();
     for own in enums {

@@ -42,6 +42,7 @@ impl<'a> Links<'a> {
                 }
             }
         }
+
         // Each round widens a column, so the loop ends.
         while let Some(&[child, parent]) =
             pairs.iter().find(|[child, parent]| widths.get(child) != widths.get(parent))

@@ -217,6 +217,7 @@ impl Translator<'_> {
         if matches!(kind, ObjectKind::Check | ObjectKind::ForeignKey) && !self.is_full {
             return Err(Reason::NeedsFull);
         }
+
         let parent = match kind {
             ObjectKind::ForeignKey => {
                 self.names.get(&object.parent).ok_or(Reason::Unsupported)?.clone()
@@ -236,6 +237,7 @@ impl Translator<'_> {
             }
             return Ok(wanted);
         }
+
         wanted.name = self.shared_names.name(engine, &table.name, object);
         let name = engine.quoted(&wanted.name);
         wanted.is_constraint = kind == ObjectKind::ForeignKey;
@@ -295,6 +297,7 @@ impl Translator<'_> {
         if self.is_same_engine() || self.target.engine != Engine::MySql {
             return Vec::new();
         }
+
         let indexes = || table.objects.iter().filter(|own| own.kind != ObjectKind::ForeignKey);
         let is_hashed = |index: &&Object| {
             index.kind == ObjectKind::Unique

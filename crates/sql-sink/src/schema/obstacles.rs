@@ -119,6 +119,7 @@ impl<'a> Obstacles<'a> {
                 self.store.target.query(&partitions::lacking_spares(&self.table.name)).await?;
             found.extend((!parents.is_empty()).then(|| partitions::add_spares(&self.table.name)));
         }
+
         for old in self.table.columns.clone() {
             let cell = cells
                 .iter()
@@ -247,6 +248,7 @@ impl<'a> Obstacles<'a> {
         if self.level != Level::Full {
             return Ok(Vec::new());
         }
+
         let engine = self.catalog.engine;
         let name = &self.table.name;
         let sql = match engine {
@@ -287,6 +289,7 @@ pub(super) async fn dependents(
     if dumped.is_empty() || columns.is_some_and(<[&str]>::is_empty) {
         return Ok(Vec::new());
     }
+
     let oid = format!("to_regclass({})", literal(&Engine::Postgres.qualified(&table.name)));
     let columns = columns.map_or(String::new(), |names| {
         let names: Vec<_> = names.iter().map(|name| literal(name)).collect();

@@ -121,6 +121,7 @@ impl<'a> Layout<'a> {
         if source.name != actual.name || source.partitioning != actual.partitioning {
             return layout;
         }
+
         layout.missing = unmatched(&source.partitions, &actual.partitions);
         for partition in unmatched(&actual.partitions, &source.partitions).into_iter().rev() {
             let mut parts = actual.partitions.iter().filter(|it| it.parent == partition.name);
@@ -229,12 +230,14 @@ impl<'a> Layout<'a> {
                 self.outdated.remove(at);
             }
         }
+
         if let Some(change) = failure {
             if let Some(error) = runner.attempt(&self.rearrangement(), None).await? {
                 runner.reject(&change, &error);
             }
             return Ok(false);
         }
+
         let mut is_complete = true;
         for old in &self.outdated {
             let rows = format!("SELECT 1 FROM {} LIMIT 1", old.name);

@@ -37,6 +37,7 @@ impl Relocation {
         if target.engine != Engine::Postgres {
             return relocation;
         }
+
         let schemas: BTreeMap<_, _> = names
             .iter()
             .filter_map(|(from, to)| from.schema.as_ref().zip(to.schema.as_ref()))
@@ -57,6 +58,7 @@ impl Relocation {
             }
             relocation.prerequisites.push(own);
         }
+
         let moved = |own: &Prerequisite| Prerequisite {
             sql: relocation.apply(&own.sql),
             arguments: relocation.apply(&own.arguments),
@@ -89,6 +91,7 @@ impl Relocation {
             }
             texts.extend(table.objects.iter().map(|object| &object.definition));
         }
+
         let text = texts.into_iter().map(String::as_str).collect::<Vec<_>>().join("\n");
         let mut needed = Vec::new();
         self.visit(&text, &mut vec![false; self.prerequisites.len()], &mut needed);
@@ -162,6 +165,7 @@ pub(super) fn new_labels(target: &Catalog, needed: &[&Prerequisite]) -> Vec<Chan
         let Some(known) = target.prerequisites.iter().find(|known| known.is_same(own)) else {
             continue;
         };
+
         for (at, label) in
             own.labels.iter().enumerate().filter(|(_, label)| !known.labels.contains(label))
         {

@@ -118,12 +118,14 @@ fn subjects<'a>(
         else {
             continue;
         };
+
         let is_lagging = managed.delivered.is_empty()
             || managed.delivered.iter().any(|name| own.column(name).is_none());
         if scope.skips_lagging && is_lagging {
             outcome.is_partial = true;
             continue;
         }
+
         let mut wanted = translator.wanted(own, actual);
         // An excluded column is NULL in new rows unless it has a default, and maybe in the old ones.
         let is_withheld =
@@ -195,6 +197,7 @@ pub(super) async fn reconcile(
         if read_at.replace(runner.successes) != Some(runner.successes) {
             Reader::Separate(session).fill(&mut target, &listed).await?;
         }
+
         let translator =
             Translator::new(settings, [source, &target], &names, scope.has_column_rules);
         let mut subjects = subjects(&translator, managed, scope, &mut outcome);
@@ -210,6 +213,7 @@ pub(super) async fn reconcile(
                 )
                 .await?;
         }
+
         for subject in &mut subjects {
             apply_step(runner, &target, subject, step, scope, &mut outcome).await?;
             if step == Step::Loosen {
@@ -218,6 +222,7 @@ pub(super) async fn reconcile(
                 outcome.is_partial |= !layout.apply(runner, scope.tightens).await?;
             }
         }
+
         // A table that keeps old rows still needs their labels.
         if step == Step::ForeignKeys && translator.is_mirror() && !outcome.is_partial {
             let wanted: Vec<_> = subjects.iter().map(|subject| &subject.wanted).collect();
@@ -291,6 +296,7 @@ async fn apply_step(
         runner.store().set_created(&managed.name, &created).await?;
         managed.is_stored = true;
     }
+
     managed.created = created.clone();
     // A new expression can need a column that the sink has yet to add.
     let has_all_columns = source
@@ -305,6 +311,7 @@ async fn apply_step(
             change.effect.iter().for_each(|effect| created.record(effect));
         }
     }
+
     if created != managed.created {
         runner.store().set_created(&managed.name, &created).await?;
         managed.created = created;
@@ -329,6 +336,7 @@ async fn apply_group<'a>(
             return Ok(group.iter().collect());
         }
     }
+
     let mut applied = Vec::new();
     for change in group {
         let sql = change.sql();
@@ -340,10 +348,12 @@ async fn apply_group<'a>(
                 error = runner.attempt(&format!("{}; {sql}", drops.join("; ")), None).await?;
             }
         }
+
         let Some(error) = error else {
             applied.push(change);
             continue;
         };
+
         runner.reject(change, &error);
         if let Some(sql) = change.otherwise.as_ref().filter(|_| is_final) {
             runner.attempt(sql, None).await?;

@@ -40,6 +40,7 @@ pub(crate) async fn define(
             .await
             .map(drop);
     }
+
     // MySQL 8 rejects this mode of MariaDB.
     let modes: Vec<_> = sql_mode
         .unwrap_or(SQL_MODE)

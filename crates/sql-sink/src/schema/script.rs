@@ -46,6 +46,7 @@ impl Script {
             else {
                 continue;
             };
+
             let mut table = translator.predicted(source, name);
             let mut wanted = translator.wanted(source, &table);
             let is_created_early = is_created_early(translator, source, name);
@@ -57,6 +58,7 @@ impl Script {
                     .map(|column| first_form(target.engine, source, column))
                     .collect();
             }
+
             let change = Change::new(
                 "table",
                 &name.to_string(),
@@ -80,6 +82,7 @@ impl Script {
                 };
                 list.push(addition);
             }
+
             if is_created_early {
                 script.tables.push(comparison.claimed());
                 tables.push(change);
@@ -89,9 +92,11 @@ impl Script {
             script.omissions.append(&mut wanted.omissions);
             all_wanted.push(wanted);
         }
+
         if all_wanted.is_empty() {
             return script;
         }
+
         let needed = translator.relocation.needed(&all_wanted.iter().collect::<Vec<_>>());
         let schemas: Vec<_> =
             all_wanted.iter().filter_map(|wanted| wanted.table.name.schema.as_deref()).collect();

@@ -253,6 +253,7 @@ impl Store<'_> {
             else {
                 continue;
             };
+
             let names = mapping.columns.iter().map(|column| column.name.clone());
             let delivered = names.filter(|name| mapping.column_named(name).is_some()).collect();
             managed.push(Managed {
@@ -264,6 +265,7 @@ impl Store<'_> {
                 is_stored,
             });
         }
+
         for (row, json) in rows {
             let Some(created) = parse(json).filter(|created| row == format!("+{}", created.target))
             else {

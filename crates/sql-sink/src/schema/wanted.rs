@@ -135,6 +135,7 @@ impl Translator<'_> {
             let column = self.column(source, column, actual, &mut wanted);
             wanted.table.columns.extend(column);
         }
+
         for object in &source.objects {
             let name = format!("{} of {}", object.name, source.name);
             match self.object(source, object, &wanted.table) {
@@ -148,6 +149,7 @@ impl Translator<'_> {
                 Err(reason) => wanted.omit(reason, object.kind.noun(), name, &object.definition),
             }
         }
+
         let supporting = self.supporting_indexes(source, &wanted.table);
         wanted.table.objects.extend(supporting);
         wanted.table.objects.extend(self.caseless_indexes(source, &wanted.table));
@@ -183,11 +185,13 @@ impl Translator<'_> {
                 if existing.is_some() { "generation expression" } else { "generated column" };
             wanted.omit(Reason::Unsupported, kind, name.clone(), &source.generated);
         }
+
         let generated =
             if may_generate { self.relocation.apply(&source.generated) } else { String::new() };
         if existing.is_none() && generated.is_empty() {
             return None;
         }
+
         let mut column = match existing {
             Some(existing) if !self.is_same_engine() => {
                 self.translated_type(table, source, existing, wanted)
@@ -206,6 +210,7 @@ impl Translator<'_> {
             }
             return Some(Column { is_nullable: true, ..column });
         }
+
         let has_counter = source.has_counter();
         let (kind, definition) = match has_counter {
             true if source.default.is_empty() => ("sequence", &source.identity),
@@ -290,10 +295,12 @@ impl Translator<'_> {
         if !actual.is_custom {
             column.collation.clone_from(&actual.collation);
         }
+
         self.keep_citext(table, source, &mut column);
         if let Some(domain) = self.constrained_domain(source) {
             wanted.omit(Reason::Unsupported, "domain", source.declared.clone(), &domain.sql);
         }
+
         let width = self.links.width(&table.name, &source.name);
         // MySQL requires the integers on both sides of a foreign key to have the same size.
         if let (Engine::MySql, Some(bits), SqlType::Integer(own)) =
@@ -302,6 +309,7 @@ impl Translator<'_> {
         {
             column.declared = declare(engine, &SqlType::Integer(bits).into(), 0);
         }
+
         // Each column gets its own enum type in PostgreSQL, and a foreign key cannot join two types.
         let needs_text = engine == Engine::Postgres && width.is_some();
         // MySQL trims its labels, and PostgreSQL limits them to 63 bytes.
@@ -318,6 +326,7 @@ impl Translator<'_> {
             }
             return column;
         }
+
         let labels = source.labels.iter().map(|label| match engine {
             Engine::Postgres => engine.literal(label),
             // This is the spelling of SHOW CREATE TABLE.
@@ -330,6 +339,7 @@ impl Translator<'_> {
             self.target.exact_collation().clone_into(&mut column.collation);
             return column;
         }
+
         // The type keeps its name when its table or column is renamed.
         let is_used = |known: &&Prerequisite| {
             known.kind == "type" && known.references.contains(&actual.declared)

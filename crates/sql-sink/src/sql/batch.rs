@@ -155,6 +155,7 @@ pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>
         if order.shape.replace(binding.shape.id) != Some(binding.shape.id) {
             order.steps.clear();
         }
+
         // A sum, because two partitions can have their columns in different orders.
         let hash = |row: &Row| {
             binding
@@ -185,6 +186,7 @@ pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>
             steps.push(Step { binding, verb, columns: present(new).collect(), rows: Vec::new() });
             order.steps.push(index);
         }
+
         steps[index].rows.push((old, new));
         written.extend(keys.into_iter().flatten().map(|key| (key, index)));
         if binding.table.is_linked {

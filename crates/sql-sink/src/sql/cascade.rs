@@ -159,6 +159,7 @@ impl ChildRows<'_> {
             condition =
                 format!("{condition} AND NOT EXISTS (SELECT 1 FROM {rows} p WHERE {equal})");
         }
+
         let list = join(&self.columns, ", ", |column| self.quoted(column));
         let rows = self.table.rows(self.engine);
         format!("SELECT DISTINCT {list} FROM {rows} c WHERE {condition} LIMIT {limit}")

@@ -36,6 +36,7 @@ pub(crate) fn net_steps<'a>(
     {
         return None;
     }
+
     let written = binding.written().count();
     let is_whole = |row: &Row| present(row).count() == written;
     let mut effects = Vec::<Effect<'a>>::new();
@@ -50,16 +51,19 @@ pub(crate) fn net_steps<'a>(
         if !old.is_none_or(is_whole) {
             return None;
         }
+
         let replaced = old.filter(|_| new.is_none_or(is_whole));
         let at = replaced.and_then(|old| by_new_row.get_mut(old)?.pop()).unwrap_or(effects.len());
         match effects.get_mut(at) {
             Some(earlier) => earlier.new = new,
             None => effects.push(Effect { old, new }),
         }
+
         if let Some(new) = new {
             by_new_row.entry(new).or_default().push(at);
         }
     }
+
     // MySQL has no row address, so it cannot update many rows to different values in one scan.
     let replaces = engine == Engine::MySql && !binding.has_own_columns();
     let mut steps = Vec::new();
@@ -103,6 +107,7 @@ pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Ste
             merged.push(step);
             continue;
         }
+
         let continues = |run: &&mut Step<'_>| {
             run.binding.shape.id == step.binding.shape.id
                 && run.verb == step.verb

@@ -145,6 +145,7 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
         let head = format!("{head}{table} t WHERE ");
         statements.extend(by_key(step, "t.", [&head, &tail]));
     }
+
     if let Some(keys) = keys.filter(|_| !step.binding.shape.key.is_empty()) {
         let head = format!(
             "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {} WHERE ",
@@ -196,10 +197,12 @@ fn update<'a>(
         statements.push(Statement { count: Count::Displaced, ..sql.into() });
         condition = format!("{condition} OR {}", has_key(step, "", old));
     }
+
     let set = assignments(step, new);
     if !set.is_empty() {
         statements.push(format!("UPDATE {table} SET {set} WHERE {condition}").into());
     }
+
     if inserts {
         let sql = format!(
             "INSERT INTO {table} ({}) SELECT {} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE {is_new})",

@@ -82,6 +82,7 @@ pub(super) fn change_one<'a>(step: &Step<'_>, (old, new): (&Row, &Row)) -> State
             format!("SELECT COUNT(DISTINCT {others}) AS n FROM {table} WHERE {condition}");
         condition = format!("{condition} AND (SELECT n FROM ({variants}) variants) = 1");
     }
+
     match step.verb {
         // An update that changes nothing counts no row.
         Verb::UpdateOne => Statement {
@@ -148,6 +149,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
                 groups.push(Self { step, rows: Vec::new() });
                 bytes = size;
             }
+
             if let Some(group) = groups.last_mut() {
                 group.rows.push(Copies { old, new, is_produced: produced.contains(old) });
             }
@@ -202,6 +204,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
                 own.extend(runs.map(|run| self.change_some(copies.old, run)));
             }
         }
+
         // The shared statement comes first, because other updates can add copies of its rows.
         let mut statements = self.change_all(&shared);
         statements.extend(own);
@@ -236,6 +239,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
         if shared.is_empty() {
             return Vec::new();
         }
+
         let step = self.step;
         let table = &self.step.binding.name;
         let rows: Vec<_> = shared.iter().map(|copies| copies.old).collect();
@@ -247,6 +251,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
             let sql = format!("DELETE FROM {table} WHERE {condition}");
             return vec![Statement { count, ..sql.into() }];
         }
+
         // An assignment sees the results of earlier ones, so the first one stores the row's index.
         let mut selector = format!("(@highwater_row := {index})");
         let set = join(step.assigned(), ", ", |at| {

@@ -126,9 +126,11 @@ pub(crate) fn net_changes<'a>(
         keys.entry(binding.shape.id).or_insert_with(|| Key::of(binding));
         coupling = coupling.max(binding.table.reordering.coupling);
     }
+
     if coupling == Coupling::Triggers {
         return None;
     }
+
     let mut tables = Vec::<(&Binding, Reducer<'_, Text>)>::new();
     let mut places = HashMap::<Option<&TableName>, usize>::new();
     for (index, (binding, action)) in changes.iter().copied().enumerate() {
@@ -157,9 +159,11 @@ pub(crate) fn net_changes<'a>(
             _ => reducer.barrier(index),
         }
     }
+
     if coupling == Coupling::Checks {
         put_parents_first(&mut tables);
     }
+
     // Children are deleted before their parents, and written after them.
     let mut deletes = Vec::new();
     let mut rest = Vec::new();
@@ -172,6 +176,7 @@ pub(crate) fn net_changes<'a>(
         }
         rest.append(&mut net);
     }
+
     deletes.append(&mut rest);
     let is_same = deletes.iter().map(|net| net.index).eq(0..changes.len());
     (!is_same).then(|| deletes.into_iter().map(|net| resolve(changes, net)).collect())

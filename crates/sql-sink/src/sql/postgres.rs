@@ -160,6 +160,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
             vec![format!("{is_new} AND {is_old} IS NOT TRUE"), is_old]
         };
     }
+
     statements.extend(renumbering(step, moves));
     let set = assignments(step, |at| value(step, 'n', at));
     if !set.is_empty() {
@@ -170,6 +171,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
             statements.push(source.statement(sql, Count::Ignored));
         }
     }
+
     if inserts {
         let absent = format!(" WHERE NOT EXISTS (SELECT FROM {table} t WHERE {is_new})");
         statements.push(insert(

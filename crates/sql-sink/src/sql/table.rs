@@ -169,6 +169,7 @@ impl Binding {
             limits.push(other.and_then(|column| Limit::of(engine, &column.declared)));
             columns.push(written.map(|column| (engine.quoted(&column.name), column.clone())));
         }
+
         let is_key = |name: &String| {
             shape.key.iter().any(|at| columns[*at].as_ref().is_some_and(|it| it.1.name == *name))
         };
@@ -191,6 +192,7 @@ impl Binding {
         if self.has_unique_key || key.iter().all(is_primary) {
             return Ok(());
         }
+
         let columns = join(key, ", ", |at| self.quoted(*at).to_owned());
         let old = self.table.columns.iter().filter(|column| primary.contains(&column.name));
         let nullable = join(old, "", |column| format!(", {}", column.nullable_clause(engine)));
@@ -284,6 +286,7 @@ impl Binding {
                 *cell = Cell::Missing;
                 continue;
             };
+
             let mut source = columns[at].column_type.kind;
             if let Cell::Text(text) = cell {
                 let pads =
@@ -291,6 +294,7 @@ impl Binding {
                 if settings.rules.trims_padding && columns[at].column_type.is_padded && !pads() {
                     text.truncate(text.trim_end_matches(' ').len());
                 }
+
                 let Column { kind, ref declared, is_nullable, .. } = *target;
                 let engine = settings.engine();
                 let column = Destination { engine, kind, declared, is_nullable, is_key };
@@ -304,6 +308,7 @@ impl Binding {
                     Err(unconverted) => return Err(unconverted_error(target, cell, unconverted)),
                 }
             }
+
             let unfit = match cell {
                 Cell::Text(text) if target.declared.ends_with("[]") => {
                     let item =
@@ -475,6 +480,7 @@ pub(crate) fn alterations(
             }
             continue;
         };
+
         let is_indexed = table.keys.iter().find(|key| key.contains(&column.name));
         let key_columns = is_indexed.map_or(key_columns, Vec::len);
         let wider = wider(engine, column, &wanted.column_type, key_columns).filter(|_| widens);
@@ -483,6 +489,7 @@ pub(crate) fn alterations(
             (Engine::MySql, name) => format!("MODIFY COLUMN {name} {wider}{}", column.detail),
         }));
     }
+
     let is_needed = !clauses.is_empty() && settings.adds_columns;
     is_needed
         .then(|| format!("ALTER TABLE {} {}", engine.qualified(&table.name), clauses.join(", ")))
@@ -504,10 +511,12 @@ fn wider(
         return wider(engine, &item, &ColumnType::parse(engine.into(), new), 0)
             .map(|item| item + "[]");
     }
+
     let is_enough = holds(column.kind, source.kind) || holds(column.kind, kind_of(&declared));
     if is_enough || !column.can_widen || matches!(source.kind, SqlType::Unknown | SqlType::Other) {
         return None;
     }
+
     let union = column.kind.union(kind_of(&declared))?;
     let is_native = engine == Engine::MySql && kind_of(&declared) == union;
     let wider = if is_native { declared } else { declare(engine, &union.into(), key_columns) };

@@ -147,6 +147,7 @@ impl Target {
         else {
             return Ok(None);
         };
+
         let stored: StoredMarks =
             serde_json::from_str(if marks.is_empty() { "{}" } else { &marks }).map_err(|_| {
                 let what = format!("lane_marks of {partition} in {OFFSETS} is not readable");
@@ -248,6 +249,7 @@ impl Target {
                 Checkpoint { applied: old.applied.moved_to(*offset), ..old },
             );
         }
+
         self.execute("BEGIN").await?;
         // A running snapshot may now miss records, so it must not delete rows.
         self.void_snapshots().await?;
@@ -294,6 +296,7 @@ impl Target {
             if other == source && (!is_own || other_server == server) {
                 continue;
             }
+
             let what = format!(
                 "table {table} is the copy of {other} from {other_server}, written by {connector}, so it cannot also be \
                  the copy of {source} from {server}"
@@ -308,6 +311,7 @@ impl Target {
             );
             return Err(stop(code::TABLE, what, remedy));
         }
+
         if !is_known {
             self.remember(table, origin).await?;
         }

@@ -165,11 +165,13 @@ impl Target {
         if settings.cleanup_cascades || after <= before + cleanup.statements.len() as u64 {
             return Ok(rows);
         }
+
         let mut links = Vec::new();
         for binding in cleanup.tables {
             let sql = super::mysql_catalog::removal_triggers(&binding.table.name);
             links.extend(self.query(&sql).await?.into_iter().filter_map(Link::read));
         }
+
         // Only a user with the TRIGGER privilege sees the names.
         let unnamed = Link {
             description: "a trigger".to_owned(),
@@ -203,6 +205,7 @@ impl Target {
         if links.is_empty() {
             return self.removed_rows(cleanup).await;
         }
+
         self.execute("SAVEPOINT cleanup").await?;
         let rows = match self.measured(cleanup, &own, &links).await? {
             Outcome::Removed(rows) => rows,

@@ -49,6 +49,7 @@ impl Target {
         {
             return Ok(Vec::from_iter::<Option<Mapping>>(mapping));
         }
+
         let connector = literal(&self.connector);
         let start = id.map_or(".".to_owned(), prefix);
         let sql = format!(
@@ -87,9 +88,11 @@ impl Target {
             names.push(name);
             rest = tail;
         }
+
         if self.prefetched_mapping(&mapping.id).is_some() {
             return Ok(());
         }
+
         let others =
             format!("target_table LIKE '{start}%' AND target_table NOT IN ({})", names.join(", "));
         self.execute(format!("DELETE FROM {TABLES} WHERE {own} AND {others}")).await.map(drop)

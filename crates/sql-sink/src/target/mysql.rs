@@ -86,6 +86,7 @@ impl MySql {
             let lines = rows.iter().flatten().map(|row| row.text(0).to_owned()).collect();
             grants = Some(Grants::new(lines, folds_case));
         }
+
         let request_bytes = match allow_several_statements(&mut connection).await? {
             true => MAX_REQUEST.min(max_packet.saturating_sub(2)),
             false => 0,
@@ -123,6 +124,7 @@ impl MySql {
             }
             return Ok(results);
         }
+
         // The client returns the rows of all results as one list, so a narrow row ends each result.
         let marked: Vec<_> = queries.iter().flat_map(|sql| [sql.as_str(), "SELECT 0"]).collect();
         for request in requests(&marked, self.request_bytes) {

@@ -126,9 +126,11 @@ impl MySql {
             let mut found = self.results(&queries).await.map_err(classified)?.into_iter();
             names.retain(|_| found.next().is_some_and(|rows| !rows.is_empty()));
         }
+
         if names.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut queries: Vec<_> = names.iter().flat_map(|name| definition(name)).collect();
         queries.push(foreign_keys(&names));
         let mut results = match self.results(&queries).await {
@@ -158,6 +160,7 @@ impl MySql {
             let remedy = format!("convert it: ALTER TABLE {quoted} ENGINE=InnoDB");
             return Err(stop(code::TABLE, what, remedy));
         }
+
         let created = created.first().and_then(|row| row.get(1)).map_or("", String::as_str);
         let indexes = parts.chunk_by(|a, b| a.first() == b.first());
         let mut keys: Vec<Vec<_>> =
@@ -236,6 +239,7 @@ impl MySql {
         if assumption == super::Assumption::Inheritance || limited.is_empty() {
             return Ok(None);
         }
+
         let triggers = |table: &&&Table| format!("SELECT 1, 1 FROM {}", own_triggers(&table.name));
         let mut queries: Vec<_> = limited.iter().map(triggers).collect();
         for table in tables.iter().filter(|_| is_about_links || self.checks_foreign_keys) {
@@ -243,6 +247,7 @@ impl MySql {
             let own = format!("constraint_schema = {schema} AND table_name = {name}");
             queries.push(format!("{FOREIGN_KEYS} WHERE {own}"));
         }
+
         let mut results = self.results(&queries).await.map_err(classified)?;
         let rows = results.split_off(limited.len().min(results.len())).into_iter().flatten();
         let mut keys: Vec<_> = rows.filter_map(ForeignKey::read).collect();

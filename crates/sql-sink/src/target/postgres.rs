@@ -283,6 +283,7 @@ impl Postgres {
             counts.push(self.execute(first, None).await.map_err(|error| classified(&error))?);
             statements = rest;
         }
+
         let requests: Vec<_> = texts.iter().map(|sql| self.session.client.prepare(sql)).collect();
         let prepared = pipelined(requests).await?;
         let prepared: HashMap<_, _> = texts.into_iter().zip(prepared).collect();
@@ -407,6 +408,7 @@ fn classified(error: &tokio_postgres::Error) -> SinkError {
             format!("the target is unavailable: {error}{}", cause.unwrap_or_default()),
         );
     };
+
     let state = answer.code().code();
     let what = |message| format!("the target reported SQLSTATE {state}: {message}");
     let plain = what(answer.message().to_owned());

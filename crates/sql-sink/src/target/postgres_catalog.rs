@@ -110,6 +110,7 @@ impl FoundTable {
             };
             return Err(stop(code::TABLE, what, remedy));
         }
+
         let columns = self.columns.unwrap_or_default();
         let indexes = self.keys.unwrap_or_default();
         let exact = columns.iter().filter(|it| it.is_exact_text && !self.has_inexact_index);

@@ -71,6 +71,7 @@ impl Target {
         if names.is_empty() {
             return Ok(HashMap::new());
         }
+
         let sql = format!(
             "SELECT target_table, connector, source_name, source_table FROM {TABLES} WHERE target_table IN ({})",
             names.join(", ")

@@ -39,6 +39,7 @@ impl Target {
         {
             return Ok(false);
         }
+
         let row = match self.prefetched.as_ref().and_then(|known| known.locations.get(table)) {
             Some(row) => row.clone(),
             None => self.locations(&[table]).await?.concat(),

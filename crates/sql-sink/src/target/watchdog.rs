@@ -99,6 +99,7 @@ impl Watchdog {
             if self.is_rejected {
                 continue;
             }
+
             self.probed = Instant::now();
             let activity = timeout(INTERVAL, Box::pin(self.probe())).await;
             match activity.unwrap_or(Activity::Silent) {

@@ -46,6 +46,7 @@ pub(crate) fn nearest_collation(name: &str, known: &[String]) -> Option<String> 
         candidates.push(format!("utf8mb4_{code}_0900_{strength}"));
         candidates.push(format!("utf8mb4_uca1400_{word}_nopad_{strength}"));
     }
+
     // Without a language's rules, only the accents keep its own letters apart.
     let is_neutral =
         ["0900_", "uca1400_a", "uca1400_nopad_", "unicode_"].iter().any(|it| rest.starts_with(it));

@@ -270,6 +270,7 @@ fn decimal(
     if kept <= i64::from(precision) && kept >= length {
         return Ok(None);
     }
+
     let digits = (kept <= i64::from(precision)).then(|| rounded(&[whole, fraction].concat(), kept));
     match (digits.filter(|digits| digits.len() <= precision as usize), rules.long_decimals) {
         (Some(_), LongDecimals::Error) => needs("it would be rounded", "round it", ROUND),

@@ -38,6 +38,7 @@ pub(crate) fn fit(
     {
         *text = format_compact!("{number:0width$b}", width = length.min(64) as usize);
     }
+
     let is_mysql = engine == Engine::MySql;
     let check = |holds: bool, unfit| if holds { Ok(()) } else { Err(unfit) };
     match target {
@@ -106,9 +107,11 @@ fn fit_time(text: &mut Text, target: T, is_mysql: bool, truncates: bool) -> Resu
     {
         return Err(Unfit::Other("its date or its offset would be lost"));
     }
+
     if is_mysql && !text.bytes().all(|byte| byte.is_ascii_digit() || b"-:. T".contains(&byte)) {
         return Err(INVALID);
     }
+
     let has_date = || text.get(1..).is_some_and(|rest| rest.matches('-').count() >= 2);
     match target {
         T::Time(_) if has_date() => Err(Unfit::Other("its date would be lost")),

@@ -25,6 +25,7 @@ pub(crate) fn reads_back(
         // MySQL reads 20240101 as a date.
         return if source.is_numeric() && is_temporal { Err(CHANGED) } else { Ok(()) };
     }
+
     let fraction = || text.split_once('.').map_or(0, |(_, digits)| digits.len());
     let is_same = match target {
         // The source's own types, such as a domain, print their values as their base types do.

@@ -123,6 +123,7 @@ fn a_declared_limit_rejects_only_the_values_that_would_change() {
         let fits = [exact, changed].map(|text| limit.check(&mut text.into(), false).is_ok());
         assert_eq!(fits, [true, false], "{declared}");
     }
+
     let items = |array| fit_items(array, T::Interval(6), Limit::of(Postgres, "interval day[]"));
     assert_eq!(
         [r#"[0:1]={"1 day",NULL}"#, "{00:00:01}"].map(|it| items(it).is_ok()),

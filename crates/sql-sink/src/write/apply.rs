@@ -137,6 +137,7 @@ impl Applier {
             if at >= covered {
                 covered = at + self.read_tables(&batch[at..], is_open).await?;
             }
+
             let Entry { record, item: entry, .. } = &mut batch[at];
             let Some(change) = &mut entry.change else { continue };
             entry.binding = None;
@@ -152,6 +153,7 @@ impl Applier {
             if is_own_table(&change.shape.table.table) {
                 continue;
             }
+
             // Creating a table ends the prefetch. It restarts at doubling intervals, because every
             // further table may be new too.
             if !self.target.has_prefetch() && self.tables.binding(change).is_none() {
@@ -160,6 +162,7 @@ impl Applier {
                     covered = at + 1;
                 }
             }
+
             match self.bind(change, Mode::Probe, is_open).await {
                 Ok(Destination::Table(binding)) => {
                     last = Some((change.shape.id, Arc::clone(&binding)));
@@ -210,6 +213,7 @@ impl Applier {
                 self.target.resume_foreign_keys().await?;
             }
         }
+
         self.load_waiting().await?;
         self.counts = Counts::default();
         let begin = match self.settings.engine() {
@@ -310,6 +314,7 @@ impl Applier {
         if let Some(problem) = &first.problem {
             return Err((**problem).clone());
         }
+
         match first.change.as_ref().map(|change| &change.action) {
             Some(Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap) => {
                 self.mark(first).await
@@ -410,6 +415,7 @@ impl Applier {
             }
             self.void_snapshots(Some(keys)).await?;
         }
+
         if *action == Action::SnapshotBegin && sweeps {
             // The snapshot delivers the waiting rows again, but only if it is completed.
             if self.discard_waiting(binding) {
@@ -467,6 +473,7 @@ impl Applier {
         if is_removable {
             return Err(error);
         }
+
         self.context.report(&SinkRecord::raw(entry.record.clone()), error.into()).await?;
         self.note_skipped(entry).await?;
         match entry.binding.as_deref() {
@@ -508,6 +515,7 @@ pub(super) fn convert_entry(settings: &Settings, entry: &mut Item) {
     if entry.problem.is_some() || std::mem::replace(&mut entry.is_converted, true) {
         return;
     }
+
     let Some(change) = &mut entry.change else { return };
     match (&entry.binding, entry.absent.take()) {
         (Some(binding), _) => {

@@ -69,6 +69,7 @@ impl Applier {
         let Some(first) = batch.iter_mut().find(|entry| entry.change.is_some()) else {
             return Ok(None);
         };
+
         let is_loading = |it: &Arc<Binding>| self.loads.get(&it.name) == Some(&Load::Writable);
         let Some(binding) = first.binding.clone().filter(is_loading) else { return Ok(None) };
         // A change may concern a postponed row. A partition with old rows needs the statement that
@@ -79,6 +80,7 @@ impl Applier {
         {
             return Ok(None);
         }
+
         convert_entry(&self.settings, first);
         let copy = first.action().and_then(|(_, action)| CopyIn::of(&binding, action));
         Ok(copy.filter(|_| first.problem.is_none()).map(|copy| (binding, copy)))

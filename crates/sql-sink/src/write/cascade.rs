@@ -250,6 +250,7 @@ impl Applier {
             if effect.parents.is_empty() {
                 continue;
             }
+
             let key = &cascades.keys[effect.key];
             let child = self.child(key, true).await?;
             let found = child.as_ref().filter(|child| !child.is_shared);
@@ -259,10 +260,12 @@ impl Applier {
                 plan.failed.insert(effect.key);
                 continue;
             };
+
             // No statement reaches a row that waits outside its table.
             if self.waiting.as_ref().is_some_and(|all| all.may_refer(&rows, &effect.parents)) {
                 plan.failed.insert(effect.key);
             }
+
             let parent = match cascades.keys.iter().find(|other| is_parent(other, key)) {
                 Some(other) if !rows.text_columns().is_empty() => self.child(other, true).await?,
                 _ => None,
@@ -282,6 +285,7 @@ impl Applier {
                 if self.has_near_match(&search).await? {
                     plan.failed.insert(effect.key);
                 }
+
                 for next in next_keys(cascades, &effect) {
                     let wanted =
                         child.columns(&settings, &cascades.keys[next].source.parent_columns);
@@ -331,6 +335,7 @@ impl Applier {
         if check_names(self.settings.engine(), shape).is_err() {
             return Ok(None);
         }
+
         let Some(table) = self.cached_table(&name.table).await? else { return Ok(None) };
 
         let is_other = |other: &Mapping| {

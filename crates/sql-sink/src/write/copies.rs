@@ -79,6 +79,7 @@ impl Applier {
         if found.as_ref().is_some_and(|table| mapping.recognizes(table) != Some(false)) {
             return Ok(found);
         }
+
         let is_another_copy =
             |table: &Table| self.mappings.values().any(|it| it.recognizes(table) == Some(true));
         let is_replaced = found.as_ref().is_some_and(|table| !is_another_copy(table));
@@ -97,6 +98,7 @@ impl Applier {
                 }
             }
         }
+
         if found.is_some() && !subject.identity.is_dropped {
             return self.report_replacement(mapping).await.map(|()| found);
         }
@@ -125,6 +127,7 @@ impl Applier {
         if self.mappings.is_empty() {
             self.mapping("").await?;
         }
+
         let is_marked = |own: &&Mapping| {
             !own.is_dropped && own.marker.as_ref().is_some_and(|marker| !marker.table.is_empty())
         };
@@ -206,6 +209,7 @@ impl Applier {
                 (mapping.marker, mapping.is_created, mapping.columns) = (None, false, Vec::new());
             }
         }
+
         (mapping.wanted, mapping.origin) = (name.clone(), shape.source.clone());
         let source = shape.source.as_ref().map(|(_, table)| table.as_str());
         self.record_move(&mut mapping, name.clone(), source).await?;
@@ -278,6 +282,7 @@ impl Applier {
             occupant = Some(Mapping::new(id, shape));
             self.store(&Mapping::new(id, shape)).await?;
         }
+
         let Some(mut other) = occupant else { return Ok(table) };
         if !other.is_dropped
             && other.origin != shape.source
@@ -290,6 +295,7 @@ impl Applier {
             );
             return Err(stop(code::TABLE, what, remedy));
         }
+
         let is_shared = other.is_shared || self.is_written_by_another(shape).await?;
         let is_copy = |table: &Table| other.recognizes(table) != Some(false) && !is_shared;
         let aside = other.aside_name();
@@ -333,6 +339,7 @@ impl Applier {
             mapping.is_split = true;
             self.record_split(root).await?;
         }
+
         let is_renamed = identity.before.as_ref().is_some_and(|before| before.table != shape.table);
         let mut lacks_rows = previous.is_some() || is_renamed;
         if mode == Mode::Change && self.must_vacate(subject) {
@@ -352,6 +359,7 @@ impl Applier {
                     return Ok(None);
                 }
             }
+
             mapping.inherit(&other);
             // In another generation, the new id may be that of the same table.
             let is_replaced = other.is_dropped || other.generation == identity.generation;
@@ -364,6 +372,7 @@ impl Applier {
             (other.table, other.marker, other.columns) = (other.aside_name(), None, Vec::new());
             self.store(&other).await?;
         }
+
         if lacks_rows && identity.is_trail {
             mapping.unfilled =
                 previous.map(|previous| previous.unfilled.clone()).unwrap_or_default();
@@ -400,6 +409,7 @@ impl Applier {
         if !is_known && self.occupant(&mapping.table, &mapping.id).is_some() {
             mapping.table = mapping.aside_name();
         }
+
         // The name in the record may belong to another table by now.
         let shape = subject.shape.modified(|shape| shape.table = mapping.table.clone());
         let found = self.find_copy(Subject { shape: &shape, ..subject }, mapping).await?;
@@ -409,6 +419,7 @@ impl Applier {
         if let Some(table) = found.as_ref().filter(|_| removes) {
             removes = self.may_truncate(&self.bare_binding(&shape, table)?).await?;
         }
+
         let mut had_rows = false;
         let mut is_kept = found.is_some();
         if let Some(table) = found.as_ref().filter(|_| removes) {
@@ -434,6 +445,7 @@ impl Applier {
                 }
             }
         }
+
         if !is_kept || removes {
             self.target.forget_table(&mapping.table).await?;
         }

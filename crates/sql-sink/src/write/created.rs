@@ -52,11 +52,13 @@ impl Applier {
         else {
             return Ok(false);
         };
+
         let name = &binding.table.name;
         let Some(mut obstacles) = Obstacles::read(&mut self.target, &self.settings, name).await?
         else {
             return Ok(false);
         };
+
         let names = shape.columns.iter().map(|column| column.name.as_str());
         let cells: Vec<_> = names.zip(action.row().into_iter().flatten()).collect();
         let statements = obstacles.of_row(&cells, error).await?;

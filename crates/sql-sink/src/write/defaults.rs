@@ -36,6 +36,7 @@ impl Applier {
         if !settings.applies_defaults() || !matches!(step, Step::Extend(_)) {
             return Ok(false);
         }
+
         let engine = settings.engine();
         let shape = mapping.place(planner.shape, false);
         let default_of =
@@ -48,6 +49,7 @@ impl Applier {
         else {
             return Ok(false);
         };
+
         let plain = addition(engine, collation, &shape, at, table);
         if let Some((id, text)) = default_of(at) {
             let column =
@@ -111,6 +113,7 @@ impl Applier {
             mapping.unfilled.extend(identity.defaults.keys().cloned());
             return Ok(());
         }
+
         mapping.defaulted.retain(|id| {
             planner.shape.column_by_id(id).is_some() && !identity.defaults.contains_key(id)
         });
@@ -128,6 +131,7 @@ impl Applier {
                 let definition = plain.strip_prefix(&format!("{head}ADD ")).unwrap_or_default();
                 self.alter_or_stop(&format!("{head}MODIFY {definition}")).await?;
             }
+
             mapping.unfilled.retain(|unfilled| unfilled != id);
             match fitted(planner, at, column, text) {
                 _ if filled.contains(id) => {}
@@ -157,6 +161,7 @@ impl Applier {
         let Some(header) = header.filter(|_| self.settings.applies_defaults()) else {
             return Ok(false);
         };
+
         let Some(binding) = gap.binding.as_deref() else { return Ok(true) };
         let mapping = shape.identity.as_ref().and_then(|it| self.mappings.get(&it.table_id));
         let is_unproven = |id: &&String| mapping.is_none_or(|it| !it.defaulted.contains(id));
@@ -171,6 +176,7 @@ impl Applier {
         if tests.is_empty() {
             return Ok(true);
         }
+
         // A sink that started from a later snapshot has the values without the `ddl` record.
         let sql = format!("SELECT 1 FROM {} WHERE {} LIMIT 1", binding.rows, tests.join(" OR "));
         Ok(self.target.query(&sql).await?.is_empty())

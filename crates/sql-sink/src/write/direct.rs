@@ -84,6 +84,7 @@ impl Columns {
             columns.source.push(source.name.clone());
             columns.target.push(Engine::Postgres.quoted(&target.name));
         }
+
         match columns.source.is_empty() || binding.list.is_some() {
             true => Err("the sink does not write the table as it is".to_owned()),
             false => Ok(columns),
@@ -117,11 +118,13 @@ impl Applier {
             }
             return Ok(None);
         };
+
         if !entry.is_selected && entry.hw.is_some() {
             // The sink stores the omission, and so reports the table if its lists are widened.
             let _ = offer.answer.send(Answer::Unwanted);
             return Ok(None);
         }
+
         let is_possible = is_plain_copy(&self.settings) && entry.is_boundary && !is_open;
         match entry.change.as_mut().filter(|_| is_possible) {
             Some(change) => {
@@ -166,6 +169,7 @@ impl Applier {
             self.target.hold(fence).await?;
             self.target.drop_key(&binding).await?;
         }
+
         // The triggers of one open transaction could wait for the rows of another. Behind a pooler,
         // a session could wait for the server connection of another.
         let is_alone =
@@ -175,6 +179,7 @@ impl Applier {
             let Ok(helper) = Target::connect(&self.settings).await else { break };
             helpers.push(helper);
         }
+
         let (rows, receiver) = mpsc::channel(1);
         let (outcome, awaited) = oneshot::channel();
         let Columns { source, target, is_binary } = columns;
@@ -195,6 +200,7 @@ impl Applier {
         if loaded.is_err() {
             self.target.execute("ROLLBACK").await?;
         }
+
         self.target.restore_key().await?;
         self.forget_descriptions();
         match loaded {

@@ -93,6 +93,7 @@ impl Applier {
                 self.note_copy(&mapping, CopyEvent::Unfilled).await?;
             }
         }
+
         self.forget_altered(&change.shape);
         self.target
             .execute(if is_open { "SET CONSTRAINTS ALL DEFERRED" } else { "COMMIT" })
@@ -116,6 +117,7 @@ impl Applier {
                 Placement::ByName(Arc::clone(shape))
             });
         };
+
         let subject = Subject { shape, identity, action, mode };
         if identity.former_parents.is_some() && !self.follows_tables(identity) {
             return Ok(Placement::Nowhere);
@@ -140,6 +142,7 @@ impl Applier {
         {
             stored = self.adopt(&identity.table_id, before, stored).await?;
         }
+
         let is_moved = stored.as_ref().is_some_and(|mapping| mapping.origin != shape.source);
         let is_gone =
             identity.is_dropped || stored.as_ref().is_some_and(|mapping| mapping.is_dropped);
@@ -157,6 +160,7 @@ impl Applier {
                 Placement::ByName(shape.bare())
             });
         }
+
         // The partitioned table stays where it is, until a record says what it is called now.
         if self.gives_root_a_taken_name(subject)
             && let Some(own) = stored.clone().filter(|own| !own.is_shared && !own.is_dropped)
@@ -167,6 +171,7 @@ impl Applier {
             });
             return self.follow_columns(Subject { shape, ..subject }, own).await;
         }
+
         let is_aside = |mapping: &Mapping| mapping.table == mapping.aside_name();
         let mapping = match stored {
             Some(mapping) if mapping.is_shared => return Ok(by_name(subject)),
@@ -208,6 +213,7 @@ impl Applier {
                 (Vec::new(), None, mapping.wanted.clone());
             return Ok(mapped(subject, mapping, false));
         };
+
         let is_new = mapping.columns.is_empty();
         // Per-table topics have no order across partitions, so an older description can come later.
         let is_outdated = !identity.is_trail && identity.revision < mapping.revision;
@@ -247,6 +253,7 @@ impl Applier {
             {
                 return Ok(Placement::Due);
             }
+
             let Some(mut step) = step else {
                 if !identity.defaults.is_empty() {
                     self.finish_defaults(&planner, &mut mapping, &filled).await?;
@@ -256,9 +263,11 @@ impl Applier {
                 }
                 return Ok(mapped(subject, mapping, is_passive));
             };
+
             if let Step::AddKey { names } = &mut step {
                 self.follower.order_key(&settings, shape, names).await;
             }
+
             self.store(&mapping).await?;
             if !self.add_with_default(&planner, &step, &mapping, &mut filled).await? {
                 self.run_step(&planner, &step, &mut mapping).await?;
@@ -356,6 +365,7 @@ impl Applier {
                 if is_about_values && planner.identity.is_trail => {}
             _ => return Err(self.step_refused(planner, step, error, &sql).await),
         }
+
         mapping.unfilled.push(mapping.id.clone());
         self.store(mapping).await?;
         let statements = match step.without_values(planner) {
@@ -450,6 +460,7 @@ impl Applier {
         if old == Some(mapping) {
             return Ok(());
         }
+
         let unfilled = old.map_or(0, |old| old.unfilled.len());
         let event = match mapping.unfilled.len() {
             0 if unfilled > 0 => Some(CopyEvent::Filled),

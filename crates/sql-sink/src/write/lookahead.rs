@@ -37,11 +37,13 @@ impl Applier {
             if last_bound == Some(change.shape.id) {
                 continue;
             }
+
             let is_alter = change.action == Action::Alter;
             last_bound = self.tables.binding(change).map(|_| change.shape.id);
             if is_alter && entry.is_evolved || last_bound.is_some() {
                 continue;
             }
+
             let root = change.shape.identity.as_ref().and_then(|it| it.root.as_ref());
             for shape in [&change.shape].into_iter().chain(root) {
                 if seen.insert(shape.id) && check_names(self.settings.engine(), shape).is_ok() {
@@ -52,11 +54,13 @@ impl Applier {
                     wanted.tables.insert(mapping.map_or(&shape.table, |own| &own.table).clone());
                 }
             }
+
             // The batch usually ends at a schema change.
             if is_alter || wanted.tables.len() >= TABLES {
                 break;
             }
         }
+
         if !wanted.tables.is_empty() {
             self.target.prefetch(&wanted, is_open).await?;
         }

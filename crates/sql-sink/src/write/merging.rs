@@ -40,15 +40,18 @@ impl Applier {
             }
             return Ok(Some(Placement::Nowhere));
         }
+
         if !has_columns && identity.root.is_some() && !identity.is_dropped {
             return Ok(Some(Placement::Nowhere));
         }
+
         let mut own = self.mapping(&identity.table_id).await?;
         let root = identity.root.as_ref().filter(|_| !identity.is_dropped);
         let wanted = root.and_then(|root| root.partition());
         if own.as_ref().is_some_and(|own| own.is_dropped && own.member.is_some()) {
             return Ok(Some(Placement::Nowhere));
         }
+
         let member = own.as_ref().and_then(|own| own.member.as_ref());
         let is_settled =
             member.zip(wanted).is_some_and(|(own, wanted)| own.partition.has_place_of(wanted));
@@ -70,6 +73,7 @@ impl Applier {
             }
             _ => {}
         }
+
         let Some((root, partition)) = root.zip(wanted) else {
             if let Some(mut own) = own.filter(|_| lacks_rows) {
                 own.unfilled.push(own.id.clone());
@@ -77,9 +81,11 @@ impl Applier {
             }
             return Ok(None);
         };
+
         if !is_settled && self.keeps_own_table(subject, own.as_ref(), root, partition).await? {
             return Ok(None);
         }
+
         if let Some(own) =
             own.as_mut().filter(|own| own.member.is_none() && !own.columns.is_empty())
         {
@@ -107,6 +113,7 @@ impl Applier {
         if stored.as_ref().is_some_and(|root| root.is_split) {
             return Ok(true);
         }
+
         let is_attached = identity.before.as_ref().and_then(|before| before.identity.as_ref());
         let is_attached = is_attached.is_some_and(|before| before.root.is_none());
         let is_split = match own {
@@ -171,6 +178,7 @@ impl Applier {
             }
             self.remove_rows(root, &table, &stale).await?;
         }
+
         if known.is_none() || !subject.is_mark() {
             if let Some(known) = known.filter(|known| known.partition.name != partition.name) {
                 let source = partition.source.as_deref();
@@ -184,9 +192,11 @@ impl Applier {
             })
             .await?;
         }
+
         if lacks_rows {
             self.target.note(root, CopyEvent::Unfilled).await?;
         }
+
         // A mark can have a name that the partitioned table has lost.
         let root = &match self.mappings.get(&partition.root).filter(|_| subject.is_mark()) {
             Some(own) => root.modified(|root| {
@@ -263,6 +273,7 @@ impl Applier {
             self.free_name(shape, &table).await?;
             return self.store(&root).await.map(|()| true);
         };
+
         let had_rows = self.remove_rows(shape, &table, &scope).await? > 0;
         self.free_name(shape, &table).await?;
         let connector = &self.settings.connector;
@@ -280,6 +291,7 @@ impl Applier {
         let Some(identity) = identity.filter(|_| self.settings.engine() == Engine::Postgres) else {
             return Ok(());
         };
+
         let name = identity.root.as_ref().map_or(&shape.table, |root| &root.table);
         // A tracked partition's records move from its aside name, and replace those under its own.
         let own = self.mapping(&identity.table_id).await?;

@@ -88,6 +88,7 @@ impl Applier {
             if let Some(text) = values.and_then(|values| values.get(at)?.as_deref()) {
                 spelling |= Spelling::of(text);
             }
+
             let known = self.tables.spellings.entry(rows.table.name.clone()).or_default();
             known.insert(column.name.clone(), spelling);
             for text in parents.iter().filter_map(|parent| parent.get(at)) {

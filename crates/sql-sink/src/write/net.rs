@@ -41,6 +41,7 @@ impl Applier {
         {
             return Ok(false);
         }
+
         for unique_values in [UniqueValues::Stay, UniqueValues::Move] {
             let Some(net) = net_changes(&changes, unique_values) else { break };
             let net: Vec<_> = net.iter().map(|(binding, action)| (*binding, &**action)).collect();
@@ -66,6 +67,7 @@ impl Applier {
         {
             return Ok(());
         }
+
         let blocked = self.blocked_tables(batch);
         let is_free = |entry: &Entry| {
             coupling(entry) == Some(Coupling::None)
@@ -75,6 +77,7 @@ impl Applier {
         if entries.len() < MIN_CHANGES {
             return Ok(());
         }
+
         if !self.write_net(&entries).await? {
             let changes: Vec<_> = entries.iter().filter_map(|entry| entry.action()).collect();
             match self.write_changes(&entries, &changes, Order::Ahead).await {

@@ -86,13 +86,16 @@ impl Applier {
                 return Ok(());
             }
         }
+
         if self.write_net(entries).await? {
             return Ok(());
         }
+
         let changes: Vec<_> = entries.iter().filter_map(|entry| entry.action()).collect();
         let Err(mut error) = self.write_changes(entries, &changes, Order::Source).await else {
             return Ok(());
         };
+
         if Violation::of(&error) == Some(Violation::ForeignKey)
             && (entries.len() == 1 || entries.iter().all(|entry| is_from_snapshot(entry)))
             && self.suspend_foreign_keys().await?
@@ -107,6 +110,7 @@ impl Applier {
             };
             error = other;
         }
+
         match (entries, Violation::of(&error)) {
             ([entry], Some(Violation::Unique)) if self.postpone(entry).await? => Ok(()),
             _ => Err(error),
@@ -131,6 +135,7 @@ impl Applier {
         for change in changes().filter(|(binding, _)| keyless.contains(&binding.table.name)) {
             tables.entry(&change.0.table.name).or_default().push(change);
         }
+
         // MySQL cannot suspend triggers, but highwater replicate rejects a target that has any.
         let is_unlinked = !checks && (engine == Engine::Postgres || self.waiting.is_some());
         let mut netted = Vec::new();
@@ -194,6 +199,7 @@ impl Applier {
             undo.push(rollback());
             undo_parts.push(rollback());
         }
+
         for part in parts {
             let planned = match self.plan_steps(entries, part).await {
                 // The caller writes the entries again in smaller groups, so no part may remain.
@@ -206,6 +212,7 @@ impl Applier {
             if part.statements.is_empty() {
                 continue;
             }
+
             match self.run(&mut part).await {
                 Err(error) if error.retry == Retry::Never => {
                     return self.target.run_aside(&undo).await.and(Err(error));
@@ -215,10 +222,12 @@ impl Applier {
             plan.statements.append(&mut part.statements);
             plan.tables.append(&mut part.tables);
         }
+
         if plan.statements.is_empty() {
             self.counts += counts;
             return Ok(());
         }
+
         // The savepoint is gone, so no caller may react to an error by writing the rows again.
         let checked = self.check_assumptions(entries, steps, order).await;
         let noted = match checked {
@@ -256,6 +265,7 @@ impl Applier {
             }
             defective.push(table);
         }
+
         defective.sort_by_key(|binding| binding.shape.id);
         defective.dedup_by_key(|binding| binding.shape.id);
         for binding in defective {
@@ -323,6 +333,7 @@ impl Applier {
             self.target.execute(SAVE).await?;
             return self.run_guarded(plan).await;
         }
+
         let count = plan.statements.len();
         let may_displace = plan.statements.iter().any(displaces);
         plan.statements.insert(0, SAVE.to_owned().into());
@@ -385,12 +396,14 @@ impl Applier {
             let tables: Vec<_> = tables.filter(|binding| seen.insert(binding.shape.id)).collect();
             return self.target.check_descriptions(&tables, Assumption::Coupling).await;
         }
+
         let may_be_reordered = steps.len() > 1 && steps.iter().any(|step| step.rows.len() > 1);
         let checks_links = may_be_reordered && steps.iter().any(Step::may_cascade);
         let reaches_children = |step: &Step<'_>| !matches!(step.verb, Verb::Insert | Verb::Upsert);
         if !checks_links && !steps.iter().any(reaches_children) {
             return Ok(());
         }
+
         let tables: Vec<_> = steps.iter().map(|step| step.binding).collect();
         let assumption = if checks_links { Assumption::Links } else { Assumption::Inheritance };
         self.target.check_descriptions(&tables, assumption).await

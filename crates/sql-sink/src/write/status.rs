@@ -88,6 +88,7 @@ impl Status {
                  if the source does not have that index, drop it in the target"
             ));
         }
+
         // The remedy below would remove kept rows without showing them.
         let others = self.defects.iter().filter(|(_, state)| state.kept.is_none());
         let (table, state) = others.rev().max_by_key(|(_, state)| state.defect)?;

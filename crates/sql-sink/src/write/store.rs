@@ -106,6 +106,7 @@ impl Store for SqlStore {
                 None => None,
             });
         }
+
         let has_new_topic = previews.iter().flatten().any(|preview| preview.is_recreated);
         let end_offset = target.refuse_live_target(has_new_topic).await?;
         if previews.iter().all(Option::is_none) {
@@ -127,6 +128,7 @@ impl Store for SqlStore {
             }
             checkpoints.insert(partition.clone(), checkpoint);
         }
+
         let omissions = target.omissions().await?;
         let mut copies = Vec::new();
         if self.settings.selection.lists_tables() {
@@ -135,6 +137,7 @@ impl Store for SqlStore {
             // The id ends with the hash of its source connector.
             copies.extend(written.filter_map(|it| Some(it.id.rsplit_once('@')?.0.to_owned())));
         }
+
         let applied = checkpoints.iter().map(|(at, it)| (at.clone(), it.applied.clone())).collect();
         let mut applier = Applier::new(Arc::clone(&self.settings), Arc::clone(context), target);
         applier.follower.trail = partitions

@@ -85,6 +85,7 @@ impl Applier {
         if let Some(binding) = self.tables.binding(change) {
             return Ok(Destination::Table(Arc::clone(binding)));
         }
+
         let engine = self.settings.engine();
         let action = &change.action;
         match &change.shape.identity {
@@ -94,6 +95,7 @@ impl Applier {
             }
             _ => check_names(engine, &change.shape)?,
         }
+
         self.refuse_moved_tables(&change.shape).await?;
         let (wanted, shape, mut mapping) = match self.place(change, mode).await? {
             Placement::Due => return Ok(Destination::Due),
@@ -104,6 +106,7 @@ impl Applier {
         let Some(table) = self.table_for(&shape, action, mapping.as_mut(), is_open).await? else {
             return Ok(Destination::Absent(shape));
         };
+
         if let Some((mut mapping, identity)) = mapping.zip(wanted.identity.as_ref()) {
             if mapping.columns.len() != table.columns.len() {
                 let settings = &*self.settings;
@@ -121,10 +124,12 @@ impl Applier {
             }
             self.store(&mapping).await?;
         }
+
         self.register(&shape).await?;
         if *action == Action::Alter {
             return Ok(Destination::Nowhere);
         }
+
         let settings = &self.settings;
         let mut binding = Binding::new(engine, &shape, &table)?;
         binding.list =
@@ -137,6 +142,7 @@ impl Applier {
         if self.tables.bindings.len() >= MAX_BINDINGS {
             self.tables.bindings.clear();
         }
+
         let binding = Arc::new(binding);
         self.tables.bindings.insert(change.shape.id, Arc::clone(&binding));
         Ok(Destination::Table(binding))
@@ -224,6 +230,7 @@ impl Applier {
             // A snapshot that begins now must not count as running in the dropped table.
             self.tables.forget();
         }
+
         let ddl = match table {
             Some(_) if !self.may_write(shape, action).await? => return Ok(None),
             Some(table) => match alterations(&settings, collation, shape, &table) {
@@ -256,6 +263,7 @@ impl Applier {
         if ddl.creates {
             self.before_creation(shape, mapping).await?;
         }
+
         let is_done = |table: &Table| alterations(&settings, "", shape, table).is_none();
         let table = Arc::new(self.target.define(name, &ddl.sql, is_done).await?);
         if restarts {
@@ -264,6 +272,7 @@ impl Applier {
                 format!("table {name} changed, so the transaction starts again"),
             ));
         }
+
         self.tables.bindings.retain(|_, binding| binding.table.name != *name);
         self.tables.described.insert(name.clone(), Arc::clone(&table));
         Ok(Some(table))
@@ -321,6 +330,7 @@ async fn find(target: &mut Target, shape: &Shape, is_open: bool) -> Result<Optio
     if let Some(table) = target.describe(name).await? {
         return Ok(Some(table));
     }
+
     let state = target.copy_state(&shape.copy_name().table).await?;
     if !state.is_written && !target.remembers(name).await? {
         return Ok(None);
@@ -329,11 +339,13 @@ async fn find(target: &mut Target, shape: &Shape, is_open: bool) -> Result<Optio
     if let Some(table) = target.describe(name).await? {
         return Ok(Some(table));
     }
+
     // The fact must outlast a rollback of the open transaction.
     let restarts = is_open && state.defect != Some(Defect::Dropped);
     if restarts {
         target.execute("ROLLBACK").await?;
     }
+
     target.note(shape, CopyEvent::Missing).await?;
     let what = format!("table {name} was dropped, so the transaction starts again");
     if restarts { Err(retry(code::INTERRUPTED, what)) } else { Ok(None) }

@@ -227,6 +227,7 @@ impl Waiting {
         let (has_key, Some(new)) = (!binding.shape.key.is_empty(), action.row()) else {
             return false;
         };
+
         let old = old_row(binding, action).and_then(|old| self.last_copy(RowId::of(binding, old)));
         let Some(mut row) = old.and_then(|old| self.take(&old)) else {
             // The change moves another row to the key of a waiting row, which is therefore stale.
@@ -236,6 +237,7 @@ impl Waiting {
         if matches!(action, Action::Delete(_)) {
             return !has_key;
         }
+
         row.values.extend(binding.values(new, 0..new.len()));
         let row = WaitingRow { offset: entry.record.offset, entry: Some(entry.clone()), ..row };
         self.add_version(binding, new, row);
@@ -318,12 +320,14 @@ impl Applier {
         let Some(new) = action.row().filter(|_| !matches!(action, Action::Delete(_))) else {
             return Ok(false);
         };
+
         let id = RowId::of(binding, new);
         let has_key = !binding.shape.key.is_empty();
         let is_partial = binding.values(new, binding.written()).len() < binding.written().count();
         if waiting.bytes > MAX_BYTES || !has_key && (is_partial || binding.has_own_columns()) {
             return Ok(false);
         }
+
         let old = old_row(binding, action);
         let mut previous = old.filter(|_| !has_key).map(|old| binding.values(old, 0..old.len()));
         let keys = old.map(|old| RowId::of(binding, old).key).into_iter().chain([id.key]);
@@ -339,6 +343,7 @@ impl Applier {
                 previous.get_or_insert(found);
             }
         }
+
         let removed = old.into_iter().chain(has_key.then_some(new));
         if previous.is_some() && !self.take_out(binding, removed.collect()).await? {
             return Ok(false);
@@ -347,6 +352,7 @@ impl Applier {
             self.counts.incomplete += 1;
             self.target.note(&binding.shape, CopyEvent::MissedChange).await?;
         }
+
         let mut values = previous.clone().unwrap_or_default();
         values.extend(binding.values(new, 0..new.len()));
         let row = WaitingRow {
@@ -377,11 +383,13 @@ impl Applier {
         else {
             return Ok(());
         };
+
         let old_id = RowId::of(binding, old);
         let new_id = RowId::of(binding, after);
         if binding.shape.key.is_empty() || old_id == new_id || !waiting.rows.contains_key(&old_id) {
             return Ok(());
         }
+
         let sql = whole_row::select(self.settings.engine(), &binding.table, &new_id.key);
         let is_occupied = self.target.query(&sql).await?.iter().any(|fields| {
             has_exact_key(&binding.table, &whole_row::parse(&binding.table, fields), &new_id.key)
@@ -403,6 +411,7 @@ impl Applier {
         {
             return Ok(());
         }
+
         Err(stop(
             code::TABLE,
             "rows wait in the target for a unique value, and this task cannot insert them",
@@ -437,6 +446,7 @@ impl Applier {
         if settings.cleanup_cascades {
             Arc::make_mut(&mut settings).cleanup_cascades = false;
         }
+
         self.target.execute(SAVE).await?;
         let is_suspended = binding.table.is_linked && self.suspend_foreign_keys().await?;
         let is_removed = match self.target.clean_up(&settings, &cleanup).await {
@@ -463,6 +473,7 @@ impl Applier {
         if !is_due || batch.last().is_some_and(|entry| !entry.is_boundary) {
             return Ok(());
         }
+
         let mut rows: Vec<_> =
             waiting.rows.iter().map(|(id, it)| (it.offset, id.clone())).collect();
         rows.sort();
@@ -471,6 +482,7 @@ impl Applier {
             let at = batch.iter().position(|entry| entry.record.offset >= offset).unwrap_or(0);
             self.retry(&id, is_past, &mut tables).await.map_err(|error| (at, error))?;
         }
+
         if let Some(waiting) = &mut self.waiting {
             waiting.next_retry = started + started.elapsed() * RETRY_SHARE;
         }
@@ -499,12 +511,14 @@ impl Applier {
         if !tables.contains_key(&row.table) {
             tables.insert(row.table.clone(), self.target.describe(&row.table).await?);
         }
+
         let name = CopyName { table: id.copy.clone(), source: row.source.clone() };
         let table = tables.get(&row.table).and_then(Option::as_ref);
         let Some(table) = table.filter(|table| row.belongs_to(table)) else {
             // After a schema change, only a snapshot can supply the row.
             return self.target.note_named(name, CopyEvent::Unfilled).await;
         };
+
         let engine = self.settings.engine();
         let kept = row.snapshot_id.and_then(|it| whole_row::keep(engine, table, &id.key, it));
         let insertion = |values: &Values, key: &Values| {
@@ -525,6 +539,7 @@ impl Applier {
             }
             return Ok(());
         }
+
         let entry = row.entry.unwrap_or_else(|| Entry::boundary(partition, row.offset + 1));
         let error = match entry.change {
             Some(_) => error,

@@ -138,6 +138,7 @@ impl Writer {
         if !round.is_open() {
             self.follow_schema(batch).await?;
         }
+
         let mut end = batch.len();
         while let Some(at) = self.applier.bind_all(batch, round.is_open()).await? {
             let (earlier, [entry, ..]) = batch.split_at_mut(at) else { break };
@@ -189,6 +190,7 @@ impl Writer {
         let Some(kind) = Violation::of(&error).filter(|kind| !immediate.contains(kind)) else {
             return Err(untolerated(error));
         };
+
         // The second transaction only tests the privilege to suspend foreign keys.
         self.applier.target.execute("ROLLBACK; BEGIN").await?;
         let can_pass = match kind {
@@ -268,9 +270,11 @@ impl Destination for Writer {
             if !round.is_open() {
                 self.applier.begin().await?;
             }
+
             for kind in &immediate {
                 self.applier.target.check_immediately(*kind).await?;
             }
+
             let Err((at, error)) = self.applier.apply(batch).await else {
                 // Only an immediate check shows which row must wait, or be written without checks.
                 let Some(kind) =
@@ -281,9 +285,11 @@ impl Destination for Writer {
                 immediate.push(kind);
                 continue;
             };
+
             if round.is_open() || error.code == code::CONNECTION || stopped.is_some() {
                 return Err(error.into());
             }
+
             self.applier.target.execute("ROLLBACK").await?;
             if error.code == code::INTERRUPTED && attempt < ATTEMPTS {
                 tracing::warn!(%error, attempt, "retrying a transaction in the target");
@@ -297,6 +303,7 @@ impl Destination for Writer {
             batch.truncate(end + 1);
             stopped = Some(error.into());
         }
+
         let is_end = |entry: &Entry| matches!(entry.action(), Some((_, Action::SnapshotEnd)));
         self.has_snapshot_end =
             self.checkpoints.len() == 1 && (self.loaded.is_some() || batch.iter().any(is_end));
@@ -307,6 +314,7 @@ impl Destination for Writer {
         for (table, json) in round.omissions() {
             self.applier.target.store_omission(&table, json.as_deref()).await?;
         }
+
         let changed = round.changed();
         let mut stored = Vec::new();
         for (partition, checkpoint) in
@@ -315,15 +323,18 @@ impl Destination for Writer {
             checkpoint.applied.clone_from(&round.checkpoints()[partition]);
             stored.push((partition, &*checkpoint));
         }
+
         let mut counts = self.applier.commit(&stored).await?;
         if let Some(loaded) = self.loaded.take() {
             counts.rows += loaded.rows;
             loaded.confirm();
         }
+
         highwater_cdc::direct::note_progress(&self.applier.settings.connector);
         if self.applier.target.has_new_defects {
             self.report_defects().await?;
         }
+
         self.report_rows(counts);
         self.checkpoints
             .iter_mut()

@@ -50,6 +50,7 @@ pub(crate) async fn read(
     if scan.flatten().is_some_and(|age| age <= limit) {
         return Ok(JobState { stall: None, is_visible });
     }
+
     let commit = history::newest(connection).await?.map(|commit| age(commit.time));
     let agent = match database.is_replica || database.platform == Platform::AzureDatabase {
         true => None,

@@ -113,6 +113,7 @@ pub(crate) async fn compare(
     if offset.lsn == Lsn::ZERO && offset.anchor.is_none() {
         return Ok(None);
     }
+
     // The anchor is read first, so that a cleanup between the two queries is not taken for a restore.
     let found = match offset.anchor {
         Some(anchor) => commits(connection, anchor.lsn, 1).await?.pop(),

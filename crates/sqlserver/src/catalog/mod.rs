@@ -133,6 +133,7 @@ impl Catalog {
         if instances == self.instances {
             return Ok(false);
         }
+
         let access = connection.all(sql::ACCESS).await?;
         let denied = access.iter().filter(|row| row.lsn(1) == Some(Lsn::ZERO));
         let captured = by_object(connection.all(sql::CAPTURED_COLUMNS).await?);
@@ -199,6 +200,7 @@ impl Catalog {
             );
             return Err(database.denied(&what, sql));
         }
+
         if let Some(masked) = self.masked.get(id).filter(|columns| !columns.is_empty()) {
             let table = table.as_ref().map(TableName::to_string).unwrap_or_default();
             let what = format!(
@@ -207,6 +209,7 @@ impl Catalog {
             );
             return Err(database.denied(&what, vec![remedy::grant("UNMASK", &database.user)]));
         }
+
         let changed =
             || transient(format!("the columns of capture instance {name} cannot be read"));
         self.layouts.get(id).ok_or_else(changed)
@@ -281,6 +284,7 @@ fn layout(
             is_masked: stored.flag(11) || source.is_some_and(|column| column.flag(11)),
         });
     }
+
     let mut indexes: Vec<_> = keys.chunk_by(|left, right| left.int(1) == right.int(1)).collect();
     indexes.sort_by_key(|index| !index.iter().any(|part| part.flag(2)));
     let part = |row: &Fields| {

@@ -82,12 +82,14 @@ impl SqlServer {
             self.barrier.target = Some(newest.unwrap_or_default());
             self.polling.next_poll = Instant::now();
         }
+
         let offset = &self.context.offset;
         let is_read =
             |target| offset.lsn > target || offset.lsn == target && !offset.is_inside_transaction();
         if !self.barrier.target.is_some_and(is_read) {
             return Ok(false);
         }
+
         self.barrier.passed = Some(time);
         self.follow_catalog().await?;
         self.check_switches().await?;
@@ -98,6 +100,7 @@ impl SqlServer {
         if self.barrier.next_query.is_some_and(|next| Instant::now() < next) {
             return Ok(false);
         }
+
         let waited = self.barrier.first_query.get_or_insert_with(Instant::now).elapsed();
         self.barrier.next_query = Some(Instant::now() + query_pause(waited));
         let Session { connection, .. } = &mut self.session;
@@ -109,6 +112,7 @@ impl SqlServer {
                 return Ok(true);
             }
         }
+
         let scan = capture_job::last_scan(connection).await?.filter(|scan| scan.ended > time);
         // A scan that found transactions may have stopped at its limit, before the end of the log.
         Ok(scan.is_some_and(|scan| {

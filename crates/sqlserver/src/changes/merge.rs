@@ -124,9 +124,11 @@ mod tests {
                 merge.add(Vec::from_iter(row), is_last);
                 continue;
             }
+
             let Some(event) = merge.next().map_err(|(_, key)| key.operation)? else {
                 return Ok(found);
             };
+
             found.push(match (event.before, event.after) {
                 (Some(_), Some(_)) => 'u',
                 (Some(_), None) => 'd',

@@ -88,12 +88,14 @@ impl SqlServer {
             tokio::time::sleep(wait).await;
             return Ok(());
         }
+
         if self.polling.next_check <= now {
             self.polling.next_check = now + CHECK_INTERVAL.min(self.settings.stall_timeout / 2);
             self.check_capture_job().await?;
             self.check_history().await?;
             self.check_switches().await?;
         }
+
         if self.polling.next_poll <= now || self.polling.has_backlog {
             self.polling.next_poll = now + self.settings.poll_interval;
             self.polling.has_backlog = self.read_window().await?;
@@ -118,6 +120,7 @@ impl SqlServer {
         if anchor.is_some() && commits.first() != anchor.as_ref() {
             self.check_history().await?;
         }
+
         let is_full = commits.len() == most;
         commits.retain(|commit| commit.lsn >= first);
         let Some(newest) = commits.last().map(|commit| commit.lsn) else { return Ok(false) };
@@ -127,6 +130,7 @@ impl SqlServer {
         if !self.read_range(&commits, upper).await? {
             return Ok(true);
         }
+
         self.context.offset.pass(upper);
         self.context.offset.anchor = commits.last().copied().or(self.context.offset.anchor);
         self.adopt_tables(false).await?;
@@ -155,10 +159,12 @@ impl SqlServer {
                     Err(failure) => return self.recover(failure).await,
                 }
             }
+
             // Cleanup raises the low bound before it deletes, so pages that pass this check are whole.
             if self.follow_catalog().await? {
                 return Ok(false);
             }
+
             while let Some(event) = merge.next().map_err(|(at, key)| unpaired(&tables[at], key))? {
                 transaction.take_if(|open: &mut Transaction| open.lsn != event.key.lsn);
                 let open =
@@ -169,6 +175,7 @@ impl SqlServer {
                 }
                 self.flush_if_full().await?;
             }
+
             if merge.starved().is_none() {
                 return Ok(true);
             }
@@ -293,11 +300,13 @@ impl SqlServer {
             }
             return Ok(());
         }
+
         if table.is_signal_table || table.layout.key.is_empty() {
             self.observe_change(table, event, open.local_time);
             (next.state, next.is_first) = (self.context.offset.state, self.context.offset.is_first);
             next.reading.clone_from(&self.context.offset.reading);
         }
+
         let op = match (before, after) {
             (Some(old), Some(new)) => Op::Update {
                 before: Some(table.change_image(old, after)),

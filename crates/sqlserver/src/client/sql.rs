@@ -364,6 +364,7 @@ pub(crate) fn chunk(
         equal += &format!("{} = {value} AND ", quoted(column));
         parameters.push(parameter);
     }
+
     let later = Some(later.join(" OR ")).filter(|condition| !condition.is_empty());
     let conditions: Vec<_> =
         [seek.as_deref(), later.as_deref(), condition].into_iter().flatten().collect();
@@ -420,6 +421,7 @@ fn key_value(sql_type: &SqlType, number: usize, text: &str) -> (String, ColumnDa
     if let Some(parameter) = typed {
         return (format!("@P{number}"), parameter);
     }
+
     let suffix = match (sql_type.name.as_str(), &sql_type.collation) {
         // The style makes the text independent of the login's language.
         ("datetime" | "smalldatetime", _) => ", 121".to_owned(),

@@ -92,10 +92,12 @@ impl StoredOffset for Offset {
         if stored.0.is_empty() || is_in_snapshot && flag("snapshot_completed") != Some(true) {
             return Ok(None);
         }
+
         let is_own = stored.0.contains_key("version");
         if is_own && stored.number("version") != Some(VERSION) {
             return Err(format!("its version is not {VERSION}"));
         }
+
         let text = |key: &str| stored.text(key).filter(|text| *text != "NULL");
         let small = |key: &str| i32::try_from(stored.number(key)?).ok();
         let count = |key: &str| u64::try_from(stored.number(key)?).ok();
@@ -246,6 +248,7 @@ impl Position for Offset {
             Some(Partial::Debezium) => stored.set("takeover", true),
             None => {}
         }
+
         if let Some(Anchor { lsn, time }) = self.anchor {
             stored.set("anchor", format!("{lsn}@{time}"));
         }

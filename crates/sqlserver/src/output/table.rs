@@ -104,6 +104,7 @@ impl Table {
         for (schema, column) in columns.iter_mut().zip(&layout.columns) {
             schema.is_excluded |= !is_present(column);
         }
+
         let is_listed = |index: usize| !columns[index].is_excluded || key.contains(&index);
         let listed = layout.columns.iter().enumerate().filter(|(index, _)| is_listed(*index));
         let listed = listed.map(|(index, column)| highwater_connector::Column {

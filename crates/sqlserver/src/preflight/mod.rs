@@ -78,15 +78,18 @@ pub(crate) async fn examine(
         Some(offset) if resumes => errors.extend(session.check(offset).await.err()),
         _ => {}
     }
+
     let Session { connection, database, clock, catalog } = &mut session;
     let all = user_tables(connection).await?;
     if offset.is_none() {
         errors.extend(tables::missing(settings, database, &all));
     }
+
     errors.extend(tables::unreadable(settings, database, catalog, connection).await?);
     if let Some(error) = errors.iter().find(|error| error.retry == Retry::Backoff) {
         return Err(error.clone());
     }
+
     let mut findings: Vec<_> = errors.iter().map(Finding::from_error).collect();
     findings.extend(connection.is_downgraded.then(|| {
         let remedy = "enable TLS on the server; or, to accept this, set driver.encrypt=disable";
@@ -102,6 +105,7 @@ pub(crate) async fn examine(
     if settings.source.snapshot.reads_data() {
         findings.extend(row_security::warning(settings, database, connection).await?);
     }
+
     let mut note = |what: &str, reason, sql| {
         let finding = advice(what.to_owned(), reason, database, sql);
         findings.push(Finding { severity: Severity::Note, ..finding });
@@ -113,6 +117,7 @@ pub(crate) async fn examine(
             vec![remedy::grant("VIEW DATABASE STATE", &database.user)],
         );
     }
+
     if !database.allows_snapshots && settings.source.snapshot.reads_data() {
         note(
             "the database does not allow snapshot isolation",
@@ -120,6 +125,7 @@ pub(crate) async fn examine(
             vec![remedy::allow_snapshots(&database.name)],
         );
     }
+
     let limit = connection.if_allowed(sql::TEXT_LIMIT).await?.and_then(|row| row.number(0));
     let limit = limit.filter(|bytes| (0..i64::from(i32::MAX)).contains(bytes));
     if let Some((limit, table)) = limit.zip(tables::with_large_columns(catalog, database)) {

@@ -60,6 +60,7 @@ async fn checked(
     if let Some(stray) = given.stray_field(&FIELDS, current).filter(|_| is_own) {
         return Err(MoveTarget::refused(stray, HOW));
     }
+
     let wanted = Offset::parse(given)
         .map_err(|why| MoveTarget::refused(format!("the offset cannot be used: {why}"), HOW))?;
     let Some(mut offset) = wanted else { return Ok(None) };
@@ -68,6 +69,7 @@ async fn checked(
         // Only commit_lsn was edited, so the other fields describe another transaction.
         offset = Offset { lsn: offset.lsn, ..Offset::default() };
     }
+
     (offset.state, offset.is_first, offset.reading) =
         (current.state, current.is_first, current.reading);
     // The change starts a new generation, which delivers an open transaction whole (rule P4).
@@ -104,6 +106,7 @@ pub(crate) async fn plan(
     if matches!(target, MoveTarget::Delete | MoveTarget::Snapshot) {
         return Ok(starting_over);
     }
+
     let mut session = Session::open(settings).await?;
     let mut base = current;
     let at = |lsn| Offset { lsn, ..Offset::default() }.offset();
@@ -129,10 +132,12 @@ pub(crate) async fn plan(
     let Some(to) = checked(settings, &mut session, base, &wanted).await? else {
         return Ok(starting_over);
     };
+
     let mut plan = MovePlan::new(Some(to.offset()));
     if let Some(from) = read(current) {
         plan.skipped = skipped(&mut session, &from, to.lsn).await?;
     }
+
     for (table, instances) in session.catalog.tables() {
         let start = instances
             .iter()
@@ -142,6 +147,7 @@ pub(crate) async fn plan(
         plan.effects
             .extend(start.map(|lsn| format!("{table} has changes only from LSN {lsn} on.")));
     }
+
     let first = to.lsn.next().sortable();
     plan.again = RedeliveryCount::InLog(Box::new(move |record| match record.hw.lane {
         None => Redelivery::Unrelated,
@@ -161,6 +167,7 @@ async fn skipped(session: &mut Session, from: &Offset, to: Lsn) -> Result<Record
     if to < from.first_unread() {
         return Ok(RecordCount::Exact(0));
     }
+
     for (_, instances) in session.catalog.tables() {
         let Some((instance, _)) = choose(&instances, Known::Never, from.first_unread()) else {
             continue;
@@ -169,6 +176,7 @@ async fn skipped(session: &mut Session, from: &Offset, to: Lsn) -> Result<Record
         let row = session.connection.one(sql::count_changes(&instance.name, from.lsn, to)).await?;
         count += row.number(0).unwrap_or(0).unsigned_abs();
     }
+
     let why =
         "Changes that cleanup has removed, and the rest of an open transaction, are not counted.";
     Ok(if is_exact {

@@ -27,6 +27,7 @@ pub(crate) async fn filtered(
     if settings.is_policy_exempt || settings.is_signal_table(name) {
         return Ok(None);
     }
+
     let policy = connection.one(sql::filter_policy(instance.source.id)).await?.text(0);
     Ok(policy.map(|policy| {
         let user = &settings.login.user;
@@ -90,6 +91,7 @@ pub(crate) async fn incomplete(
     if settings.is_policy_exempt {
         return Ok(None);
     }
+
     let mut count = async |query| -> Result<u64> {
         let number = connection.one(query).await?.number(0);
         Ok(number.and_then(|count| count.try_into().ok()).unwrap_or(0))
@@ -98,12 +100,14 @@ pub(crate) async fn incomplete(
     if !lacks_rows(rows, before) {
         return Ok(None);
     }
+
     // The table may have grown during the snapshot.
     let visible = count(sql::visible_rows(name)).await?;
     let stored = count(sql::stored_rows(instance.source.id)).await?.min(before);
     if !lacks_rows(visible, stored) {
         return Ok(None);
     }
+
     let what = format!(
         "can read only {visible} of about {stored} rows of {name}, and cannot see whether a \
          row-level security policy hides the others"

@@ -32,6 +32,7 @@ impl Session {
             let what = format!("change data capture is not enabled in database {}", database.name);
             return Err(unprepared(code::CDC_DISABLED, what, database.script(sql)));
         }
+
         let clock = Clock::read(&mut connection, settings).await?;
         let mut catalog = Catalog::default();
         catalog

@@ -51,6 +51,7 @@ pub(crate) fn missing(
     if !tracked.is_empty() && unmatched(&tracked).is_empty() {
         return None;
     }
+
     let unknown = unmatched(&names(false));
     let untracked = untracked(settings, all);
     if unknown.is_empty() && !untracked.is_empty() {
@@ -58,6 +59,7 @@ pub(crate) fn missing(
         let sql = database.script(untracked.into_iter().map(remedy::enable_table));
         return Some(unprepared(code::CDC_DISABLED, what, sql));
     }
+
     let named: Option<Vec<_>> = unknown.iter().map(|pattern| literal_name(pattern)).collect();
     let (subject, objects) = match named {
         Some(named) if !named.is_empty() => {
@@ -109,6 +111,7 @@ pub(super) async fn unreadable(
                 Ok(_) => {}
             }
         }
+
         let rules = &settings.source.options.columns;
         match layout
             .and_then(|layout| delivered_columns(settings, rules, name, layout).map(|_| layout))
@@ -228,6 +231,7 @@ pub(crate) fn warnings(
             Finding { severity: Severity::Note, ..finding }
         });
     }
+
     findings.extend(work_tables(catalog));
     findings.extend(computed_columns(settings, catalog));
     let hidden = catalog.instances.iter().filter(|instance| instance.table.is_none());
@@ -248,11 +252,13 @@ pub(crate) fn warnings(
         let (Some(name), Ok(layout)) = (&newest.table, catalog.layout(newest, database)) else {
             continue;
         };
+
         let plain = [name.plain(), settings.full_name(&name.plain())];
         let uncaptured = || layout.missing.iter().map(|column| &column.name);
         for column in layout.columns.iter().map(|column| &column.name).chain(uncaptured()) {
             columns.extend(plain.iter().map(|table| format!("{table}.{column}")));
         }
+
         let old = instances.iter().find(|instance| instance.id != newest.id);
         let is_switched = choose(&instances, Known::Never, first)
             .is_some_and(|(chosen, _)| chosen.id == newest.id);
@@ -279,6 +285,7 @@ pub(crate) fn warnings(
                 ..advice(what, reason, database, vec![sql])
             });
         }
+
         findings.extend(foreign_collations(settings, database, name, layout));
         if layout.key.is_empty() {
             findings.push(warning(
@@ -288,9 +295,11 @@ pub(crate) fn warnings(
             ));
         }
     }
+
     for (table, computed) in &catalog.computed {
         columns.extend(computed.iter().map(|column| format!("{}.{column}", table.plain())));
     }
+
     let unmatched = settings.source.options.columns.unmatched(&columns);
     findings.extend(unmatched.into_iter().filter(|_| settings.version_base == 0).map(|pattern| {
         let what = format!("the column pattern {pattern} matches no captured column");

@@ -79,6 +79,7 @@ impl<'a> Image<'a> {
         if let Some(value) = present(self.values) {
             return Ok(value);
         }
+
         let column = self.layout.columns.get(index).ok_or(Cell::Absent)?;
         let is_dropped = column.source.is_none();
         let Some(row) = self.row else {
@@ -87,6 +88,7 @@ impl<'a> Image<'a> {
         if is_dropped && self.layout.last_ddl.is_none_or(|ddl| row.key.lsn >= ddl) {
             return Err(Cell::Absent);
         }
+
         let is_kept = column.sql_type.is_large() && !is_changed(&row.mask, column);
         match row.key.operation {
             BEFORE | AFTER if is_kept => {

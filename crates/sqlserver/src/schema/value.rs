@@ -75,17 +75,20 @@ fn temporal(value: &ColumnData<'_>, style: Style, out: &mut String) -> Option<()
         push("-", at.month().into(), 2);
         push("-", at.day().into(), 2);
     }
+
     if has_time {
         let separator = if style == Style::Iso { "T" } else { " " };
         push(if has_date { separator } else { "" }, at.hour().into(), 2);
         push(":", at.minute().into(), 2);
         push(":", at.second().into(), 2);
     }
+
     let mut digits = u32::from(digits);
     let mut fraction = i64::from(at.subsec_nanosecond()) / 10_i64.pow(9 - digits);
     while style == Style::Iso && digits > 0 && fraction % 10 == 0 {
         (fraction, digits) = (fraction / 10, digits - 1);
     }
+
     push(if digits > 0 { "." } else { "" }, fraction, digits);
     match (offset, style) {
         (None | Some(0), Style::Iso) => push("Z", 0, 0),
@@ -235,6 +238,7 @@ mod tests {
         ] {
             assert_eq!(shown(value, Style::Sql).as_deref(), Some(expected));
         }
+
         assert_eq!(shown(&zoned, Style::Iso).unwrap(), "0001-01-01T18:30:00.12-05:30");
         assert_eq!(shown(&V::DateTime2(Some(at(0xff_ffff, u64::MAX))), Style::Sql), None);
         assert_eq!(clock_text(1_500_000), "1970-01-01 00:00:01.500");

@@ -258,12 +258,14 @@ fn check_databases(config: &Config) -> Result<(), String> {
     if names.is_empty() {
         return Err("must name a database".to_owned());
     }
+
     if names.len() > 1 && !shared::is_per_table(config) {
         return Err("lists several databases, but a trail holds one; create a connector for each \
                     database, or set topic.routing=table for per-table topics with at-least-once \
                     delivery"
             .to_owned());
     }
+
     for (at, name) in names.iter().enumerate() {
         let clashes = |other: &&&str| {
             scope(config, other).eq_ignore_ascii_case(&scope(config, name))
@@ -352,6 +354,7 @@ fn login(config: &Config) -> Login {
     } else if let Some(path) = store {
         driver.trust_cert_ca(path);
     }
+
     let timeout =
         Some(config.millis("database.query.timeout.ms")).filter(|timeout| !timeout.is_zero());
     Login {

@@ -159,6 +159,7 @@ fn connection(
     if url.host.contains('\\') {
         return Err("it names an instance; give the instance's port instead".to_owned());
     }
+
     let port = if url.port.is_empty() { "1433" } else { &url.port };
     let mut keys = BTreeMap::new();
     let mut set = |key: &str, value: &str| {
@@ -182,6 +183,7 @@ fn connection(
             _ => return Err(format!("it has {}; use {}", url.unknown(name), DRIVER.join(", "))),
         }
     }
+
     let required =
         [("database.hostname", "host"), ("database.user", "user"), (DATABASES, "database")];
     match required.iter().find(|(key, _)| !keys.contains_key(*key)) {

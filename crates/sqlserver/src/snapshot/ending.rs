@@ -29,6 +29,7 @@ impl SqlServer {
         if chunk.job.condition.is_none() && self.refuse_incomplete(chunk, reading.rows).await? {
             return Ok(());
         }
+
         let read = self.table_read(&table, &chunk.job);
         let cleanup = after_last_row(&self.settings.source, read);
         if cleanup == Cleanup::Tombstones {
@@ -41,6 +42,7 @@ impl SqlServer {
             let source = SourceBlock::at(self.context.offset.lsn);
             self.context.write_tombstones(&table.schema, began, &mut chunk.stamp, source).await?;
         }
+
         if read.repeats_rows(&self.settings.source) {
             self.context.warnings.raise_repeated_rows(&table.name);
         }
@@ -111,6 +113,7 @@ impl SqlServer {
             let spent = (now_us() - chunk.stamp.time_us).try_into().unwrap_or(0);
             self.back_off(name, Duration::from_micros(spent));
         }
+
         if failure.is_blocked() || self.follow_catalog().await? {
             tracing::warn!("a chunk of {name} is read again: {}", failure.message);
         } else if chunk.job.is_optional() {
@@ -179,6 +182,7 @@ impl SqlServer {
         let Some(read) = read.filter(|read| commit_time <= read.until + TIME_ROUNDING) else {
             return;
         };
+
         let settings = &self.settings.source;
         let earlier = &read.job.cursor;
         let cursor = Cursor {

@@ -122,12 +122,14 @@ impl SqlServer {
         let Some(table) = self.tables.get(name).cloned() else {
             return self.empty_departed(name, &job).map(|()| true);
         };
+
         let job = with_configured_condition(&self.settings, name, job);
         let stamp = self.stamp(&job, &table.order_text());
         let mut chunk = Chunk { table, repair: Repair::of_job(&job), job, stamp };
         if let Some(read) = self.take_unconfirmed(name) {
             return self.confirm(read, &mut chunk).await;
         }
+
         let mut reader = match self.snapshots.reader.take() {
             Some(reader) => reader,
             None => self.open_reader().await?,
@@ -140,6 +142,7 @@ impl SqlServer {
                 return Ok(false);
             }
         }
+
         let end = if chunk.table.layout.order().is_empty() {
             self.read_whole(&mut reader, &mut chunk).await?
         } else {
@@ -155,6 +158,7 @@ impl SqlServer {
             ChunkEnd::Last => self.finish(&mut chunk).await?,
             ChunkEnd::Failed(failure) => return self.fail(&chunk, failure).await.map(|()| false),
         }
+
         self.snapshots.blocked.remove(name);
         self.context.save_state();
         Ok(true)
@@ -218,12 +222,14 @@ impl SqlServer {
         if self.follow_catalog().await? || self.refuse_filtered(chunk).await? {
             return Ok(ChunkEnd::More);
         }
+
         let has_last_row = page.is_last && !page.rows.is_empty();
         let last_mark =
             if has_last_row { Some(self.last_mark(reader, chunk).await?) } else { None };
         if begun.is_none() {
             self.begin_table(chunk, order)?;
         }
+
         let before_chunk = Arc::new(self.context.offset.clone());
         let mut buffer = String::new();
         let first = begun.map_or(0, |reading| reading.rows) + 1;
@@ -252,6 +258,7 @@ impl SqlServer {
         if self.follow_catalog().await? || self.refuse_filtered(chunk).await? {
             return Ok(ChunkEnd::More);
         }
+
         let table = Arc::clone(&chunk.table);
         let condition = chunk.job.condition.as_deref();
         let query = sql::chunk(&table.name, &table.source_list, &[], &[], condition, None);
@@ -268,6 +275,7 @@ impl SqlServer {
                 .await
                 .map_err(too_slow)??;
         }
+
         // Each row is held until the next one shows that it is not the last.
         let position = self.context.position();
         let mut count = 0;
@@ -288,6 +296,7 @@ impl SqlServer {
             count += 1;
             self.row(chunk, &values, count, Some(last), position)?;
         }
+
         self.context.offset.reading.iter_mut().for_each(|read| Arc::make_mut(read).rows = count);
         Ok(match end {
             Err(failure) => ChunkEnd::Failed(failure),
@@ -313,6 +322,7 @@ impl SqlServer {
             if !chunk.job.is_first || self.snapshots.blocked.contains_key(&name) {
                 return Ok(SnapshotMark::LastOfTable);
             }
+
             let query = sql::any_row(&name, self.settings.snapshot_condition(&name).as_deref());
             match reader.all(query).await {
                 Ok(rows) if rows.is_empty() => after = Some(name),

@@ -25,6 +25,7 @@ pub(crate) async fn resolve(settings: &Settings, arguments: &Arguments) -> Resul
         {
             return Err(invalid(error.what, error.remedy));
         }
+
         let trial = sql::chunk(name, "NULL", &[], &[], arguments.condition.as_deref(), Some(0));
         match connection.all(trial).await {
             Err(failure) if failure.number.is_some() && !failure.is_blocked() => {

@@ -60,9 +60,11 @@ impl SqlServer {
             }
             Err(error) => return Err(error),
         }
+
         if source.session.connection.is_downgraded {
             source.context.warnings.raise("encryption", "", NO_TLS.to_owned());
         }
+
         // Release 0.2.0 stored only in the offset that a job has begun, and a repair depends on that.
         source.copy_progress_to_job();
         source.recover_notices();

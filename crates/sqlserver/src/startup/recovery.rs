@@ -26,6 +26,7 @@ impl SqlServer {
         if waiting.is_empty() || !is_readable {
             return Ok(());
         }
+
         let generation = self.context.output.generation();
         let stored = self.context.offset.lsn.sortable();
         let begun = self.context.offset.reading.as_ref().map(|reading| reading.table.clone());
@@ -44,6 +45,7 @@ impl SqlServer {
             else {
                 return ControlFlow::Break(());
             };
+
             let is_stored = slot.as_ref().is_some_and(|table| Some(&table.name) == begun.as_ref());
             newest.extend(slot.take().map(|table| (table, record)));
             if is_stored { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

@@ -45,6 +45,7 @@ impl SqlServer {
             context.warnings.clear_subject(&old);
             moves.push((new, state, context.jobs.remove(&old)));
         }
+
         for (new, state, jobs) in moves {
             context.state.set_table(&new, Some(state));
             context.jobs.set(&new, jobs);
@@ -76,6 +77,7 @@ impl SqlServer {
             let error = ConnectorError::again(code::PERMISSION, ErrorKind::Source, what);
             return Err(ConnectorError { remedy, ..error });
         }
+
         self.tables.remove(name);
         let context = &mut self.context;
         context.output.topics.release(&name.to_string());
@@ -137,11 +139,13 @@ impl SqlServer {
                 forgotten.push((name, description.identity.id.clone()));
             }
         }
+
         if forgotten.is_empty()
             || !self.session.connection.one(sql::SEES_DEFINITIONS).await?.flag(0)
         {
             return Ok(());
         }
+
         let all = user_tables(&mut self.session.connection).await?;
         for (name, id) in forgotten {
             let has_name_or_id = |table: &UserTable| {
@@ -163,6 +167,7 @@ impl SqlServer {
         if !self.streams() && self.context.offset.state.is_some() {
             return Ok(());
         }
+
         let described = self.context.output.history.newest(&name.to_string());
         let id = described.and_then(|description| description.identity.id.clone());
         let is_renamed = all.iter().any(|table| Some(self.settings.table_id(table.object)) == id);
@@ -174,6 +179,7 @@ impl SqlServer {
             let dropped = history.drop_table(&name.to_string(), id.as_deref(), (&position, 0));
             self.notices.waiting.extend(dropped.map(|drop| Notice::new(name, position, drop)));
         }
+
         // A topic outlives its table, and with deletes skipped consumers keep rows on purpose.
         let settings = &self.settings.source;
         let is_emptied = (is_renamed || is_dropped)

@@ -65,6 +65,7 @@ pub(super) fn drift(
             _ => {}
         }
     }
+
     if !revealed.is_empty() {
         drift.reason = Some(format!("its columns {} are no longer hidden", revealed.join(", ")));
     }

@@ -57,6 +57,7 @@ impl SqlServer {
         else {
             return Ok(());
         };
+
         let subject = format!("database {}", database.name);
         let known: Vec<_> =
             self.context.state.tables().values().map(|table| table.capture).collect();
@@ -171,6 +172,7 @@ impl SqlServer {
                 due.push(Choice { name, instance, continuity, former_name });
             }
         }
+
         // The positions of their `ddl` records must ascend.
         due.sort_by_key(|choice| choice.instance.id.cast_unsigned());
         Ok(due)
@@ -182,28 +184,34 @@ impl SqlServer {
         if is_changed && self.settings.source.follows_ids {
             self.follow_renames();
         }
+
         let due = self.due_tables(is_changed)?;
         if due.is_empty() && !is_changed {
             return Ok(false);
         }
+
         let all = user_tables(&mut self.session.connection).await?;
         let mut departed = self.forget_untracked(&all);
         for (name, capture) in self.vanished() {
             departed.extend(self.forget(&name, capture, &all)?.then_some(name));
         }
+
         if self.context.offset.is_first {
             departed.extend(self.departed_before_start(&all));
         }
+
         // A table that was read before keeps its topic, so that a collision is blamed on the new one.
         for choice in &due {
             if self.context.state.tables().contains_key(&choice.name) {
                 self.context.output.topic(&choice.name)?;
             }
         }
+
         due.iter().try_for_each(|choice| self.adopt(choice))?;
         for name in &departed {
             self.depart(name, &all).await?;
         }
+
         let Session { database, catalog, .. } = &self.session;
         let first = self.context.offset.first_unread();
         let findings = tables::warnings(&self.settings, database, catalog, &all, first);
@@ -266,9 +274,11 @@ impl SqlServer {
             // The columns are queried after the count, so they may show a change that it lacks.
             capture.type_changes = capture.type_changes.max(counted.map(|old| old + drift.retyped));
         }
+
         if same.is_none() && *continuity != Continuity::New {
             tracing::info!("{name} is now read from capture instance {}", instance.name);
         }
+
         let mut state = match stored {
             Some(stored) => TableState { capture, unwritten_gap, ..stored },
             None => TableState::new(capture, unwritten_gap),
@@ -280,6 +290,7 @@ impl SqlServer {
         } else {
             self.context.warnings.raise(HIDDEN_COLUMNS, name, warnings.join("\n"));
         }
+
         // A gap needs a description, which a new trail has only after the first notice.
         let first_gap = first_gap.map(|what| notice.followed_by_gap(what));
         self.notices.waiting.push(notice);

@@ -129,6 +129,7 @@ impl SqlServer {
                 self.respond_to_drift(&notice.name, reason);
             }
         }
+
         let is_delayed = self.context.offset.is_inside_transaction();
         if is_delayed && !self.settings.source.is_per_table {
             notices.iter().for_each(|notice| self.set_unwritten(notice, true));
@@ -136,6 +137,7 @@ impl SqlServer {
         if !notices.is_empty() && self.context.has_changes() {
             self.context.checkpoint().await?;
         }
+
         for mut notice in notices {
             if is_delayed {
                 notice.position = None;
@@ -148,6 +150,7 @@ impl SqlServer {
             if !is_delayed && notice.gap.is_some() {
                 self.context.state.change_table(&notice.name, |table| table.unwritten_gap = None);
             }
+
             // No row needs the description of a drop, and a start takes it as proof of the record.
             let is_due = |description: &mut Arc<TableDescription>| {
                 !(is_delayed && description.identity.is_dropped)

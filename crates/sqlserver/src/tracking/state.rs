@@ -196,6 +196,7 @@ impl StateEntry<SqlServer> for Entry {
         let (EntryId::Table(name) | EntryId::Snapshots(name)) = id else {
             return Self::Header(state.header().clone());
         };
+
         let table = state.tables().get(&name);
         let snapshots = jobs.tables().get(&name);
         let TableJobs { jobs, last, baseline } = snapshots.cloned().unwrap_or_default();
@@ -256,6 +257,7 @@ mod tests {
             let [key, value] = [0, 1].map(|at| Some(record[at].to_string().into()));
             records.add(&OwnRecord { offset: 0, key, value });
         }
+
         let keys = ["database.hostname", "database.user", "database.names", "topic.prefix"];
         let values = keys.map(|key| (key.to_owned(), "shop".to_owned())).into();
         let config = SqlServer::definition().parse(&values, &[]).unwrap();

@@ -93,10 +93,12 @@ async fn answer(
             remedy: Some(remedy)
         })));
     }
+
     // The checker remembers the source's answer, so that typing cannot load its database.
     if turn.topic != source.topic {
         (turn.topic, turn.checker) = (source.topic, Checker::default());
     }
+
     let warnings = turn.checker.warnings(resource, None, &service.schemas, &service.config).await;
     let warnings = warnings
         .into_iter()

@@ -136,10 +136,12 @@ async fn create(
             "use 1 to 32 letters, digits, dashes, underscores and dots, starting with a letter",
         ));
     }
+
     let resource = checked(&json_body(&headers, &body, &[JSON])?)?;
     if is_strict(&uri) {
         reject_mistakes(&service, &resource, &Rules::default()).await?;
     }
+
     let _one_at_a_time = service.turn().await.map_err(not_stored)?;
     if service.registry.known(&name).is_ok() {
         return Err(ApiError::conflict(
@@ -148,6 +150,7 @@ async fn create(
             "update the stream with PATCH, DELETE it first, or choose another name",
         ));
     }
+
     if service.registry.is_full() {
         return Err(ApiError::conflict(
             "too_many_streams",
@@ -155,6 +158,7 @@ async fn create(
             "delete an unused stream",
         ));
     }
+
     validate_topic::check(service.log.as_ref(), &resource).await?;
     let stream = put(&service, &name, resource).await?;
     let mut response = stored(&service, &headers, StatusCode::CREATED, &stream).await;
@@ -260,6 +264,7 @@ async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<St
         let late = late_columns(service, &resource).await;
         creation.late_columns = late.map(|late| late.ids(&resource.rules));
     }
+
     let stream = Stream::new(name, resource, creation);
     let topic = &service.config.state_topic;
     store::store(service.log.as_ref(), topic, &stream).await.map_err(not_stored)?;

@@ -89,6 +89,7 @@ impl ReadState {
             if last.is_some() && (record.offset >= end || batch.bytes() >= LONGEST) {
                 break;
             }
+
             match self.processor.take(record, batch)? {
                 Outcome::NeedsTable(needed) => self.describe(&needed, batch).await?,
                 Outcome::NeedsAliases(missing) => {
@@ -109,6 +110,7 @@ impl ReadState {
                 }
             }
         }
+
         let Some(last) = last else { return Ok(()) };
         self.pos = self.processor.pos_behind(last);
         if let Some(next) = rest.first() {

@@ -113,6 +113,7 @@ impl DataRecord<'_> {
         } else {
             record.encoded(member(Meta::OpType), label, write_text);
         }
+
         let time = change.commit_time_us().and_then(time::Iso::new);
         record.encoded(member(Meta::QualifiedTable), change.qualified_table(), write_text);
         record.encoded(member(Meta::OpTs), time, |out, time| time.write_quoted(out));
@@ -133,11 +134,13 @@ impl DataRecord<'_> {
             let keys = table.columns.iter().filter(|column| column.key).map(|column| &column.name);
             record.value(name, &keys.collect::<Vec<_>>());
         }
+
         for (meta, part) in
             [Meta::Catalog, Meta::Schema, Meta::Table].into_iter().zip(self.change.name_parts())
         {
             record.optional(self.name(meta), part);
         }
+
         if let Some(name) = self.name(Meta::CurrentTs) {
             record.value(name, &time::now());
         }
@@ -184,6 +187,7 @@ impl DataRecord<'_> {
                 None => record.value(name, &String::from_utf8_lossy(key)),
             };
         }
+
         let mut object = ObjectWriter::begin(record.name(name));
         let columns = columns.and_then(Image::parse).into_iter().flat_map(|image| image.0);
         for (column, value) in
@@ -204,6 +208,7 @@ impl DataRecord<'_> {
             }
             None => record.raw("ddl", ddl),
         }
+
         record.optional(Some("ddl_inferred"), envelope.ddl_inferred.then_some(&true));
         // A stream from release 0.2.0 may have a static field of this name.
         let is_taken = self.encoding.static_fields.iter().any(|(name, _)| name == SCHEMA_CHANGE);
@@ -211,6 +216,7 @@ impl DataRecord<'_> {
         else {
             return;
         };
+
         if self.longest.is_some_and(|longest| json.len() as u64 > longest) {
             omissions
                 .get_or_insert_default()
@@ -275,6 +281,7 @@ impl DataRecord<'_> {
                 omissions.get_or_insert_default().withheld.insert(column.to_string());
                 continue;
             }
+
             // The after image contains a placeholder for a missing value. A real value in the
             // before image is kept.
             let is_placeholder = change.lacks(column)
@@ -285,6 +292,7 @@ impl DataRecord<'_> {
             if is_placeholder || (encoding.omit_null_column_values && *value == "null") {
                 continue;
             }
+
             let member = (!encoding.has_images()).then(|| encoding.member(image, column));
             let name = member.as_deref().unwrap_or(column);
             if let Some(size) = self.write_value(out, name, (column, value), omissions) {

@@ -28,6 +28,7 @@ pub(crate) fn add(
             .for_each(|chunk| out.add(&chunk));
         return Ok(());
     }
+
     while text.len() > most {
         record.longest = match record.longest {
             Some(0) => return Err(CloseReason::too_large(sent.offset, most)),

@@ -68,6 +68,7 @@ impl Redaction {
                 json_type.clone_into(&mut Arc::make_mut(&mut shown).columns[at].json_type);
             }
         }
+
         let is_removed =
             |column: &Column| self.masks.removes(Some(&table.table), aliases, &column.name);
         if table.columns.iter().any(is_removed) {

@@ -125,6 +125,7 @@ pub(crate) fn table(stream: &str, encoding: &Encoding, table: &TableDescription)
             properties.extend(members);
         }
     }
+
     let id = format!("{stream}/table/{}/{}", table.table, table.version);
     let mut schema = schema(&id, &table.table, properties, json!(required(encoding)));
     schema["definitions"] = json!({

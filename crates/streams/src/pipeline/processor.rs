@@ -234,6 +234,7 @@ impl Processor {
         if let Some(missing) = self.context.missing_aliases(&change) {
             return Ok(Outcome::NeedsAliases(missing));
         }
+
         if self
             .snapshots
             .as_ref()
@@ -241,9 +242,11 @@ impl Processor {
         {
             self.leave_snapshots();
         }
+
         if let Some(from) = change.hw.repeats_from_us.filter(|_| self.qos.suppresses()) {
             return self.show_unordered(record, &change, from, out);
         }
+
         let Some(held) = self.held.take() else { return self.show(record, &change, out) };
         match held.part(&change) {
             Part::Again => {
@@ -321,6 +324,7 @@ impl Processor {
         } else if duplicate && self.qos.suppresses() {
             return Ok(Outcome::Suppressed);
         }
+
         let is_followed = self.reads_ahead() && !duplicate;
         let is_admitted = self.admits(record, change);
         let is_shown = is_admitted && self.context.shows(change);
@@ -333,6 +337,7 @@ impl Processor {
             self.transactions.late_end(&change.hw, is_shown).inspect(|last| self.commit(last, out));
             self.transactions.enter(&change.hw, &self.dedup);
         }
+
         if !self.awaits_create(change) && !is_shown {
             if is_admitted {
                 self.report_reassignment(change, out);
@@ -340,6 +345,7 @@ impl Processor {
             self.dedup.advance(&change.hw);
             return Ok(Outcome::Passed);
         }
+
         if let Some(needed) = self.needed(change) {
             return Ok(Outcome::NeedsTable(needed));
         }
@@ -350,6 +356,7 @@ impl Processor {
         if is_followed {
             return self.show_in_transaction(record, change, out);
         }
+
         // When transactions are tracked, a duplicate is sent outside of any transaction.
         let info = if self.reads_ahead() {
             TransactionInfo::default()
@@ -511,6 +518,7 @@ impl Processor {
             let topic = schema_topic(change.server().unwrap_or(&self.context.source.topic));
             return Err(CloseReason::undescribed(table, version, &topic));
         }
+
         let record =
             DataRecord { encoding, redaction, change, table, aliases, info, longest: None };
         match encoding.max_record_size {

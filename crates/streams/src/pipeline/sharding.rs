@@ -48,6 +48,7 @@ pub(super) fn share(
     if before.is_none() && after.is_none() {
         return Share::Whole;
     }
+
     let key = key(change, before.as_ref(), after.as_ref(), aliases);
     // The shard would reveal a hash of a hidden value.
     let visible = || {
@@ -60,6 +61,7 @@ pub(super) fn share(
     if has_old == has_new {
         return if has_new { Share::Whole } else { Share::Nothing };
     }
+
     let other_key =
         key.iter().map(|column| (&*column.name, if has_new { column.old } else { column.new }));
     Share::Half(Half {

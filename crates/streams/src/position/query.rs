@@ -77,6 +77,7 @@ impl ConnectionRequest {
                 format!("use only {}", KNOWN.join(", ")),
             ));
         }
+
         let quality_of_service = quality_of_service(one(pairs, "qualityOfService")?, default)?;
         Ok(Self {
             begin: begin(one(pairs, "begin")?)?,

@@ -186,6 +186,7 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
     {
         varint(out, number);
     }
+
     if let Some(Shard { index, count }) = place.shard {
         varint(out, index.into());
         varint(out, count.into());
@@ -194,6 +195,7 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
         varint(out, until.offset as u64);
         out.extend(until.mark.into_iter().flat_map(|mark| mark.0));
     }
+
     out.extend_from_slice(&dedup.generation.map_or(0, Generation::bits).to_be_bytes());
     varint(out, dedup.lanes.len() as u64);
     for (lane, mark) in &dedup.lanes {
@@ -202,6 +204,7 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
         varint(out, mark.index);
         varint(out, u64::from(mark.part));
     }
+
     // Tokens of streams without rules omit these counts.
     if dedup.lanes.values().any(|mark| mark.shown > 0) {
         dedup.lanes.values().for_each(|mark| varint(out, mark.shown));
@@ -243,6 +246,7 @@ pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
         let part = u32::try_from(body.varint()?).ok()?;
         dedup.lanes.insert(lane, LaneMark { position, index, part, shown: 0 });
     }
+
     if !body.0.is_empty() {
         for mark in dedup.lanes.values_mut() {
             mark.shown = body.varint()?;

@@ -277,6 +277,7 @@ impl Registry {
         if *stream.notice.borrow() == Notice::Stopping {
             return Err(stopping());
         }
+
         let admitted = self.open.send_if_modified(|open| {
             let admitted = *open < self.limits.sessions;
             *open += usize::from(admitted);
@@ -285,6 +286,7 @@ impl Registry {
         if !admitted {
             return Err(too_many(&stream.name, &self.limits));
         }
+
         let status = Arc::new(SessionStatus {
             id: self.next_session.fetch_add(1, Ordering::Relaxed),
             since: time::now(),

@@ -152,6 +152,7 @@ async fn read_newest(
             // Compaction has left nothing from here to the end.
             break;
         }
+
         if next_offset <= next {
             return Err(KafkaError::Malformed {
                 what: format!("topic {topic} at offset {next}"),
@@ -160,6 +161,7 @@ async fn read_newest(
                 ),
             });
         }
+
         next = next_offset;
         for record in records {
             let name = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());

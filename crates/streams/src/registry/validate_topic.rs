@@ -20,6 +20,7 @@ pub(crate) async fn check(log: &dyn Log, resource: &Resource) -> Result<(), ApiE
             "specify a topic that a connector writes: its topic.prefix, or the topic of a table",
         ));
     }
+
     let described = log.topic(topic).await?;
     let described = described.ok_or_else(|| {
         refused(
@@ -46,6 +47,7 @@ fn check_partition(resource: &Resource, partitions: i32) -> Result<(), ApiError>
             format!("set source.partition to a value from 0 to {last}"),
         ));
     }
+
     if partitions > 1 && !resource.names_partition() {
         return Err(refused(
             "trail_partitioned",

@@ -85,6 +85,7 @@ impl Checker {
                 found.extend(suspects.iter().filter_map(|it| it.warning(trail.as_deref())));
             }
         }
+
         let warnings = found.iter().map(|warning| warning.what.clone()).collect();
         *self.latest.lock() = LatestCheck { started, warnings };
         found
@@ -113,6 +114,7 @@ impl Checker {
         if masks.is_empty() && rules.is_empty() {
             return Review::default();
         }
+
         let source = resource.source();
         let tables = match schemas.tables_of(&source).await {
             Ok(Some(tables)) => tables,
@@ -146,6 +148,7 @@ impl Checker {
         if resource.reads_trail() {
             review.warnings.extend(masks.generated_keys(&tables));
         }
+
         review.warnings.extend(rules.passing_tables(&tables, &[&source.topic]));
         review.warnings.extend(rules.undecidable(&tables, &partial.unwrap_or_default()));
         review.warnings.extend((!is_answered).then(Warning::unanswered));

@@ -170,6 +170,7 @@ impl Encoding {
         ] {
             *name = fields.text(attribute, 1..=32).unwrap_or_else(|| name.clone());
         }
+
         for (flag, attribute) in [
             (&mut encoding.omit_null_column_values, "omitNullColumnValues"),
             (&mut encoding.treat_all_columns_as_strings, "treatAllColumnsAsStrings"),
@@ -180,9 +181,11 @@ impl Encoding {
         ] {
             *flag = fields.flag(attribute, *flag);
         }
+
         if encoding.typed_values && encoding.treat_all_columns_as_strings {
             fields.wrong("typedValues", "cannot be combined with treatAllColumnsAsStrings");
         }
+
         encoding.parse_layout(fields);
         encoding.parse_limits(fields);
         encoding.parse_parts(fields);
@@ -197,6 +200,7 @@ impl Encoding {
         if self.flatten && self.model == Model::Row {
             fields.wrong("flatten", "requires model op: model row has no before and after images");
         }
+
         self.flatten_delimiter = fields.text("flattenDelimiter", 0..=32);
         let [before, after] =
             [&self.before_image_name, &self.after_image_name].map(|it| self.joined(it, ""));
@@ -317,6 +321,7 @@ impl OperationStrings {
                 *label = fields.text(attribute, 1..=32).unwrap_or_else(|| label.clone());
             }
         }
+
         let labels = parsed.labels();
         if labels.iter().collect::<HashSet<_>>().len() < labels.len() {
             fields.wrong("insert", "and the other labels must all differ");

@@ -121,6 +121,7 @@ impl MetaFields {
                 Some(Err(message)) => fields.wrong(attribute, message),
             }
         }
+
         for attribute in LATER {
             fields.later(
                 attribute,

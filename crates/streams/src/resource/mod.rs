@@ -175,6 +175,7 @@ fn source(fields: &mut Fields<'_>) -> Source {
         fields.wrong("source", example);
         return NOTHING;
     };
+
     fields.object("source", value, |source| {
         let partition = source.optional_integer("partition", 0..=i32::MAX as u64);
         let partition = partition.and_then(|partition| i32::try_from(partition).ok());

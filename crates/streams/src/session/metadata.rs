@@ -38,6 +38,7 @@ pub(crate) fn stream(context: &StreamContext, begin: &Beginning) -> Value {
     if context.partitions > 1 {
         file["partition"] = json!(source.partition);
     }
+
     let mut record = json!({
         encoding.meta_fields.name_or_default(Meta::OpType): "STREAM_METADATA",
         "producer": {"name": "highwater", "version": env!("CARGO_PKG_VERSION")},
@@ -54,6 +55,7 @@ pub(crate) fn stream(context: &StreamContext, begin: &Beginning) -> Value {
     if encoding.omit_null_column_values {
         record["omits_nulls"] = json!(true);
     }
+
     let filters = [
         context.rules.filters_values().then_some("values"),
         context.rules.filters_changes().then_some("changes"),

@@ -116,6 +116,7 @@ impl Session {
         if start.gap.is_some() || !is_whole {
             processor.lose_track(start.transactions.clone());
         }
+
         Ok(Arc::new(ReadState {
             cursor,
             processor,

@@ -46,6 +46,7 @@ fn check(pass: &UserSession, stream: &Stream, had: Option<&Sight>) -> Result<(),
             remedy,
         ));
     }
+
     let has_all = has.as_ref().is_none_or(|has| had.is_some_and(|had| has.includes(had)));
     if !has_all || !pass.allows(Operation::Read, Resource::Stream(name)) {
         let what = format!("{who} has lost a grant that was used to open stream {name}");
@@ -57,6 +58,7 @@ fn check(pass: &UserSession, stream: &Stream, had: Option<&Sight>) -> Result<(),
             remedy,
         ));
     }
+
     if has.as_ref() != had {
         let what = format!("{who} was granted additional access to stream {name}");
         return Err(CloseReason::closed(

@@ -110,6 +110,7 @@ impl<'a> SendLoop<'a> {
         let Some(op_type) = heartbeats.take(edges.last_stable <= reading.cursor.next()) else {
             return Ok(());
         };
+
         // Flush first, so that no record waits for the status query.
         self.flush().await?;
         let Session { group, service, context, .. } = self.session;
@@ -179,12 +180,14 @@ impl<'a> SendLoop<'a> {
         if records == 0 {
             return Ok(());
         }
+
         self.writer.send(parts).await?;
         // Only data counts as a sign of life: network buffers can absorb heartbeats for hours
         // without a reader.
         if last.is_some() {
             self.writer.lives();
         }
+
         self.records.increment(records);
         self.bytes.increment(bytes);
         let mut progress = self.session.admission.status.progress.lock();

@@ -100,6 +100,7 @@ impl Snapshots<'_> {
         if rules.is_empty() {
             return Ok(excluded);
         }
+
         let mut tables = self.service.schemas.tables_of(source).await?.unwrap_or_default();
         tables.retain(|table| !table.description.identity.is_displaced);
         tables.sort_by_key(|table| table.description.version);

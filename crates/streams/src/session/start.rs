@@ -156,6 +156,7 @@ impl<'a> StartResolver<'a> {
                 start => start,
             };
         }
+
         let mut start = Start::new("earliest", edges.log_start);
         if let Some(snapshots) = self.snapshots {
             start.begin.has_hidden_values = snapshots.has_hidden_values(start.begin.offset).await;
@@ -175,6 +176,7 @@ impl<'a> StartResolver<'a> {
                 .behind("snapshot", Watermarks { last_stable: found.offset, ..edges })
                 .await;
         }
+
         self.end = self.end.max(until);
         let until =
             self.snapshots_end(until).await?.unwrap_or(SnapshotsEnd { offset: until, mark: None });
@@ -242,10 +244,12 @@ impl<'a> StartResolver<'a> {
         if place.shard != self.context.shard {
             return Err(wrong_shard(place.shard));
         }
+
         let lacks_grant = !self.context.has_grants_of(&place);
         if lacks_grant && on_gone == OnGone::Fail {
             return Err(grant_withdrawn(stream));
         }
+
         let decision = self.decide(&place).await?;
         let last = Some(LastRead { offset: place.offset, leader_epoch: place.leader_epoch });
         let mut start = match (decision, on_gone) {
@@ -346,6 +350,7 @@ impl<'a> StartResolver<'a> {
                 decision => return Ok(decision),
             }
         }
+
         Err(self.unavailable(KafkaError::Malformed {
             what: format!("the start and end offsets of {}", self.context.source),
             detail: "the offsets are inconsistent with the records that can be fetched".to_owned(),

@@ -182,6 +182,7 @@ impl Cursor {
         if after_outage {
             self.verify().await?;
         }
+
         let fetched = match self.log.polled(&self.source, self.next).filter(|_| !after_outage) {
             Some(polled) => Ok(polled),
             None => self.log.fetch(&self.source, self.next, self.limits.fetch_bytes).await,

@@ -35,6 +35,7 @@ impl LookBackCache {
         if let Some((_, state)) = latest.as_ref().filter(|(scanned, _)| *scanned == point) {
             return Ok(state.clone());
         }
+
         let mut scan =
             Scan::retained(log, source, offset.saturating_sub_unsigned(length).max(0)..offset);
         let mut state = DedupState::default();

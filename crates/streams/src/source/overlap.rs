@@ -42,6 +42,7 @@ pub(crate) async fn read_back(
         while let Some(record) = scan.next().await? {
             headers.extend(hw_header(&record.headers));
         }
+
         for hw in headers.iter().rev() {
             if hw.commit_time_us >= Some(from) {
                 overlap.insert(hw, from);

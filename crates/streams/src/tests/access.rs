@@ -102,6 +102,7 @@ async fn concurrent_readers_each_get_only_their_granted_data() {
         let door = server.entered_with(Ann::new(&[grant]).by_token()).await;
         clients.push(door.connect("orders?heartbeat=1").await);
     }
+
     write(&log);
     for (mut client, (grant, expected)) in clients.into_iter().zip(cases) {
         let mut seen = Vec::new();

@@ -131,6 +131,7 @@ impl Server {
         while answer.len() < head.len() + 4 + length {
             assert!(socket.read_buf(&mut answer).await.unwrap() > 0, "cut off");
         }
+
         let status = head.split(' ').nth(1).unwrap().parse().unwrap();
         let body = &answer[head.len() + 4..];
         (

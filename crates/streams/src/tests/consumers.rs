@@ -21,11 +21,13 @@ async fn newest_connection_fences_older_ones_across_servers() {
     for server in [&other, &one, &one] {
         older.push(server.connect("orders?consumer=ledger").await);
     }
+
     let mut newest = other.connect("orders?consumer=ledger").await;
     assert_eq!(other.refused("orders?consumer=ledger&begin=AAAAAAAAAAAAAAAAAAAA").await.0, 409);
     for mut client in older {
         assert_eq!(client.rest().await.1.code, 4003);
     }
+
     other.streams.service.leases.follow(&*log).await.unwrap();
     log.append(TRAIL, row(1));
     assert_eq!([newest.ids(1).await, bystander.ids(1).await], [[1], [1]]);

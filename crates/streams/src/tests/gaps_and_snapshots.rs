@@ -116,6 +116,7 @@ async fn a_snapshot_between_transactions_is_sent_in_order_and_resumes_anywhere()
         ] {
             log.append(TRAIL, record);
         }
+
         let server = Server::with_stream(&log, stream).await;
         let all = server.backlog("transactions=whole").await;
         let expected = "INSERT COMMIT DDL SNAPSHOT_BEGIN INSERT INSERT INSERT COMMIT INSERT \
@@ -141,6 +142,7 @@ async fn table_topic_delivers_a_lone_tombstone_and_a_truncate() {
     for record in [row(1), tombstone(0), named, mark("t", &snapshot(2)), read(3)] {
         log.append(topic, record);
     }
+
     let server = Server::start(&log, config()).await;
     let body = json!({"source": {"topic": topic}});
     assert_eq!(server.send("POST", "/services/v2/stream/orders", &body).await.0, 201);

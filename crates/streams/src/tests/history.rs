@@ -183,6 +183,7 @@ async fn check(source: Source, visits: &[u8]) {
     for visit in visits {
         broken.resume(usize::from(*visit) % 9).await;
     }
+
     broken.resume(usize::MAX).await;
     assert_eq!(broken.seen, whole.seen);
     assert_eq!(broken.positions, whole.positions);
@@ -193,6 +194,7 @@ async fn check(source: Source, visits: &[u8]) {
     for (offset, pos) in &whole.positions {
         assert_eq!(tolerant.positions[offset], *pos);
     }
+
     // Resuming from any record's position, even a duplicate's, yields the same remaining records.
     for record in &trail {
         let pos = tolerant.positions[&record.offset].clone();

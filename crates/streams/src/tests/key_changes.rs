@@ -175,6 +175,7 @@ fn check(events: &[Event], steps: &[(u8, u8)]) {
             expected.push(row);
         }
     }
+
     let strict = QualityOfService::ExactlyOnce;
     let whole = visit(&trail, -1, DedupState::default(), strict);
     let seen: Vec<(String, u64)> = whole.iter().map(|(op, id, ..)| (op.clone(), *id)).collect();
@@ -184,6 +185,7 @@ fn check(events: &[Event], steps: &[(u8, u8)]) {
         let (_, dedup) = context(PARTITIONS).sealer.open(pos).unwrap();
         assert_eq!(visit(&trail, *offset, dedup, strict), whole[at + 1..], "{events:?} {steps:?}");
     }
+
     // With `atLeastOnce`, records have the same positions as with `exactlyOnce`.
     for (_, _, offset, pos) in
         visit(&trail, -1, DedupState::default(), QualityOfService::AtLeastOnce)
@@ -296,6 +298,7 @@ async fn a_stream_names_its_partition_and_positions_belong_to_it() {
         let (status, body) = make("orders", source.clone()).await;
         assert_eq!((status, body["code"].as_str()), (400, Some(code)), "{source}");
     }
+
     let source = json!({"topic": topic, "partition": 2});
     let (status, body) = make("orders", source.clone()).await;
     assert_eq!((status, &body["response"]["source"]), (201, &source));

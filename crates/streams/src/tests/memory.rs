@@ -217,10 +217,12 @@ impl Log for MemoryLog {
         if !time.is_zero() {
             tokio::time::sleep(time).await;
         }
+
         let take_one = |left: usize| left.checked_sub(1).filter(|_| at.topic == TRAIL);
         if self.racing_purges.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_one).is_ok() {
             self.purge(TRAIL, self.start_offset(at).await? + 1);
         }
+
         self.with(&at.to_string(), |topic| {
             if !(topic.log_start..=topic.end).contains(&offset) {
                 return Err(KafkaError::Refused {
@@ -230,6 +232,7 @@ impl Log for MemoryLog {
                     detail: String::new(),
                 });
             }
+
             let mut records = Vec::new();
             let mut bytes = 0;
             for record in topic.records.range(offset..).map(|(_, record)| record) {
@@ -239,6 +242,7 @@ impl Log for MemoryLog {
                 bytes += record.value.as_ref().map_or(0, |value| value.len());
                 records.push(record.clone());
             }
+
             self.largest_fetch.fetch_max(bytes, Ordering::SeqCst);
             let whole = topic.records.range(offset..).count() == records.len();
             let behind = records.last().map_or(offset, |record| record.offset + 1);

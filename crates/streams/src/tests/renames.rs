@@ -50,6 +50,7 @@ impl Source {
             let [id, name, value] = column.split([':', '=']).collect::<Vec<_>>()[..] else {
                 panic!()
             };
+
             if value.is_empty() {
                 observed.identity.hidden.push(HiddenColumn {
                     id: optional(id),
@@ -60,6 +61,7 @@ impl Source {
                 });
                 continue;
             }
+
             observed.columns.push(Column {
                 id: optional(id),
                 name: name.into(),
@@ -67,6 +69,7 @@ impl Source {
             });
             row.insert(name.into(), value.into());
         }
+
         self.transaction += 1;
         let first = hw(self.transaction, 0);
         let resolved =
@@ -74,6 +77,7 @@ impl Source {
         if resolved.fresh {
             describe(&self.log, &resolved.description);
         }
+
         let ddl = |change: SchemaChange| {
             format!(r#""op":"ddl","ddl":"ALTER","schema_change":{}"#, json!(change))
         };
@@ -121,6 +125,7 @@ async fn a_mask_follows_its_column_for_readers_that_stay_resume_or_start_later()
     while rows(&seen).len() < 6 {
         seen.push(staying.data().await);
     }
+
     let other_server = Server::start(&source.log, super::client::config()).await;
     let resumed = other_server.backlog(&format!("begin={}", pos(&all[all.len() - 2]))).await;
     assert_eq!(rows(&resumed), [json!({"unproven": "****", "note": "a"})]);

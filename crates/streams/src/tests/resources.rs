@@ -128,6 +128,7 @@ async fn unreadable_stored_stream_fails_alone_and_can_be_deleted() {
                 assert!(body["what"].as_str().unwrap().contains(detail), "{body}");
             }
         }
+
         let (_, listed) = server.get("/services/v2/stream").await;
         assert_eq!(listed["response"]["items"][1]["status"], "unreadable", "{listed}");
         let (_, listed) = server.get("/highwater/v1/streams").await;

@@ -95,6 +95,7 @@ async fn skipped_gap_is_reported() {
         assert_eq!(gaps(&records), [("0", "4")], "{query}");
         assert_eq!(records.last().unwrap()["after"]["id"], id, "{query}");
     }
+
     let fail = server.refused(&format!("orders?begin={first}&onGone=fail")).await;
     assert_eq!(fail.0, 410);
     let strict = format!("orders?begin={first}&qualityOfService=exactlyOnce");
@@ -137,6 +138,7 @@ async fn position_in_a_truncated_or_recreated_log_is_history_changed() {
     for _ in 0..4 {
         positions.push(pos(&client.data().await).to_owned());
     }
+
     drop(client);
     log.cut(TRAIL, 2);
     let ask = async |at: usize| {

@@ -25,6 +25,7 @@ async fn lag_is_measured_against_the_tighter_retention_limit() {
         let timestamp = Timestamp::now().as_millisecond() - age * 10_000_000;
         log.append(TRAIL, ReadRecord { timestamp, ..row(1) });
     }
+
     let server = Server::with_stream(&log, json!({})).await;
     let registry = &server.streams.service.registry;
     let stream = registry.get("orders").unwrap();

@@ -33,6 +33,7 @@ async fn a_connection_opens_with_its_preamble_and_describes_tables_before_rows()
         let kind = record.get("op_type").unwrap_or(&record["id"]);
         kinds.push(kind.as_str().unwrap().to_owned());
     }
+
     assert_eq!(
         kinds,
         [
@@ -92,6 +93,7 @@ async fn connections_begin_at_earliest_now_or_any_position() {
         assert_eq!(record["after"]["id"], id);
         positions.push(pos(&record).to_owned());
     }
+
     // The `now` connection gets its preamble, and then only rows appended after it connected.
     assert_eq!(now.next().await.unwrap()["op_type"], Value::Null);
     log.append(TRAIL, row(6));
@@ -135,6 +137,7 @@ async fn duplicates_are_suppressed_across_reconnects_unless_asked_for() {
     for id in [2, 3, 4, 5] {
         log.append(TRAIL, row(id));
     }
+
     let begin = format!("orders?begin={}", pos(&fourth));
     let mut strict = server.connect(&format!("{begin}&qualityOfService=exactlyOnce")).await;
     assert_eq!(strict.ids(1).await, [5]);
@@ -268,6 +271,7 @@ async fn slow_client_gets_everything_with_bounded_server_buffering() {
     for id in 1..=ROWS {
         log.append(TRAIL, large(id, 20_000));
     }
+
     let server = Server::with_stream(&log, json!({"bufferSize": 131_072})).await;
     let mut client = server.connect("orders").await;
     assert_eq!(client.ids(1).await, [1]);
@@ -284,6 +288,7 @@ async fn slow_client_gets_everything_with_bounded_server_buffering() {
         rested = if now == at { rested + 1 } else { 0 };
         at = now;
     }
+
     assert!(at < ROWS / 2, "{at}");
     assert!(log.largest_fetch.load(Ordering::SeqCst) <= 131_072 + 20_200);
     let rest: Vec<u64> = (2..=ROWS).collect();
@@ -299,6 +304,7 @@ async fn only_a_single_record_makes_a_message_larger_than_the_buffer() {
     for id in 2..=ROWS as u64 {
         log.append(TRAIL, row(id));
     }
+
     log.append(TRAIL, large(9_999, 300_000));
     let server = Server::with_stream(&log, json!({"bufferSize": 131_072})).await;
     let mut client = server.connect("orders").await;

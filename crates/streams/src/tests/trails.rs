@@ -82,6 +82,7 @@ pub(crate) fn orders(version: u32) -> TableDescription {
     if version > 1 {
         columns.push(column("note", "text", "string", false));
     }
+
     TableDescription {
         table: "public.orders".to_owned(),
         version,

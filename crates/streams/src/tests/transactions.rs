@@ -85,6 +85,7 @@ async fn holds(transactions: &[Vec<bool>], turns: &[(usize, usize)]) {
     for (number, shown) in transactions.iter().enumerate() {
         lanes[number % 2].extend(transaction(number % 2, number as u64, shown));
     }
+
     for (turn, (on, back)) in turns.iter().chain(&[(100, 0); 2]).enumerate() {
         let records = &lanes[turn % 2];
         let next = &mut next[turn % 2];
@@ -92,12 +93,14 @@ async fn holds(transactions: &[Vec<bool>], turns: &[(usize, usize)]) {
         append(&log, &records[*next..until]);
         *next = until.saturating_sub(*back);
     }
+
     let server = server(&log, LONG).await;
     let all = server.backlog("transactions=whole").await;
     for (number, shown) in (0..).zip(transactions) {
         let own = all.iter().filter(|record| record["csn"] == hw(number, 0).position);
         assert_eq!(own.map(short).collect::<Vec<_>>(), expected(shown));
     }
+
     let rows: Vec<Value> = all.into_iter().filter(|record| record["op_type"] != "COMMIT").collect();
     for (at, last) in rows.iter().enumerate() {
         assert_eq!(server.backlog(&format!("begin={}", pos(last))).await, rows[at + 1..]);

@@ -84,6 +84,7 @@ impl Transform for Cast {
         if old.value.is_null() {
             return Ok(Some(record));
         }
+
         let new = match (&self.spec, &old.schema) {
             (Spec::Whole(kind), None) => SchemaAndValue::schemaless(cast(None, &old.value, kind)?),
             (Spec::Whole(kind), Some(schema)) => {
@@ -161,6 +162,7 @@ fn cast(schema: Option<&Schema>, value: &Value, kind: &Type) -> Result<Value, Da
     if value.is_null() {
         return Ok(Value::Null);
     }
+
     let plain = match schema.and_then(|schema| Some((Logical::of(schema)?, schema))) {
         Some((logical, schema)) if logical != Logical::Decimal && *kind != Type::String => {
             &logical.to_plain(schema, value)?
@@ -176,6 +178,7 @@ fn cast(schema: Option<&Schema>, value: &Value, kind: &Type) -> Result<Value, Da
     if matches!(plain, Value::Array(_) | Value::Map(_) | Value::Struct(_)) {
         return Err(DataError::unfit(format!("cannot cast {}", plain.kind_name())));
     }
+
     Ok(match kind {
         Type::Int8 => Value::Int8(number::narrow(plain)?),
         Type::Int16 => Value::Int16(number::narrow(plain)?),

@@ -42,6 +42,7 @@ impl Transform for Flatten {
         if old.value.is_null() {
             return Ok(Some(record));
         }
+
         let new = match &old.schema {
             None => {
                 let mut flat = Map::new();
@@ -126,6 +127,7 @@ impl Flatten {
                 }
                 _ => {}
             }
+
             let of = Schema::like(field.schema.kind().clone(), &field.schema);
             if !flat.add(name.clone(), of.optional(optional).with_default(default.clone())) {
                 return Err(DataError::unfit(format!("two fields would both be named {name:?}")));

@@ -98,9 +98,11 @@ impl HeaderFrom {
             let value = row.read(name, self.replace_null).cloned().unwrap_or_default();
             found.push(SchemaAndValue::of(field.schema.clone(), value));
         }
+
         if !self.moves {
             return Ok((found, None));
         }
+
         let new = self.memo.get(schema, || Ok(self.without(schema)))?;
         let mut rest = new_struct(&new)?;
         for (field, value) in row.entries().filter(|(field, _)| !self.takes(&field.name)) {

@@ -78,9 +78,11 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
         let name = name.strip_suffix(['!', '?']).map(ToOwned::to_owned).unwrap_or(name);
         fields.push(Inserted { name, optional: !required, what });
     }
+
     if fields.is_empty() {
         return Err(wrong(TOPIC, "or another field must be set"));
     }
+
     let replace_null = config.flag(REPLACE_NULL);
     let memo = SchemaMemo::default();
     Ok(Box::new(InsertField { place, fields, replace_null, memo }))
@@ -123,6 +125,7 @@ impl Transform for InsertField {
         if old.value.is_null() {
             return Ok(Some(record));
         }
+
         let new = match &old.schema {
             None => {
                 let mut map = map_of(&old.value)?.clone();

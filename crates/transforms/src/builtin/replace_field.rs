@@ -52,6 +52,7 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
             }
         }
     }
+
     Ok(Box::new(ReplaceField {
         place,
         exclude: list(config, EXCLUDE),

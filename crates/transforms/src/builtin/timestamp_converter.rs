@@ -82,6 +82,7 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
     if target == Form::Text && format.is_none() {
         return Err(wrong(FORMAT, "is required when the target type is string"));
     }
+
     let precision = match config.text(PRECISION) {
         "seconds" => Precision::Seconds,
         "milliseconds" => Precision::Milliseconds,
@@ -160,6 +161,7 @@ impl TimestampConverter {
                 if converted { self.target_schema(&field.schema) } else { field.schema.clone() };
             fields.add(field.name.clone(), of);
         }
+
         let new = Schema::like(Type::Struct(fields), schema).optional(schema.is_optional());
         match schema.default_value() {
             Value::Struct(row) => {

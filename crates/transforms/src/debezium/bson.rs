@@ -135,6 +135,7 @@ fn schema_of(values: &[&Bson], name: &str) -> Result<Schema, DataError> {
             }
         }
     }
+
     scalars.dedup();
     let schema = match (&scalars[..], items, fields) {
         ([], None, None) => Type::String.into(),

@@ -150,6 +150,7 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
     for (old, new) in RENAMED {
         superseded(config, old, new, config.text(old) == config.text(new))?;
     }
+
     let ignore_missing = config.text(MISSING) == "ignore";
     superseded(config, OLD_MISSING, MISSING, config.flag(OLD_MISSING) != ignore_missing)?;
     let parse = |entry| {
@@ -186,6 +187,7 @@ impl Transform for EventRouter {
         if record.value.value.is_null() {
             return Ok(None);
         }
+
         let Some(envelope) = envelope(&record) else { return Ok(Some(record)) };
         let topic = &*record.topic;
         match (text(&envelope, OP)?, self.on_update.as_str()) {
@@ -242,6 +244,7 @@ impl EventRouter {
                 Placement::Partition => record.partition = int32(row, column)?,
             }
         }
+
         record.value = if empty && self.tombstones {
             SchemaAndValue::default()
         } else if self.additional.iter().any(|field| field.placement == Placement::Envelope) {
@@ -292,6 +295,7 @@ impl EventRouter {
                 }
             }
         }
+
         Ok(match stored(envelope, "ts_ms")?.1 {
             Value::Int64(time) => Some(*time),
             _ => None,

@@ -87,6 +87,7 @@ impl Transform for ExtractNewDocumentState {
         if event.is_none() && !is_tombstone {
             return Ok(Some(record));
         }
+
         let id: Json = text(struct_of(&record.key.value)?, "id")?
             .and_then(|id| serde_json::from_str(id).ok())
             .ok_or_else(|| DataError::unfit("the key's field id is not JSON"))?;
@@ -94,18 +95,21 @@ impl Transform for ExtractNewDocumentState {
         let Some(event) = event else {
             return Ok((self.mode == "rewrite-with-tombstone").then_some(record));
         };
+
         for header in &self.headers {
             if let Some((schema, value)) = header.read(&event)? {
                 let value = SchemaAndValue::of(copy_schema(schema), value.clone());
                 record.headers.push(Header { name: Arc::clone(&header.name), value });
             }
         }
+
         let is_delete = text(&event, OP)? == Some("d");
         let rewrites = self.mode.starts_with("rewrite");
         if is_delete && !rewrites {
             record.value = SchemaAndValue::default();
             return Ok((self.mode != "drop").then_some(record));
         }
+
         let mut state = match image(&event, if is_delete { BEFORE } else { AFTER })? {
             Some(state) => state,
             None if is_delete => Document::new(),
@@ -117,6 +121,7 @@ impl Transform for ExtractNewDocumentState {
                 state.entry("_id").or_insert(id);
             }
         }
+
         let name = event.schema().name().map(|name| name.trim_end_matches(".Envelope"));
         record.value = self.with_metadata(self.converted(&state, name)?, &event)?;
         match &self.flatten {
@@ -165,6 +170,7 @@ impl ExtractNewDocumentState {
         if self.fields.is_empty() {
             return Ok(state);
         }
+
         let row = struct_of(&state.value)?;
         let mut fields = fields_of(row.schema()).collect::<Vec<_>>();
         let mut values = Vec::new();
@@ -174,6 +180,7 @@ impl ExtractNewDocumentState {
                 values.push((&field.name, value));
             }
         }
+
         let schema = self.schemas.intern(struct_like(row.schema(), fields)?);
         let mut row = widened(row, &schema, false)?;
         values.into_iter().try_for_each(|(name, value)| row.put(name, value.clone()))?;

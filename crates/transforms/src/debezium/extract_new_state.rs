@@ -146,6 +146,7 @@ impl Transform for ExtractNewRecordState {
         if record.value.value.is_null() {
             return Ok(self.keep_tombstones.then(|| self.tombstone(record)));
         }
+
         let Some(envelope) = envelope(&record) else { return Ok(Some(record)) };
         let (row, deleted) = match child(&envelope, AFTER)? {
             Some(after) => (after, false),
@@ -169,6 +170,7 @@ impl Transform for ExtractNewRecordState {
                 record.headers.push(Header { name: Arc::clone(&header.name), value });
             }
         }
+
         // For other operations than a delete, Debezium routes after it has replaced nulls.
         let routed = match &record.value.value {
             Value::Struct(flat) if !deleted => flat,
@@ -248,6 +250,7 @@ impl ExtractNewRecordState {
         if self.drop_from_key {
             self.remove(&mut record.key, listed)?;
         }
+
         // For a delete, Debezium adds the metadata after it has removed the fields.
         let kept = |field: &str| deleted && self.fields.iter().any(|added| *added.name == *field);
         self.remove(&mut record.value, |field| listed(field) && !kept(field))
@@ -261,6 +264,7 @@ impl ExtractNewRecordState {
         if part.value.is_null() {
             return Ok(());
         }
+
         let row = struct_of(&part.value)?;
         let stays = |name: &str, schema: &Schema| {
             !listed(name) || self.keep_required && !schema.is_optional()
@@ -268,6 +272,7 @@ impl ExtractNewRecordState {
         if self.keep_required && row.entries().all(|(field, _)| stays(&field.name, &field.schema)) {
             return Ok(());
         }
+
         let fields = fields_of(row.schema()).filter(|(name, schema)| stays(name, schema));
         let schema = self.reduced_schemas.intern(struct_like(row.schema(), fields)?);
         let mut rest = new_struct(&schema)?;

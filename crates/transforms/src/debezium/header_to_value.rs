@@ -48,12 +48,14 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
             return Err(wrong(key, "must contain at least one name, and no spaces in names"));
         }
     }
+
     if headers.len() != fields.len() {
         return Err(wrong(FIELDS, format!("must have as many entries as {HEADERS}")));
     }
     if fields.iter().any(|path| path.split('.').count() > MAX_DEPTH) {
         return Err(wrong(FIELDS, format!("has a path of more than {MAX_DEPTH} names")));
     }
+
     let targets = headers.iter().zip(fields).map(|(header, path)| ((*header).into(), path.into()));
     Ok(Box::new(HeaderToValue {
         targets: targets.collect(),
@@ -71,6 +73,7 @@ impl Transform for HeaderToValue {
         if record.value.value.is_null() {
             return Ok(Some(record));
         }
+
         let row = struct_of(&record.value.value)?;
         let path = |name: &str| {
             self.targets.iter().find(|(header, _)| header == name).map(|(_, path)| path.as_str())
@@ -112,6 +115,7 @@ fn extended_schema(schema: &Schema, insertions: &[Insertion<'_>]) -> Result<Sche
             *schema = extended_schema(schema, &inner)?;
         }
     }
+
     for (path, header) in insertions.iter().filter(|(path, _)| !path.contains('.')) {
         if fields.iter().all(|(name, _)| **name != **path) {
             let missing =
@@ -119,6 +123,7 @@ fn extended_schema(schema: &Schema, insertions: &[Insertion<'_>]) -> Result<Sche
             fields.push(((*path).into(), header.schema.clone().ok_or_else(missing)?));
         }
     }
+
     for (parent, _) in insertions.iter().filter_map(|(path, _)| path.split_once('.')) {
         if fields.iter().all(|(name, _)| **name != *parent) {
             let empty = Schema::new(Type::Struct(Default::default()));

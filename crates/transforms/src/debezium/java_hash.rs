@@ -79,6 +79,7 @@ fn murmur_bytes(bytes: &[u8]) -> i32 {
         c = c.wrapping_mul(5).wrapping_add(0x7b7d_159c);
         d = d.wrapping_mul(5).wrapping_add(0x6bce_6396);
     }
+
     b ^= bytes.len() as u64;
     a = a.wrapping_add(b);
     b = b.wrapping_add(a);

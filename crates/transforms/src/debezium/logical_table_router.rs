@@ -57,6 +57,7 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
     if given(KEY_REGEX) && !given(KEY_REPLACEMENT) {
         return Err(wrong(KEY_REPLACEMENT, format!("is required with {KEY_REGEX}")));
     }
+
     let key_value = given(KEY_REGEX).then(|| Rewrite::new(config, KEY_REGEX, KEY_REPLACEMENT));
     Ok(Box::new(ByLogicalTableRouter {
         topic: Rewrite::new(config, TOPIC_REGEX, TOPIC_REPLACEMENT)?,

@@ -70,6 +70,7 @@ impl Transform for PartitionRouting {
             })?;
             sum = Some(hash.wrapping_add(sum.unwrap_or(0)));
         }
+
         if let Some(sum) = sum {
             record.partition = Some((sum & i32::MAX) % i32::MAX % self.partitions);
         }

@@ -110,6 +110,7 @@ impl NameAdjustment {
         if self == Self::None {
             return name.to_owned();
         }
+
         let mut new = String::new();
         for (place, unit) in name.encode_utf16().enumerate() {
             let letter = char::from_u32(unit.into()).unwrap_or_default();

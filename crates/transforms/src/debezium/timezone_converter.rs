@@ -54,6 +54,7 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
     if include && !config.list(EXCLUDE).is_empty() {
         return Err(wrong(EXCLUDE, format!("cannot be used with {INCLUDE}")));
     }
+
     let key = if include { INCLUDE } else { EXCLUDE };
     let [mut topics, mut tables, mut either] = <[Rules; 3]>::default();
     // A prefix also applies to later entries that have none.
@@ -64,6 +65,7 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
             prefix = first;
             parts.remove(0);
         }
+
         let (name, field) = match parts[..] {
             [name] if !name.is_empty() => (name, None),
             [name, field] if !name.is_empty() && !field.is_empty() => (name, Some(field)),

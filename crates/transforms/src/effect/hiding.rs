@@ -91,14 +91,17 @@ impl Hiding {
             if member(value, field).is_some() {
                 return false;
             }
+
             let is_path = || at_path(value, field).is_some_and(|it| !it.is_null());
             if !is_event {
                 return is_path() || self.contains(value, field);
             }
+
             let column = column_of(field);
             if rows(value).any(|row| member(row, column).is_some()) {
                 return false;
             }
+
             // Other tables lack the column, so only a qualified or miscapitalized name is a mistake.
             let last = column.rsplit('.').next().unwrap_or(column);
             let is_variant =
@@ -134,6 +137,7 @@ impl Hiding {
         if !is_change_event(event) {
             return transform.apply(record);
         }
+
         // `exclude=source` means the envelope's field, and must not remove a column of that name.
         let columns = self.fields.iter().filter(|it| self.masks || member(event, it).is_none());
         let columns: Vec<_> =

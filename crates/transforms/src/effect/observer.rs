@@ -126,6 +126,7 @@ impl Observer {
         if self.fields.is_empty() {
             return (!self.changed.get()).then(|| record.clone());
         }
+
         let part = &self.place.of(record).value;
         let value = &record.value.value;
         let is_event = is_change_event(value);
@@ -144,6 +145,7 @@ impl Observer {
                 let has_value = |name| member(part, name).is_some_and(|it| !it.is_null());
                 field.has_old_value.note(|| has_value(old) && has_value("op"));
             }
+
             if field.is_hidden && is_event && !field.is_hidden_elsewhere {
                 field.exposed.note(|| match self.place {
                     RecordPart::Key => in_rows(),
@@ -176,6 +178,7 @@ impl Observer {
         if self.fields.is_empty() && !self.changed.get() {
             warnings.push("has not changed any record so far".to_owned());
         }
+
         let (other, class) =
             if self.place == RecordPart::Key { ("value", "$Value") } else { ("key", "$Key") };
         for field @ NamedField { name, .. } in &self.fields {
@@ -186,6 +189,7 @@ impl Observer {
                 };
                 warnings.push(format!("has not found field {name} in any record so far{hint}"));
             }
+
             if field.exposed.get() {
                 warnings.push(format!(
                     "does not hide {name} in the record's {other}; add the transform's {class} form too"

@@ -135,6 +135,7 @@ impl Profile {
                 "is {kind}, but a sink writes to no partition; move it to the source"
             ));
         }
+
         if NEED_SCHEMA.contains(kind) && shape != Shape::Any {
             let instead = match *kind {
                 "ExtractNewRecordState" => {
@@ -147,6 +148,7 @@ impl Profile {
                  none; use a converter with schemas in the source and the sink; {instead}"
             ));
         }
+
         (!self.hidden.is_empty() && shape == Shape::Scalar).then(|| {
             format!(
                 "is {kind}, which hides fields, but {converter} reads values without fields; use a \

@@ -79,6 +79,7 @@ impl Database {
         let Some(columns) = rows.columns.iter().map(column).collect::<Option<Vec<_>>>() else {
             return Ok(rows.keys.is_empty());
         };
+
         let fields: Vec<_> =
             columns.iter().map(|it| format!("c.{}", it.engine.quoted(&it.name))).collect();
         for keys in Vec::from_iter(rows.keys.keys()).chunks(LOOKUP_KEYS) {

@@ -155,6 +155,7 @@ impl Database {
         if self.engine == Engine::MySql {
             return self.mysql_counters(&schema_list(self.engine, tables)).await;
         }
+
         let column = |row: &Vec<String>| CounterColumn {
             table: name_at(row, 5),
             name: text(row, 7).to_owned(),
@@ -203,6 +204,7 @@ impl Database {
         if !counter.is_sequence {
             return Ok(());
         }
+
         let fields = match self.engine {
             Engine::Postgres => {
                 format!(
@@ -266,6 +268,7 @@ pub async fn counter_gaps(
     for counter in counters.iter_mut().filter(|counter| counter.bounds.is_none()) {
         target.read_sequence(counter).await?;
     }
+
     originals.retain(|original| original.columns.is_empty() || feeds(original, &tables));
     for original in &mut originals {
         source.read_sequence(original).await?;
@@ -277,18 +280,21 @@ pub async fn counter_gaps(
             gaps.push(CounterGap::Unreadable { role: "source", object });
         }
     }
+
     for mut counter in counters {
         let replaced = originals.iter().filter(|original| counter.replaces(original, names));
         let replaced: Vec<_> = replaced.map(|original| original.next).collect();
         if replaced.is_empty() && !feeds(&counter, &copies) {
             continue;
         }
+
         target.read_sequence(&mut counter).await?;
         let object = counter.name.quoted(target.engine);
         let Some(next) = counter.next else {
             gaps.push(CounterGap::Unreadable { role: "target", object });
             continue;
         };
+
         let wanted = match counter.furthest(replaced.into_iter().flatten()) {
             None => target.after_rows(&counter).await?,
             wanted => wanted,

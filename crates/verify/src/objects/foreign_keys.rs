@@ -84,6 +84,7 @@ impl Database {
                 equalities.push(format!("p.{} = {column}", engine.quoted(text(row, 6))));
                 columns.push(column);
             }
+
             let violations = format!(
                 "SELECT {} FROM {} c WHERE {} IS NOT NULL AND NOT EXISTS (SELECT 1 FROM {} p WHERE {})",
                 columns.join(", "),

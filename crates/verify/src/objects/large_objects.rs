@@ -129,6 +129,7 @@ impl Database {
         if all.count == 0 {
             return Ok(all);
         }
+
         let is_copied = |row: &&Vec<String>| {
             let name = name_at(row, 0);
             scope.tables.iter().find(|table| table.name == name).is_some_and(|table| {
@@ -140,6 +141,7 @@ impl Database {
         if copied.len() == referring.len() && (scope.is_whole || !copied.is_empty()) {
             return Ok(all);
         }
+
         let mut only = BTreeSet::new();
         for row in copied {
             let sql = format!(
@@ -174,6 +176,7 @@ pub(super) async fn differences(
     if target.engine != Engine::Postgres {
         return Ok(vec![format!("the source has {total} large objects, which MySQL cannot hold")]);
     }
+
     let mut differing = 0;
     if target.value("SELECT 1 FROM pg_largeobject_metadata LIMIT 1").await?.is_empty() {
         differing = total;
@@ -184,6 +187,7 @@ pub(super) async fn differences(
             page = Some(next);
         }
     }
+
     let sentence =
         format!("{differing} of {total} large objects are missing or differ in the target");
     Ok(Vec::from_iter((differing > 0).then_some(sentence)))

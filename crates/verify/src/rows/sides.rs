@@ -125,6 +125,7 @@ impl RowSides<'_> {
                 }),
             }
         }
+
         let keys = vec![layout.key];
         let own = Table { engine: Engine::Postgres, from: String::new(), columns, keys };
         Pair::new(&own, copy, self.options.rules, |column| hidden.contains(column))
@@ -234,6 +235,7 @@ impl RowSides<'_> {
             }
             return Ok(());
         }
+
         let mut after = None;
         loop {
             let last =
@@ -273,6 +275,7 @@ impl RowSides<'_> {
                 self.read_source(table, RowChoice::Keys(batch), add).await?;
             }
         }
+
         let add = |row: HashedRow| {
             if let Some(at) = positions.get(&row.key) {
                 let skipped = unread.get(at).map_or(&[][..], Vec::as_slice);

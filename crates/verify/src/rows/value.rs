@@ -37,6 +37,7 @@ impl Conversion<'_> {
         if matches!(self.source, Kind::Char(_)) {
             text.truncate(text.trim_end_matches(' ').len());
         }
+
         match self.target.kind {
             Kind::Boolean | Kind::Integer | Kind::Decimal { .. } | Kind::Float { .. } => {
                 self.number(text)
@@ -69,6 +70,7 @@ impl Conversion<'_> {
         if self.target.kind == Kind::Boolean && self.rules.tinyint_as_boolean {
             return Some(u8::from(!number.digits.is_empty()).to_string());
         }
+
         if let Some(Digits { precision, scale }) = self.target.digits
             && self.rules.long_decimals != LongDecimals::Error
         {
@@ -116,6 +118,7 @@ impl Conversion<'_> {
                 _ => return Some(epoch.to_owned()),
             }
         }
+
         let (mut time, era) =
             in_utc(text, era).unwrap_or_else(|| (text.replacen('T', " ", 1), era));
         if let Some(point) = time.find('.') {
@@ -128,6 +131,7 @@ impl Conversion<'_> {
             let kept = time.get(..end).unwrap_or(&time);
             time.truncate(kept.trim_end_matches('0').trim_end_matches('.').len());
         }
+
         match time.strip_suffix(" 00:00:00") {
             Some(day) if is_date => time.truncate(day.len()),
             None if has_date && !is_date && !time.contains(':') => time.push_str(" 00:00:00"),
@@ -188,6 +192,7 @@ impl Decimal {
         if self.exponent >= -scale {
             return;
         }
+
         let kept = usize::try_from(self.whole_digits() + scale).ok();
         let rounds_up = kept.and_then(|kept| self.digits.get(kept)).is_some_and(|it| *it >= b'5');
         self.digits.truncate(kept.unwrap_or(0));

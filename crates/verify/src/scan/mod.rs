@@ -193,6 +193,7 @@ impl<D: Sides> Comparison<'_, D> {
             if self.reports[at].is_abandoned {
                 break;
             }
+
             let rows = self.databases.look_up(at, pair, keys).await?;
             let now = Instant::now();
             let Some(table) = self.open.get_mut(&at) else { break };
@@ -202,6 +203,7 @@ impl<D: Sides> Comparison<'_, D> {
                     table.suspects.insert(key.clone(), suspect);
                 }
             }
+
             let cells =
                 |it: &Open| it.suspects.len() * (it.pair.sides[0].columns.len() + SUSPECT_OVERHEAD);
             if self.open.values().map(cells).sum::<usize>() >= MAX_SUSPECT_CELLS {
@@ -243,6 +245,7 @@ impl Comparison<'_, [Database; 2]> {
         {
             pair.sides.iter_mut().for_each(|side| side.key.clear());
         }
+
         let pair = self.begin_scan(at, pair);
         let changes = self.copy_options.changes.as_ref();
         if pair.sides[0].key.is_empty() {

@@ -92,6 +92,7 @@ impl Cursor {
             if last.is_some() && last == self.after {
                 break;
             }
+
             let after = self.after.clone();
             let range = Selection::Range(after.as_ref(), last.as_ref());
             let began = Instant::now();

@@ -72,6 +72,7 @@ impl<D: Sides> Comparison<'_, D> {
             if quiet >= needed || round >= began + window * MAX_WINDOWS {
                 self.conclude(now, quiet < window);
             }
+
             let is_changing = observed.contains(&Observation::Changing);
             pause = if is_changing { MIN_PAUSE } else { (pause * 2).min(MAX_PAUSE) };
             if self.suspects().next().is_some() {

@@ -90,6 +90,7 @@ impl Comparison<'_, Tables<'_>> {
             self.reports[at].is_missing = true;
             return Ok(());
         };
+
         let pair = self.begin_scan(at, pair);
         let mut spill = Spill::new();
         let table = RowMatch { name: &name, pair: &pair };

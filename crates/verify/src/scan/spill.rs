@@ -49,6 +49,7 @@ impl Spill {
         if self.parts.is_empty() {
             return Ok(None);
         }
+
         let mut differing = <[Hashes; 2]>::default();
         while differing.iter().all(|side| side.sums.len() < wanted)
             && let Some(part) = self.parts.pop()

@@ -119,6 +119,7 @@ impl Sides for Streams<'_> {
             };
             self.read_source(pair, selection, add).await?;
         }
+
         self.read_target(at, pair, |row| {
             if let Some(found) = positions.get(&row.key) {
                 rows[*found][1].add(&row.digests, &row.label);
@@ -143,6 +144,7 @@ impl Comparison<'_, Streams<'_>> {
             self.reports[at].is_missing = true;
             return Ok(());
         };
+
         let pair = self.begin_scan(at, pair);
         let mut spill = Spill::new();
         self.spill_source(at, &pair, &mut spill).await?;

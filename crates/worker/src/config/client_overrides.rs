@@ -127,6 +127,7 @@ fn verdict(key: &str, value: &str, keys: &[ConfigKey]) -> Option<OverrideOutcome
             "this source does not use the dead-letter queue",
         ));
     }
+
     let (client, name) = parted(key)?;
     Some(match group(client, name) {
         Some(group) if group.met.contains(&value.trim()) => OverrideOutcome::Honoured,

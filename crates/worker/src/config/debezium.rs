@@ -111,12 +111,14 @@ pub(crate) fn with_defaults(
     if !is_chosen(properties) || connector.form() != RecordForm::Either {
         return all;
     }
+
     all.insert(DEBEZIUM_DEFAULTS.to_owned(), "true".to_owned());
     for (key, value) in DEFAULTS.iter().chain(connector.debezium_defaults()) {
         if !is_set(&all, key) {
             all.insert((*key).to_owned(), (*value).to_owned());
         }
     }
+
     for role in [Role::Key, Role::Value] {
         let key = converter_key(role);
         let default = converters.of(role);
@@ -225,6 +227,7 @@ fn keeping_nulls(mut all: Properties) -> Properties {
             all.entry(format!("{key}.{REPLACE_NULL}")).or_insert_with(|| "false".to_owned());
         }
     }
+
     for (key, class) in &all.clone() {
         let prefix = key
             .strip_suffix("type")

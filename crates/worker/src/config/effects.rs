@@ -115,6 +115,7 @@ impl Reconfiguration<'_> {
                 }
             }
         }
+
         let named: Vec<_> = exposed.iter().take(MAX_NAMED).map(String::as_str).collect();
         let more = if exposed.len() > MAX_NAMED { ", …" } else { "" };
         let columns = match named.is_empty() {

@@ -196,6 +196,7 @@ mod tests {
             assert_eq!(judge(&none), with_none, "none: {stage:?} {error} {failing_for:?}");
             assert_eq!(judge(&all), with_all, "all: {stage:?} {error} {failing_for:?}");
         }
+
         assert_eq!(
             (none.judge_report(), all.judge_report()),
             (ToleranceDecision::Stop, ToleranceDecision::Skip)

@@ -82,6 +82,7 @@ pub(crate) fn problems(
             ),
         });
     }
+
     if is_required && connector.exactly_once(config) == ExactlyOnce::Unsupported {
         let whose = if asked == ExactlyOnceRequirement::Required { "" } else { " by this worker" };
         problems.push(Problem {
@@ -93,6 +94,7 @@ pub(crate) fn problems(
             ),
         });
     }
+
     let by_connector = matches!(
         delivery,
         Delivery::ExactlyOnce(Transactions { boundary: Boundary::Connector, .. })

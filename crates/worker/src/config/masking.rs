@@ -176,6 +176,7 @@ mod tests {
         ] {
             assert_eq!(masked(None, &properties(&[(key, "s3cret")]))[key], MASK, "{key}");
         }
+
         for key in [
             "producer.override.acks",
             "consumer.override.group.id",

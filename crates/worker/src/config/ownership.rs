@@ -142,6 +142,7 @@ pub(crate) fn offsets_topic_problem(
     if let Some(message) = unnameable(named) {
         return Some(Problem::new(keys::OFFSETS_TOPIC, message));
     }
+
     let message = if is_written || written_to.schema.as_deref() == Some(named) {
         "is a topic that the connector writes its records to"
     } else if named.starts_with(RESERVED) {

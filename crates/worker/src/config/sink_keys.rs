@@ -236,6 +236,7 @@ impl SinkSettings {
                 "is more than a third of session.timeout.ms",
             )]);
         }
+
         let begin = match config.text(BEGIN) {
             "snapshot" => Some(Begin::Snapshot),
             "earliest" => Some(Begin::Earliest),

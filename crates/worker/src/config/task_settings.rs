@@ -206,6 +206,7 @@ mod tests {
             let pairs = [(CLASS, "fake"), (EXACTLY_ONCE, "required")];
             assert_eq!(delivery(support, &pairs), Ok(Delivery::AtLeastOnce));
         }
+
         let ends = |boundary, timeout| {
             let timeout = Duration::from_secs(timeout);
             Ok(Delivery::ExactlyOnce(Transactions { boundary, timeout }))

@@ -376,6 +376,7 @@ mod tests {
         ] {
             fault(&[(GROUPS, "g"), include, (key, value)], &[key]);
         }
+
         fault(
             &[("topic.creation.default.partitions", "0")],
             &["topic.creation.default.partitions"],

@@ -64,11 +64,13 @@ impl Declaration {
             {
                 continue;
             }
+
             let value = value.map_err(at)?;
             if lost_backslash {
                 ambiguities
                     .push(at(r"has a single backslash, which a properties file drops; write \\"));
             }
+
             let earlier = match (is_outer, key.as_str()) {
                 (true, "initial_state") => {
                     target = TargetState::from_initial(&value)
@@ -86,6 +88,7 @@ impl Declaration {
                 )));
             }
         }
+
         let name = outer_name.as_deref().unwrap_or(unnamed);
         let inner =
             properties.entry(keys::NAME.to_owned()).or_insert_with(|| name.to_owned()).clone();

@@ -130,6 +130,7 @@ fn json_error(text: &str, error: &serde_json::Error) -> String {
     if error.is_data() {
         return "the file must contain one JSON object".to_owned();
     }
+
     let start: usize =
         text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
     let (before, after) =
@@ -171,6 +172,7 @@ pub(super) fn of_yaml(text: &str) -> Result<Vec<Entry>, String> {
             );
         }
     }
+
     match reader.events.find(|(event, _)| event.scalar().is_none_or(|(text, _)| !is_null(text))) {
         Some((_, line)) => {
             Err(format!("line {line}: a second document begins; a file defines one connector"))

@@ -77,6 +77,7 @@ impl FolderScan {
                     "the directory has more than {MAX_FILES} files"
                 )));
             }
+
             // Follow symbolic links, which mounted volumes use.
             let stamp = match fs::metadata(entry.path()) {
                 Ok(found) if found.is_file() && is_text => Stamp::of(&found),

@@ -94,6 +94,7 @@ impl StoredCause {
         if let Some(json) = header(CAUSE_HEADER) {
             return serde_json::from_str(json).ok().filter(|cause: &Self| cause.v == VERSION);
         }
+
         let context = |name| header(&format!("{CONTEXT_PREFIX}{name}"));
         let origin = Origin {
             topic: context("topic")?.to_owned(),

@@ -66,6 +66,7 @@ impl<'a> Queue<'a> {
             resolved.add(partition, 0..start);
             partitions.insert(partition, start..end);
         }
+
         let connector = connector.to_owned();
         let topic = topic.to_owned();
         Ok(Self { cluster, offsets, connector, topic, partitions, resolved })
@@ -116,6 +117,7 @@ impl<'a> Queue<'a> {
                     span_start = offset + 1;
                 }
             }
+
             if fetched.next_offset <= next {
                 break;
             }

@@ -51,6 +51,7 @@ pub(crate) fn plan(
     if now.is_some_and(|now| now.identity.is_dropped) {
         return Err(format!("table {name} was dropped"));
     }
+
     let key = change.key.and_then(key_columns).and_then(Image::parse);
     let rows = match key.filter(|key| !key.0.is_empty() && keeps_key(change, key)) {
         None => Rows::Sweep,
@@ -127,6 +128,7 @@ pub(crate) fn grouped(letters: &BTreeMap<LetterId, Rows>) -> Vec<Group> {
         };
         keys.entry(key.as_str()).or_default().push(*id);
     }
+
     let mut groups = Vec::new();
     for (key, ids) in keys {
         match groups.last_mut() {

@@ -83,6 +83,7 @@ fn topics(herder: &Herder) -> Vec<(String, Use)> {
         );
         more.extend(topics.routing.named().iter().map(|topic| (topic.clone(), false)));
     }
+
     let own: BTreeSet<String> = topics.iter().map(|(topic, _)| topic.clone()).collect();
     let more = more.into_iter().filter(|(topic, _)| !own.contains(topic)).take(TOPICS);
     topics
@@ -197,6 +198,7 @@ fn leaders(topic: &str, partitions: &[PartitionDescription]) -> Option<Finding> 
         let remedy = "restart the brokers that host these partitions";
         return Some(Finding::new(Severity::Error, "KAFKA_TOPIC_OFFLINE", what, reason, remedy));
     }
+
     let behind = of(|it| it.in_sync.len() < it.replicas.len());
     (!behind.is_empty()).then(|| {
         let what = format!("replicas of partitions {} are not in sync", numbers(&behind));

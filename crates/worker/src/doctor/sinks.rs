@@ -29,6 +29,7 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     for task in tasks.iter().flat_map(|tasks| tasks.values()) {
         shortfall.add_facts(&task.facts);
     }
+
     // A move that this server has seen has a finding with its offsets.
     let mut meters = (0..).map_while(|task| herder.shared.meters.of(name, task));
     let loss = of_loss(&shortfall).filter(|_| meters.all(|meter| meter.moved.lock().is_empty()));

@@ -44,6 +44,7 @@ fn of_sink(task: &Status) -> Option<Finding> {
             remedy.clone(),
         ));
     }
+
     // A snapshot would remove these rows without showing them.
     if fact("tables_with_kept_rows").is_some() {
         return Some(Finding::new(
@@ -54,6 +55,7 @@ fn of_sink(task: &Status) -> Option<Finding> {
             "with the pipeline's name, run: highwater pipeline repair PIPELINE",
         ));
     }
+
     let tables: Vec<_> =
         fact("tables_incomplete")?.split(", ").take(NAMED).map(shell_word).collect();
     Some(Finding::new(

@@ -75,10 +75,12 @@ impl Herder {
         if order == FORGET_SLOT {
             return Ok(json!({ "forgotten": self.forget_slots(name).await? }));
         }
+
         let (pipeline, outcome) = self.outcome(name, order, arguments).await?;
         if !outcome.moves_offset() {
             return self.carry_out(&pipeline, outcome, (false, None)).await;
         }
+
         self.set_target(name, TargetState::Stopped).await?;
         let done = async {
             let _turn = self.turn().await?;
@@ -108,6 +110,7 @@ impl Herder {
                 *value = Value::Object(signal).to_string().into();
             }
         }
+
         if let Some(answer) = outcome.answer.as_object_mut() {
             answer.insert("request".to_owned(), id.into());
         }

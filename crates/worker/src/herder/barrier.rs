@@ -66,6 +66,7 @@ impl Herder {
         if !self.leads() {
             self.read_configs().await.map_err(Refusal::Unread)?;
         }
+
         let deadline = Instant::now() + WAIT.min(self.config.request_timeout / 2);
         loop {
             let routing = self.barrier_routing(name)?;

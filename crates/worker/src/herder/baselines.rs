@@ -169,6 +169,7 @@ impl Trail {
                 _ => due.push(table),
             }
         }
+
         for table in &due {
             let count = self.attempts.get(table).map_or(0, |past| past.count) + 1;
             self.attempts.insert(
@@ -248,6 +249,7 @@ impl Herder {
         if !trail.lock().await.replaced_defaults.insert(request.clone()) {
             return;
         }
+
         let unique = format!("default/{sink}/{offset}/{}", jiff::Timestamp::now().as_millisecond());
         let mut repair = Repair::default();
         repair.id = ReadReason::Change.request_id(&unique);
@@ -261,6 +263,7 @@ impl Herder {
         {
             return;
         }
+
         tracing::warn!(
             sink,
             "the copy of {table} lacks a column's default; fill it with a snapshot, {DISCARDS}: highwater snapshot"
@@ -307,6 +310,7 @@ impl Baselines for Herder {
             }
             trail.source = Box::pin(self.trail_source(topic)).await?.map(Arc::new);
         }
+
         let Some(source) = trail.source.clone() else {
             return Ok(Answer::Unsupported(format!(
                 "topic {topic} is not the trail of a PostgreSQL, MySQL, SQL Server or Oracle connector"
@@ -315,10 +319,12 @@ impl Baselines for Herder {
         let Some(mut wanted) = source.report.tables.clone() else {
             return Ok(self.waiting_for(&source, "list its tables"));
         };
+
         let hidden = Box::pin(hidden_history::of(&self.shared, topic, Some(&source.pipeline)));
         let HiddenHistory::Before(hidden_before) = hidden.await? else {
             return Ok(self.waiting_for(&source, "start with its new tables and columns"));
         };
+
         wanted.retain(|table, _| wants(table));
         trail.note_awaited(&wanted);
         // The scan follows the report, so it has the marks of every job that the report omits.
@@ -326,10 +332,12 @@ impl Baselines for Herder {
         if !scanned.map_err(|error| log_error(&error))? {
             return Ok(Answer::Waiting(format!("Searching topic {topic} for snapshots")));
         }
+
         avoid_hidden(&trail.scan.index, &mut wanted, hidden_before);
         if source.report.takes_requests {
             trail.avoid_uncaptured(&mut wanted, wants);
         }
+
         let Missing { tables, to_request } =
             match baseline::plan(&trail.scan.index, &wanted, &source.ancestors) {
                 Ok(start) => {
@@ -348,12 +356,14 @@ impl Baselines for Herder {
                 source.pipeline.name
             )));
         }
+
         if !to_request.is_empty() && !source.report.has_pending_signals {
             if !may_read {
                 return Ok(Answer::NeedsRead(to_request));
             }
             self.request_baseline(&mut trail, &source, to_request).await?;
         }
+
         let tables = match &tables[..] {
             [table] => table.clone(),
             several => format!("{} tables", several.len()),
@@ -458,11 +468,13 @@ impl SinkBaselines for Herder {
             while fill.lock().next_offset() < end {
                 tokio::time::sleep(REPORT_PAUSE).await;
             }
+
             let finished = fill.lock().finish(wanted, &source.ancestors);
             let Err(Missing { to_request, .. }) = finished else { return Ok(()) };
             if source.report.has_pending_signals {
                 continue;
             }
+
             let tables = requests.attempt(&source, to_request)?;
             if !tables.is_empty() {
                 let value = baseline::request(&fill.lock().fingerprint(), &tables);

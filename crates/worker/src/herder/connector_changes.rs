@@ -166,6 +166,7 @@ impl Herder {
         if self.configs().mark(name).is_some() {
             records.push(config_records::put_mark(topic, name, None));
         }
+
         let status = self.runners.watch(name);
         self.write(records).await.map_err(Refusal::Log)?;
         drop(turn);

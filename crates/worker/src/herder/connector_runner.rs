@@ -263,6 +263,7 @@ impl ConnectorRunner {
         for id in &tasks {
             self.shared.say(Work::Task(self.name.clone(), *id), &status, self.version).await;
         }
+
         self.changed().await;
         if matches!(*self.wishes.borrow(), ConnectorCommand::Stop(..) | ConnectorCommand::Vanish) {
             self.forget(tasks.into_iter()).await;
@@ -374,6 +375,7 @@ impl ConnectorRunner {
                 kept.line.send(TaskCommand::Leave);
             }
         }
+
         for id in &leaving {
             // The task stays listed until it has exited. Any panic has already been logged.
             if let Some(kept) = self.tasks.get_mut(id) {

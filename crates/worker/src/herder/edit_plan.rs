@@ -96,6 +96,7 @@ impl Herder {
             let review = self.review_rules(&plan).await;
             edit.problems.extend(Self::rule_problem(&review, stored.get(Self::RULES)));
         }
+
         if options.connect {
             edit.warnings.extend(self.sink_warnings(&plan).await.into_iter().map(|it| it.what));
             let findings = match plan.sink() {
@@ -117,10 +118,12 @@ impl Herder {
         {
             tables = described;
         }
+
         let mut effects = Vec::from_iter(change.exposure(&tables));
         if plan.sink().is_none() {
             effects.extend(change.on_tables());
         }
+
         let Some(current) = current else { return effects };
         let [before, after] = [&*current, plan].map(|it| Some(&it.topics.as_ref()?.routing));
         if before != after {
@@ -128,6 +131,7 @@ impl Herder {
                          read the present topics receive no further changes.";
             effects.push(moved.to_owned());
         }
+
         // Another host name may still lead to the same slot.
         let left = current.claims.iter().filter(|claim| !plan.claims.contains(claim));
         effects.extend(left.filter(|claim| claim.key == "slot.name").map(|claim| {

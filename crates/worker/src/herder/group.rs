@@ -148,6 +148,7 @@ impl Herder {
         if self.shared.cluster.write_under(lease.clone()) {
             self.close_journals().await;
         }
+
         // Catch up with the configuration topic before starting new work: other workers may already
         // use configurations that this worker has not read.
         while let Err(error) = self.read_configs().await {
@@ -157,6 +158,7 @@ impl Herder {
                 return ends;
             }
         }
+
         self.runners.assign(membership(has));
         // Plan concurrently, so that the timeouts of hanging validations overlap.
         join_all(self.names().iter().map(|name| self.replan(name))).await;
@@ -321,6 +323,7 @@ impl GroupProtocol for AssignmentProtocol {
         if let Err(error) = herder.hear_configs().await {
             tracing::warn!(%error, "assigning work from configurations that may be out of date");
         }
+
         // Changes that take longer to apply are assigned in the next rebalance.
         drop(timeout(SETTLE, herder.act()).await);
         herder.update_wanted();

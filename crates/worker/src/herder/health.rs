@@ -31,6 +31,7 @@ impl LogProbe {
         {
             return answer.clone();
         }
+
         let topic = &herder.config.configs_topic;
         let spec = highwater_kafka::OffsetSpec::Latest;
         let asked = timeout(limit, herder.shared.cluster.reader.list_offset(topic, 0, spec)).await;
@@ -110,6 +111,7 @@ fn own_tasks(herder: &Herder) -> Value {
             still.push(task);
         }
     }
+
     failed.truncate(NAMED);
     still.truncate(NAMED);
     json!({ "tasks": counts, "failed": failed, "still": still })
@@ -149,6 +151,7 @@ fn others(tasks: &[(String, u32, RemoteStatus)]) -> Value {
             failed.push(task());
         }
     }
+
     failed.truncate(NAMED);
     gone.truncate(NAMED);
     json!({ "tasks": counts, "failed": failed, "gone": gone })

@@ -111,6 +111,7 @@ impl Herder {
         if !plugin.is_some_and(|it| it.config().keys().iter().any(|key| key.covers(SLOT))) {
             return;
         }
+
         let named = properties.get(OFFSETS_TOPIC).map(String::as_str).filter(|it| !it.is_empty());
         let configured = || self.slot_of(name);
         // Only an offset proves that the connector had a slot. If it cannot be read, assume so.
@@ -252,6 +253,7 @@ impl Herder {
                 )),
             }
         }
+
         if !gone.is_empty() {
             drop(timeout(NOTE_TIMEOUT, self.remove_slots(&gone)).await);
         }
@@ -303,6 +305,7 @@ impl Herder {
         let Some(pipeline) = self.own_login(left).await else {
             return Err(kept("its password is no longer available"));
         };
+
         let named = pipeline.settings.offsets_topic.as_deref();
         let stored =
             offsets.find(named, name, &pipeline.partition).await.map_err(Refusal::Unread)?;

@@ -112,6 +112,7 @@ impl Herder {
         if let Some(pipeline) = plan.sink() {
             return self.reset_sink_offsets(pipeline, terms).await;
         }
+
         self.fence(&plan).await?;
         let stored = self.offsets(name).await?;
         let wanted = stored

@@ -221,6 +221,7 @@ impl ReconcileLoop {
                 self.apply(change).await;
             }
         }
+
         let refused = self.refused.iter().map(|(file, (_, why, _))| (file.clone(), why.clone()));
         let empty = self.empty(&look).map(|why| (String::new(), why));
         self.herder.folder.tell(wrong.into_iter().chain(refused).chain(empty).collect());
@@ -269,6 +270,7 @@ impl ReconcileLoop {
         if tried.is_some_and(|(_, _, when)| when.elapsed() < RETRY) {
             return;
         }
+
         // Boxed, because the future would exceed the compiler's type depth limit.
         match Box::pin(self.herder.declare(&declaration, &mark)).await {
             Ok(()) => {

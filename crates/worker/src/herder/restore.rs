@@ -32,6 +32,7 @@ pub(crate) async fn restore(
     for topic in [&config.configs_topic, &config.status_topic] {
         topics::ensure_internal(&cluster.admin, topic).await?;
     }
+
     let cluster_id = cluster.admin.cluster_id().await?;
     let (configs, config_tail) = read_configs(&cluster, &config.configs_topic).await?;
     let is_begun = topics::ensure_internal(&cluster.admin, &config.offsets_topic).await?;
@@ -43,6 +44,7 @@ pub(crate) async fn restore(
             "the offsets topic did not exist, although connectors do; the connectors start over"
         );
     }
+
     let active_topics = Arc::new(ActiveTopics::new(&cluster, config));
     let audits = Audits::default();
     let (book, status_tail) =

@@ -44,6 +44,7 @@ impl Herder {
         {
             return Ok(());
         }
+
         let topics = self.topics_read(sink).await.unwrap_or_default();
         for (name, source) in self.sources_writing(&topics) {
             let problem = match self.report_within(TIMEOUT, &name, CATALOG_REPORT).await {
@@ -76,6 +77,7 @@ impl Herder {
         let Some(webhook) = ReplacingWebhook::of(|key| sink.config.text(key)) else {
             return Ok(());
         };
+
         let has_same_topics = |stored: &&Properties| {
             ["topics", "topics.regex"].into_iter().all(|key| stored.get(key) == wanted.get(key))
         };
@@ -187,11 +189,13 @@ impl Herder {
                 };
                 warnings.extend(ask.await.unwrap_or_else(|| vec![Warning::unanswered()]));
             }
+
             if let Ok(Some(modes)) = ValueModes::read(&source.config, true) {
                 encoded.add(Review::of_encodings(&rules, &tables, &modes));
             }
             all_tables.extend(tables);
         }
+
         let mut review = Review::of(&rules, &masks, &all_tables, &catalog);
         review.add(encoded);
         review.warnings.extend(warnings);

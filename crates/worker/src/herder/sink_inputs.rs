@@ -147,6 +147,7 @@ impl Herder {
             feed.source = writer;
             feed.topics.push(topic);
         }
+
         Ok(Some(SinkInputs {
             settings: self.effective(&TaskPlan::Sink(Arc::clone(sink))),
             rules: sink.connector.rules(&sink.config).map(|settings| settings.rules),
@@ -179,6 +180,7 @@ impl Herder {
         for reason in tables.into_iter().flatten().filter_map(|table| table.get_mut("reason")) {
             *reason = pipeline.redactor.json(reason.take());
         }
+
         Ok(TrailPosition {
             confirmed: committed.get(&TopicPartition::new(trail, 0)).copied(),
             baselines_until: start.map_or(0, |start| start.until),

@@ -73,6 +73,7 @@ impl Herder {
             record.extend(Box::pin(ends).await.map_err(Refusal::Unread)?);
             admin.delete_group_offsets(group, &removed).await.map_err(refused)?;
         }
+
         let set: BTreeMap<_, _> =
             wishes.into_iter().filter_map(|(at, offset)| Some((at, offset?))).collect();
         if !set.is_empty() {
@@ -198,6 +199,7 @@ fn in_use(pipeline: &SinkPipeline, members: &[GroupMemberDescription]) -> Refusa
     if members.len() > NAMED {
         named.push(format!("{} more", members.len() - NAMED));
     }
+
     Refusal::GroupInUse {
         connector: pipeline.name.clone(),
         group: consumer.group.clone(),
@@ -250,10 +252,12 @@ pub(super) fn wish(wanted: &Wanted) -> Result<(TopicPartition, Option<i64>), Ref
     if let Some(stray) = stray {
         return Err(refused(format!("The partition of a sink offset is invalid: {stray}")));
     }
+
     let Some(offset) = &wanted.offset else { return Ok((at, None)) };
     if let Some(stray) = offset.stray_field(&[OFFSET], None) {
         return Err(refused(format!("The offset of {at} is invalid: {stray}")));
     }
+
     let offset = offset.0.get(OFFSET).and_then(number).filter(|offset| *offset >= 0);
     let offset = offset.ok_or_else(|| {
         refused(format!("The offset of {at} requires {OFFSET}, a whole number of 0 or more"))

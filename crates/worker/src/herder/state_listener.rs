@@ -175,6 +175,7 @@ impl Herder {
         if !self.leads() {
             return Ok(());
         }
+
         self.read_configs().await?;
         let theirs = self.plans.divided_by_others();
         join_all(theirs.iter().map(|name| self.plan_anew(name))).await;
@@ -183,6 +184,7 @@ impl Herder {
         if !records.is_empty() {
             self.write(records).await?;
         }
+
         let there = self.everything();
         let book = self.shared.statuses.borrow().clone();
         let stale = book.keys().filter(|part| !there.contains(part));

@@ -88,6 +88,7 @@ impl Herder {
             Box::pin(self.check_copy(sink, properties, stored.as_ref())).await?;
             Box::pin(self.check_whole_rows(sink, properties, stored.as_ref())).await?;
         }
+
         let was_chosen = stored.as_ref().map(debezium::is_chosen);
         let is_chosen = debezium::is_chosen(properties);
         if was_chosen != Some(is_chosen) {
@@ -110,6 +111,7 @@ impl Herder {
         else {
             return Ok(());
         };
+
         let refused = |message: String| Problem::new(DEBEZIUM_DEFAULTS, message);
         let offsets =
             self.shared.offsets.all(plan.settings.offsets_topic.as_deref(), &plan.name).await;
@@ -170,6 +172,7 @@ impl Herder {
             let key = ownership::key(topics).to_owned();
             return Err(vec![Problem { key, message }]);
         }
+
         let others = self.plans.others(&plan.name);
         let others =
             others.iter().filter_map(|other| Some((other.name.as_str(), other.topics.as_ref()?)));

@@ -136,6 +136,7 @@ impl ConversionChain {
             let value = self.header.read(Some(bytes), record).await?;
             headers.push(Header { name: name.as_str().into(), value });
         }
+
         Ok(Record {
             topic: record.from.topic.clone(),
             partition: Some(record.from.partition),
@@ -155,6 +156,7 @@ impl ConversionChain {
             let bytes = self.header.write(topic, &[], value, &mut headers).await?;
             headers.extend(bytes.map(|bytes| (Cow::Owned(name.as_ref().to_owned()), bytes)));
         }
+
         let key = self.key.write(topic, &[], &record.key, &mut headers).await?;
         let value = self.value.write(topic, &record.headers, &record.value, &mut headers).await?;
         Ok(OutgoingRecord {

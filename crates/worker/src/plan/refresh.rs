@@ -99,6 +99,7 @@ async fn renewed<T: Send + 'static>(
     if !given.values().any(|value| has_reference(value)) {
         return Ok(None);
     }
+
     let given = given.clone();
     let worker = worker.clone();
     let limit = worker.source_timeout;

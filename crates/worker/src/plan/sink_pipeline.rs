@@ -67,6 +67,7 @@ impl SinkPipeline {
         if !problems.is_empty() {
             return Err(redactor.problems(problems, given));
         }
+
         // Create and drop a task, only to check that the values are consistent.
         connector
             .task(&config)

@@ -62,6 +62,7 @@ impl SourcePipeline {
         if !problems.is_empty() {
             return Err(redactor.problems(problems, properties));
         }
+
         // Create and drop a task, only to check that the values are consistent.
         connector
             .task(&config)
@@ -171,6 +172,7 @@ fn own_config(
         let config = connector.config().parse(&debezium::of_source(properties), &also)?;
         return Ok(debezium::path(properties).applied(config));
     }
+
     let is_own = |key: &str| connector.config().keys().iter().any(|own| own.name == key);
     let strange = converter_keys::of_parts(properties, is_own);
     let others = properties.iter().filter(|(key, _)| !strange.contains(key));
@@ -179,6 +181,7 @@ fn own_config(
     if strange.is_empty() {
         return parsed;
     }
+
     let not_taken = |key| {
         Problem {
         key,

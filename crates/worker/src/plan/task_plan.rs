@@ -158,6 +158,7 @@ impl Plan {
         if !problems.is_empty() {
             return Err(problems);
         }
+
         let plan = || match plugin {
             Plugin::Source(source) => divide(name, properties, stored, source, worker),
             Plugin::Sink(sink) => multiply(name, properties, stored, sink, worker),
@@ -219,6 +220,7 @@ fn divide(
     if !problems.is_empty() {
         return Err(redactor.problems(problems, properties));
     }
+
     let refused = |problem| Err(redactor.problems(vec![problem], properties));
     if matches!(&topics.routing, Routing::Shared(all) if all.iter().any(|it| it.trim().is_empty()))
     {
@@ -227,10 +229,12 @@ fn divide(
     if let Some(message) = ownership::impossible(&topics) {
         return refused(Problem::new(ownership::key(&topics), message));
     }
+
     let named = settings.offsets_topic.as_deref();
     if let Some(problem) = ownership::offsets_topic_problem(named, &worker.offsets_topic, &topics) {
         return refused(problem);
     }
+
     let divided = if stored.is_empty() {
         let divided = connector.tasks(properties, &config, settings.tasks_max);
         let divided = divided

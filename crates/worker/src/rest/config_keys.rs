@@ -59,6 +59,7 @@ pub(crate) fn of_config(
     if !plugin.has_values() {
         return all;
     }
+
     for (role, kind) in CONVERTERS {
         let at = converter_key(role);
         let default = &defaults.of(role).class;
@@ -68,6 +69,7 @@ pub(crate) fn of_config(
         all.retain(|key| options.iter().all(|option| option.name != key.name));
         all.extend(options);
     }
+
     let transforms = Links { list: "transforms", kind: "transformation", title: "Transformation" };
     let predicates = Links { list: "predicates", kind: "predicate", title: "Predicate" };
     all.extend(transforms.keys(given));

@@ -31,6 +31,7 @@ pub(crate) async fn list(
     if !query.iter().any(|(key, _)| key == "expand") {
         return Json(json!(names));
     }
+
     let entry = |name: &String| {
         let mut entry = Map::new();
         // Omit a connector that was deleted meanwhile.
@@ -167,6 +168,7 @@ pub(crate) async fn delete(
         let released = Box::pin(herder.release_left(&name)).await?;
         return Ok(Json(json!({ "released": released })).into_response());
     }
+
     let released = herder.release(&name).await?;
     // The offset can no longer be resumed from, and would make a new connector of this name fail.
     let terms = OffsetChangeOptions {
@@ -226,14 +228,17 @@ pub(crate) async fn restart(
     if !tasks.is_empty() && !query.only_failed && are_working {
         herder.clear_shortfall(&name, None).await?;
     }
+
     herder.restart(&name, wanted).await?;
     if !query.include_tasks && !query.only_failed {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
+
     let mut plan = status;
     if connector {
         plan.connector = plan.connector.restarting();
     }
+
     for id in tasks {
         plan.tasks.entry(id).and_modify(|task| *task = task.clone().restarting());
     }

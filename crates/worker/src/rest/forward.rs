@@ -91,6 +91,7 @@ async fn doer(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
     if parts.method.is_safe() && !is_attempts || parts.uri.path().ends_with("/topics/reset") {
         return ForwardTarget::Here;
     }
+
     let params = RawPathParams::from_request_parts(parts, &()).await.ok();
     let param = |wanted| {
         let mut params = params.as_ref()?.iter();
@@ -101,6 +102,7 @@ async fn doer(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
     if connector.is_none() && !is_pipeline && parts.uri.path() != "/connectors" {
         return ForwardTarget::Here;
     }
+
     // A source that has barriers has one task.
     let is_barrier =
         parts.uri.path().starts_with("/highwater/") && parts.uri.path().ends_with("/barrier");
@@ -117,6 +119,7 @@ async fn doer(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
             return owner.map_or(ForwardTarget::Here, |owner| ForwardTarget::There(owner.url));
         }
     }
+
     match assignment.leader() {
         _ if assignment.leads() => ForwardTarget::Here,
         Some(leader) => ForwardTarget::There(leader.url.clone()),
@@ -147,11 +150,13 @@ fn on_behalf(url: &str, tls: &ClientTls, parts: &Parts) -> Result<Option<HeaderV
     if parts.headers.contains_key(header::AUTHORIZATION) {
         return Ok(None);
     }
+
     let caller = parts.extensions.get::<Caller>().map(|Caller(name)| name.as_str());
     if url.starts_with("https://") && tls.identity.is_some() {
         let name = HeaderValue::try_from(segment(caller.unwrap_or_default()));
         return name.map(Some).map_err(|error| Refusal::Broken(error.to_string()));
     }
+
     match caller {
         None => Ok(None),
         Some(name) => {

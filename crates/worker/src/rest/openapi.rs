@@ -310,6 +310,7 @@ fn described(operation: &Operation) -> Value {
         refusal["description"] = json!("Refused");
         responses.insert(status.to_string(), refusal);
     }
+
     for (status, shape) in operation.answers {
         let mut answer = if *shape == NOTHING { json!({}) } else { content(shape) };
         answer["description"] = json!("Done");
@@ -321,6 +322,7 @@ fn described(operation: &Operation) -> Value {
         }
         responses.insert(status.to_string(), answer);
     }
+
     let mut described = json!({
         "summary": operation.summary,
         "parameters": parameters(operation),

@@ -115,6 +115,7 @@ pub(crate) async fn validate(
             "Included connector type {class:.300} does not match request type {name}"
         )));
     }
+
     let unknown = || {
         Refusal::BadRequest(format!(
             "Failed to find any class that implements Connector and which name matches {class:.300}, \
@@ -137,6 +138,7 @@ pub(crate) async fn validate(
         let long = given.values_mut().filter(|value| value.len() > MAX_ECHOED_BYTES);
         long.for_each(|value| *value = format!("({} bytes)", value.len()));
     }
+
     let keys = config_keys::of_config(plugin, &given, &herder.config.converters);
     let mut verdict = verdict(&class, &keys, &given, problems);
     if let Ok(plan) = &planned {
@@ -152,6 +154,7 @@ pub(crate) async fn validate(
             verdict["highwater"]["warnings"] = json!(warnings);
         }
     }
+
     if let Some(plan) = planned.ok().filter(|plan| query.connect && plan.sink().is_none()) {
         let findings = Box::pin(herder.check_source(&plan, false)).await?;
         let names: Vec<_> = keys.iter().map(|key| key.name.as_str()).collect();
@@ -181,6 +184,7 @@ fn verdict(
         let message = "is required and has no default".to_owned();
         problems.push(Problem::new(keys::NAME, message));
     }
+
     let known = |key: &KeyDefinition| json!({ "definition": key.definition(), "value": key.value(given, &problems) });
     let stray = problems
         .iter()

@@ -85,6 +85,7 @@ impl SecretProviders {
                 Err(message) => problems.push(Problem { key: key.clone(), message }),
             }
         }
+
         let pasted = properties.values().flat_map(|value| url_passwords(value)).map(str::to_owned);
         let redactor = Redactor::of(look.found.into_iter().chain(pasted));
         if problems.is_empty() { Ok(Resolved { properties, redactor }) } else { Err(problems) }

@@ -59,6 +59,7 @@ pub(crate) fn pieces(value: &str) -> Vec<Piece<'_>> {
             None => from = begin + "${".len(),
         }
     }
+
     if !rest.is_empty() {
         pieces.push(Piece::Text(rest));
     }

@@ -54,6 +54,7 @@ impl Blocked {
         if !matches!(status.state, State::Running | State::Restarting | State::Unassigned) {
             return None;
         }
+
         let still = |since, kind, what: String, remedy: String| Self {
             cause: ConnectorError::stop(STANDS_STILL, kind, what, remedy),
             since,

@@ -263,6 +263,7 @@ impl Status {
                 self.held = None;
             }
         }
+
         if state != State::Running {
             self.stall = StallDetector::default();
         }

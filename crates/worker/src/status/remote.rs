@@ -101,6 +101,7 @@ impl RemoteStatus {
         if self.worker == Whereabouts::Gone {
             return Some(self.gone(group, redactor));
         }
+
         let told = self.told().unwrap_or_else(|| self.untold(redactor));
         let TraceError { code, what, kept, remedy } = told;
         match state {

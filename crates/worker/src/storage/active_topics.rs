@@ -232,6 +232,7 @@ mod tests {
         ] {
             apply(&mut known, Some(key.as_bytes()), used);
         }
+
         let only = |topic: &str| BTreeSet::from([topic.to_owned()]);
         assert_eq!(
             known,

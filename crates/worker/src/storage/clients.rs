@@ -113,6 +113,7 @@ pub(crate) fn log_error(error: &KafkaError) -> ConnectorError {
     if let Some(stopped) = transaction_error(error) {
         return stopped;
     }
+
     let code = match error {
         KafkaError::Unreachable { .. } => "LOG_UNREACHABLE",
         KafkaError::CommitUnknown { .. } => "COMMIT_UNKNOWN",
@@ -210,6 +211,7 @@ mod tests {
             );
             assert_eq!(stopped.code, "LOG_WRITE_FAILED");
         }
+
         assert!(failed(Some(ErrorCode::MESSAGE_TOO_LARGE)).remedy.contains("max.message.bytes"));
         for code in [None, Some(ErrorCode::INVALID_PRODUCER_EPOCH)] {
             assert_eq!(failed(code).retry, Retry::Backoff, "{code:?}");

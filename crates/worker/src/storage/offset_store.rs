@@ -313,6 +313,7 @@ mod tests {
             apply(&mut entries, &record);
             assert!(find(&entries).damage.is_some(), "{value}");
         }
+
         record.value = Some("{\"lsn\":42}".into());
         record.headers = vec![(TAIL_HEADER.to_owned(), "garbage".into())];
         apply(&mut entries, &record);

@@ -144,6 +144,7 @@ mod tests {
         ] {
             apply(&mut book, Some(key.as_bytes()), Some(value.as_bytes()));
         }
+
         assert_eq!(book.keys().collect::<Vec<_>>(), parts[..4].iter().collect::<Vec<_>>());
         let of_b: Vec<_> = of_connector(&book, "b").collect();
         assert_eq!(of_b.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [1, 12]);

@@ -243,21 +243,25 @@ fn unfit(
         let what = format!("has {FLUSH}={flush}: an acknowledged record could be lost");
         return Some((what, "set highwater.flush=durable on the topic, or use another topic"));
     }
+
     if purpose == Use::Trail && partitions != 1 {
         let what = format!(
             "has {partitions} partitions; a trail must have one partition to preserve order"
         );
         return Some((what, "use a topic that does not exist yet; it is created automatically"));
     }
+
     if purpose == Use::Inbox && partitions != 1 {
         let what = format!("has {partitions} partitions, of which only the first would be read");
         return Some((what, "use a topic that does not exist yet; it is created automatically"));
     }
+
     let policy = value("cleanup.policy").unwrap_or_default();
     if purpose == Use::Trail && policy.contains("compact") {
         let what = format!("has cleanup.policy={policy}; compaction would leave gaps in a trail");
         return Some((what, "set cleanup.policy=delete on the topic, or use another topic"));
     }
+
     if purpose == Use::State && policy != "compact" {
         let what = format!(
             "has cleanup.policy={policy}; retention would delete records that are still needed"

@@ -37,6 +37,7 @@ impl TrailScan {
         if topic_id != self.topic_id || end < self.index.next_offset() {
             *self = Self { topic_id, ..Self::default() };
         }
+
         self.log_start = start;
         self.index.forget_before(start);
         let deadline = Instant::now() + SLICE;

@@ -177,6 +177,7 @@ fn letter(settings: &DeadLetterSettings, record: &LogRecord, cause: &Cause<'_>) 
         ];
         headers.extend(context(origin, cause));
     }
+
     let what = show_row_data(&cause.error.what);
     let stored = StoredCause::new(cause.connector, cause.error.code, &what, Origin::of(record));
     headers.push((CAUSE_HEADER.into(), stored.encode()));

@@ -64,6 +64,7 @@ impl Fences {
         if !self.configs.borrow().is_fence_due(connector) {
             return Ok(());
         }
+
         let own = Work::Connector(connector.to_owned());
         // Hold the lock until the fencing record is read back. Otherwise the next caller would
         // fence again, and cut off tasks that other workers have already started.

@@ -77,6 +77,7 @@ impl Fill {
         if *offset >= self.until {
             return !is_baseline;
         }
+
         // This sink empties its table at a baseline's begin mark too, so the index must not count
         // an earlier snapshot from there on.
         let mut plain = headers.clone();
@@ -88,6 +89,7 @@ impl Fill {
         if event.operation == Operation::SnapshotBegin {
             self.begun.entry(table.to_owned()).or_insert(*offset);
         }
+
         let has_begun = self.begun.get(table).is_some_and(|begin| begin <= offset);
         let needs_no_rows =
             !self.listed.contains(table) || self.is_repeated && event.operation == Operation::Ddl;

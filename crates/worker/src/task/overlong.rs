@@ -26,6 +26,7 @@ impl Overlong {
         if error.code != TRANSACTION_TIMED_OUT {
             return error;
         }
+
         let before = self.0.replace(position.cloned());
         let Delivery::ExactlyOnce(Transactions { boundary: Boundary::Connector, timeout }) =
             delivery
@@ -35,6 +36,7 @@ impl Overlong {
         if before.is_none_or(|before| before.as_ref() != position) {
             return error;
         }
+
         let what = format!(
             "{}; this also happened earlier at the same position: a source transaction takes longer than {} \
              ms and would be retried forever",

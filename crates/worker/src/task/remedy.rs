@@ -37,6 +37,7 @@ pub(super) fn for_failed_task(mut error: ConnectorError) -> ConnectorError {
         };
         error.remedy = format!("retries stopped because errors.retry.timeout expired: {advice}");
     }
+
     let advised: Vec<_> = actions(&error.remedy).collect();
     match with_restart_command(&error.remedy) {
         _ if advised.contains(&Action::Restart) => {}

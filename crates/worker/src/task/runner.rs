@@ -232,6 +232,7 @@ impl Runner {
         if self.reached(plan) != before && !is_lasting {
             self.trouble = None;
         }
+
         match ended {
             Ok(()) => self.trouble = None,
             Err(error) => self.after_failure(plan, error.of(&self.name)).await,
@@ -301,6 +302,7 @@ impl Runner {
                 }
             }
         }
+
         stop.send_replace(Some(Instant::now() + drain));
         match tokio::time::timeout(drain + CUT_TIMEOUT, &mut task).await {
             Ok(ended) => self.note_end(joined(ended)),
@@ -517,6 +519,7 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
             if let Some(herder) = shared.baselines.get() {
                 task.context.herder.get_or_init(|| herder.clone());
             }
+
             task.context.planned.get_or_init(|| (Arc::clone(&pipeline), shared.worker.clone()));
             Box::pin(task.context.recall_dead_letters(offsets)).await?;
             let _ = opened.send((task.activity(), Vec::new()));

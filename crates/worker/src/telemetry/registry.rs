@@ -305,6 +305,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|seen| seen == line), "{line} is not in {text}");
         }
+
         assert!(!text.contains("highwater_sink_records_total{connector=\"a\",task=\"0\""));
         meters.end("a", 0, &one);
         assert!(!meters.text().contains("task=\"0\""));

@@ -96,11 +96,13 @@ async fn measure(herder: &Herder, sources: &mut BTreeMap<String, Watched>) -> Fr
         else {
             continue;
         };
+
         let Some(source) = plan.readers().first().copied().cloned() else { continue };
         let has_tasks = herder.configs().task_count(&name) > 0;
         if has_tasks && !herder.assignment().has(&Work::Task(name.clone(), 0)) {
             continue;
         }
+
         let task = tasks.remove(&0);
         let mut own = retained(task.iter().chain([&connector]));
         let usual =
@@ -123,6 +125,7 @@ async fn measure(herder: &Herder, sources: &mut BTreeMap<String, Watched>) -> Fr
             if let Some((task, interval)) = task.as_ref().zip(interval) {
                 own.silent_since = watched.probe(task, interval);
             }
+
             let readers: Vec<_> = sinks.iter().filter(|sink| feed.reaches(sink)).collect();
             watched.sinks.retain(|name, _| readers.iter().any(|sink| sink.name == *name));
             // After a failure the earlier times stay, so the staleness grows.
@@ -133,6 +136,7 @@ async fn measure(herder: &Herder, sources: &mut BTreeMap<String, Watched>) -> Fr
             if let Some(interval) = interval {
                 Box::pin(watched.store(herder, &name, trail, interval)).await;
             }
+
             own.purged_at = watched.purged_at().filter(|_| interval.is_some());
             own.delivered_until = watched.delivered_until;
             own.source_stale_since = interval.map(|_| watched.stale_since());
@@ -146,6 +150,7 @@ async fn measure(herder: &Herder, sources: &mut BTreeMap<String, Watched>) -> Fr
         }
         book.insert(name, own);
     }
+
     // A sink may also read a source that runs on another server, or that has no barriers.
     for name in herder.names().iter().filter(|name| !sources.contains_key(*name)) {
         let Ok(plan) = herder.plan(name) else { continue };
@@ -267,6 +272,7 @@ impl Watched {
         if Timestamp::now().duration_since(self.since) < interval {
             return;
         }
+
         let log_retention_seconds = self.log_retention.map(|retention| retention.as_secs());
         let own = Reached { time: self.read_until.unwrap_or(self.since), log_retention_seconds };
         let is_late =
@@ -303,6 +309,7 @@ impl Watched {
             self.log_retention =
                 seconds.and_then(|it| it.try_into().ok()).map(SignedDuration::from_secs);
         }
+
         // The answer is taken before the topics' ends, which therefore include all its records.
         let answer = task.and_then(|task| task.barriers.last_answer());
         let answer = answer.filter(|answer| Some(answer.began) != self.read_until);
@@ -311,6 +318,7 @@ impl Watched {
         if answer.is_none() && (sinks.is_empty() || !is_due) {
             return Ok(());
         }
+
         self.measured_at = Some(Instant::now());
         let bounds = feed.bounds(&herder.shared.cluster, sinks).await?;
         if let Some(answer) = answer
@@ -325,10 +333,12 @@ impl Watched {
                 self.delivered_until = Some(answer.began);
             }
         }
+
         for sink in sinks {
             let measured = self.measure_sink(herder, feed, &bounds, sink).await?;
             self.sinks.insert(sink.name.clone(), measured);
         }
+
         let slowest = self.sinks.values().map(|sink| sink.passed.unwrap_or(Timestamp::MIN)).min();
         self.timeline.forget_before(slowest.unwrap_or(Timestamp::MAX));
         Ok(())

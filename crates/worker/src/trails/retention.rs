@@ -46,6 +46,7 @@ impl Worker {
                 invalid.push(properties);
             }
         }
+
         let sinks = sinks(herder);
         for trail in &mut trails {
             let is_unknown = invalid.iter().any(|sink| may_read(sink, &trail.topic));
@@ -62,6 +63,7 @@ impl Worker {
                         needed.extend(*checkpoint);
                     }
                 }
+
                 // The target's checkpoint is unknown until a task has read it.
                 needed.extend((!is_open).then_some(0));
                 let offsets = Box::pin(herder.shared.cluster.admin.group_offsets(group)).await;

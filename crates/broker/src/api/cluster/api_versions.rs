@@ -21,6 +21,7 @@ pub(crate) fn answer(version: i16, request: &ApiVersionsRequest) -> ApiVersionsR
             ..Default::default()
         };
     }
+
     ApiVersionsResponse {
         api_keys: offered(),
         supported_features: vec![SupportedFeatureKey {

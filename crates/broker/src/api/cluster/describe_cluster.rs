@@ -21,6 +21,7 @@ pub(crate) fn answer(node: &Node, request: DescribeClusterRequest) -> DescribeCl
             ..Default::default()
         };
     }
+
     DescribeClusterResponse {
         cluster_id: node.log.cluster_id().to_owned(),
         controller_id: node.config.node_id,

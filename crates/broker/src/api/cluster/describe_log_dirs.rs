@@ -38,6 +38,7 @@ fn folder(node: &Node, asked: Option<Vec<DescribableLogDirTopic>>) -> DescribeLo
             }
         }
     }
+
     let volume = node.log.volume();
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     DescribeLogDirsResult {

@@ -25,6 +25,7 @@ pub(crate) fn answer(
         let found = keys.into_iter().map(|key| find(node, key_type, key));
         return FindCoordinatorResponse { coordinators: found.collect(), ..Default::default() };
     }
+
     let found = find(node, key_type, request.key);
     FindCoordinatorResponse {
         error_code: found.error_code,
@@ -47,6 +48,7 @@ fn find(node: &Node, key_type: i8, key: String) -> Coordinator {
             ..Default::default()
         };
     }
+
     Coordinator {
         key,
         node_id: node.config.node_id,

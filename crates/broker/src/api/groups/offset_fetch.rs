@@ -21,6 +21,7 @@ pub(crate) fn answer(
         let groups = request.groups.into_iter().map(|group| groups.fetch(group, require_stable));
         return OffsetFetchResponse { groups: groups.collect(), ..Default::default() };
     }
+
     let group_id = request.group_id;
     let topics = request.topics;
     let asked = OffsetFetchRequestGroup { group_id, topics, ..Default::default() };

@@ -47,6 +47,7 @@ async fn answer(
         refused.add_to(&mut response);
         return Ok(call.answer(&response));
     }
+
     let deadline = Instant::now() + patience(&node, request.max_wait_ms);
     let mut query = Query::begin(&node, &request, (call, refused));
     loop {

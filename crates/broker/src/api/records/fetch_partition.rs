@@ -163,6 +163,7 @@ impl Source {
                 return Err(ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, text));
             }
         }
+
         if (log_start..=log_end).contains(&self.next) {
             return Ok(());
         }

@@ -42,6 +42,7 @@ fn refusal(call: Call, request: &ProduceRequest) -> BytesMut {
             }
         }
     }
+
     if call.version >= 1 {
         out.put_i32(0); // throttle time
     }

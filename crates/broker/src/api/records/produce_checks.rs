@@ -30,6 +30,7 @@ pub(super) fn check(version: i16, records: &Bytes) -> Result<(), ApiError> {
         );
         return Err(ApiError::new(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, text));
     }
+
     if walk.next().is_some() {
         return refused("a request may contain only one batch per partition");
     }

@@ -72,6 +72,7 @@ fn raise(node: &Node, asked: &CreatePartitionsTopic, only_check: bool) -> Result
         );
         return Err(ApiError::new(ErrorCode::INVALID_PARTITIONS, text));
     }
+
     if asked.count > most {
         return Err(LogError::InvalidPartitions { asked: asked.count, most }.into());
     }

@@ -85,6 +85,7 @@ fn partitions(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
     if !asked.assignments.is_empty() {
         return assigned(node, asked);
     }
+
     if !matches!(asked.replication_factor, 1 | -1) {
         let text = format!(
             "replication factor {} is invalid: the cluster has one broker",
@@ -92,6 +93,7 @@ fn partitions(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
         );
         return Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, text));
     }
+
     let most = node.config.limits.partitions_per_topic;
     match asked.num_partitions {
         -1 => Ok(node.config.default_partitions),
@@ -112,12 +114,14 @@ fn assigned(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
     if asked.assignments.iter().any(|replica| replica.broker_ids != [node.config.node_id]) {
         return refused("each partition must have this broker as its only replica");
     }
+
     let count = i32::try_from(asked.assignments.len()).unwrap_or(i32::MAX);
     let mut indexes: Vec<_> = asked.assignments.iter().map(|one| one.partition_index).collect();
     indexes.sort_unstable();
     if !indexes.into_iter().eq(0..count) {
         return refused("partitions must be numbered from 0 without gaps");
     }
+
     let most = node.config.limits.partitions_per_topic;
     if count > most {
         return Err(LogError::InvalidPartitions { asked: count, most }.into());

@@ -39,6 +39,7 @@ fn described(node: &Node, asked: DescribeConfigsResource, synonyms: bool) -> Des
     if !synonyms {
         configs.iter_mut().for_each(|setting| setting.synonyms.clear());
     }
+
     DescribeConfigsResult {
         error_code,
         error_message,

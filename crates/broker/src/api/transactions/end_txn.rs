@@ -29,6 +29,7 @@ pub(crate) async fn answer(node: &Node, version: i16, request: EndTxnRequest) ->
             Err(error_code) => EndTxnResponse { error_code, ..Default::default() },
         };
     }
+
     let error = transactions.end(id, producer, result).await.err().unwrap_or_default();
     let error_code = producer_fenced::as_known_to(version, FENCED_SINCE, error);
     EndTxnResponse { error_code, ..Default::default() }

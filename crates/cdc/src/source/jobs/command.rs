@@ -75,6 +75,7 @@ impl<N: Name> Command<N> {
         if let Some(repair) = Repair::of_signal(value) {
             return Self { id: repair.id.clone(), kind: checked_repair(repair, settings, tables) };
         }
+
         // The condition is checked below, with the database's own quoting.
         let snapshot::Signal { id, request, .. } = snapshot::Signal::read_with(value, |_| Ok(()));
         let kind = match request {
@@ -237,6 +238,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
                 table.end(0, Ending::Failed, Some(refusal))
             });
         }
+
         let tables = self.collections(&request);
         if !tables.is_empty() {
             self.notify(Some(id), "STARTED", &[("data_collections", &tables)]);
@@ -274,6 +276,7 @@ pub fn plan_action(
         let what = "with snapshot.mode=initial_only the tables are read only once";
         return Err(invalid(what, start_over_remedy("start over with a new snapshot")));
     }
+
     // A first start skips older signals.
     if !has_state {
         let remedy = format!(

@@ -200,6 +200,7 @@ impl<C: Cursor> TableJobs<C> {
             }
             return;
         }
+
         if job.is_first || job.replaces() || self.jobs.len() >= WAITING_JOBS {
             // The sink of a repair may have emptied its table, and the new job may be cancelled.
             let repairs = self.jobs.iter().filter(|waiting| Repair::of_job(waiting).is_some());
@@ -208,10 +209,12 @@ impl<C: Cursor> TableJobs<C> {
             }
             self.jobs.retain(|waiting| !waiting.is_baseline());
         }
+
         if job.is_first {
             self.jobs.retain(|waiting| !waiting.is_first);
             return self.jobs.push_front(job);
         }
+
         let covers = |waiting: &Job<C>| {
             let is_same = waiting.condition == job.condition && waiting.cursor == job.cursor;
             !waiting.cursor.has_begun()
@@ -223,6 +226,7 @@ impl<C: Cursor> TableJobs<C> {
         if self.jobs.len() >= WAITING_JOBS {
             (job.condition, job.cursor) = (None, C::requested(None));
         }
+
         if job.replaces() {
             let kept = usize::from(self.jobs.front().is_some_and(|front| front.is_first));
             for replaced in self.jobs.split_off(kept) {
@@ -255,6 +259,7 @@ impl<C: Cursor> TableJobs<C> {
         if job.is_baseline() && job.condition.is_some() {
             return Some(job);
         }
+
         // The sink of a repair may have emptied its table.
         if state != Ending::Completed
             && Repair::of_job(&job).is_some()
@@ -263,11 +268,13 @@ impl<C: Cursor> TableJobs<C> {
             (self.last.get_or_insert_default().stale, self.baseline) = (Some(reason), None);
             return Some(job);
         }
+
         if let Some(request) = job.baseline.clone() {
             let cancelled = || (state != Ending::Completed).then(|| "it was cancelled".to_owned());
             self.baseline = Some(BaselineOutcome { request, failure: failure.or_else(cancelled) });
             return Some(job);
         }
+
         self.baseline = None;
         let was_stale = self.last.as_ref().and_then(Outcome::stale_reason).cloned();
         let stale = match state {

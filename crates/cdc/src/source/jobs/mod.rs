@@ -80,6 +80,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
             self.stale.remove(name);
             self.stale.extend(after.stale_reason().map(|_| name.clone()));
         }
+
         if !after.jobs.is_empty() || after.last.is_some() || after.baseline.is_some() {
             self.tables.insert(name.clone(), after);
         }
@@ -147,6 +148,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         let Some(job) = self.change_table(name, |table| table.end(0, ending, failure)) else {
             return;
         };
+
         let (result, status) = match ending {
             Ending::Completed if job.rows == 0 && !job.is_first => ("is complete", "EMPTY"),
             Ending::Completed => ("is complete", "SUCCEEDED"),

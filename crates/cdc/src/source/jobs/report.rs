@@ -49,6 +49,7 @@ impl<C: Cursor> TableJobs<C> {
                 request,
             });
         }
+
         let last = self.last.as_ref()?;
         let state = match last.state {
             // A requested partial snapshot is reported as completed, with the table's staleness.

@@ -114,6 +114,7 @@ fn only_a_whole_read_removes_rows_and_only_if_deletes_are_delivered() {
         let found = [before_first_row(&settings, read), after_last_row(&settings, read)];
         assert_eq!(found, expected, "{pairs:?} {read:?}");
     }
+
     let mut transformed = settings(&[topics]);
     transformed.options.path = highwater_connector::RecordPath::Transformed;
     assert_eq!(after_last_row(&transformed, again), Nothing);

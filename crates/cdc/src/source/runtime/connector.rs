@@ -208,6 +208,7 @@ impl<S: DatabaseSource> SourceConnector for DatabaseConnector<S> {
         if name != "snapshot" && name != baseline::REPORT {
             return Ok(None);
         }
+
         let own = self.settings(config)?;
         let settings = own.as_ref();
         let mut records = StoredRecords::<S::Entry>::default();

@@ -85,6 +85,7 @@ impl<S: DatabaseSource> Context<S> {
             }
             schemas.push(schema);
         }
+
         let identity = TableIdentity { hidden, ..identity };
         let observed =
             ObservedColumns { columns: listed, keys_certain: true, nulls_certain: true, identity };
@@ -98,6 +99,7 @@ impl<S: DatabaseSource> Context<S> {
             self.repair_revealed(name, &revealed);
             self.output.description(&resolved.description, self.position());
         }
+
         let key = if key.is_empty() { Key::None } else { Key::Columns(key) };
         let topic = self.output.topic(name)?;
         let version = resolved.description.version;

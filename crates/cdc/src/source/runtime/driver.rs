@@ -62,6 +62,7 @@ async fn work<S: DatabaseSource>(source: &mut S) -> Result<()> {
         {
             wait = Duration::ZERO;
         }
+
         tick(source).await?;
         advance_barrier(source, &mut barrier, &mut passed).await?;
         let context = source.context();
@@ -70,6 +71,7 @@ async fn work<S: DatabaseSource>(source: &mut S) -> Result<()> {
         }
         context.flush().await?;
     }
+
     let context = source.context();
     context.checkpoint_and_wait().await?;
     context.publish(Status::complete());
@@ -102,14 +104,17 @@ pub async fn tick<S: DatabaseSource>(source: &mut S) -> Result<()> {
     if now < source.context().next_tick {
         return Ok(());
     }
+
     source.context().next_tick = now + TICK;
     if !source.context().offset.is_inside_transaction() {
         take_signals(source).await?;
     }
+
     let context = source.context();
     if context.has_changes() {
         context.checkpoint().await?;
     }
+
     if let Some((_, interval)) = context.shared().options.heartbeat
         && context.next_heartbeat <= now
     {
@@ -180,6 +185,7 @@ async fn advance_barrier<S: DatabaseSource>(
     if number == *passed || !source.context().shared().snapshot.streams() {
         return Ok(());
     }
+
     let barrier = match open.take().filter(|barrier| barrier.number == number) {
         Some(barrier) => barrier,
         None => {
@@ -196,6 +202,7 @@ async fn advance_barrier<S: DatabaseSource>(
         *open = Some(barrier);
         return Ok(());
     }
+
     *passed = number;
     // The answer to the barrier lists the stale tables.
     publish_status(source);

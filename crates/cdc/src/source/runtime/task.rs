@@ -121,6 +121,7 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
             self.phase = Phase::Complete;
             return Ok(());
         }
+
         let opened = S::open(context, stored).await;
         let mut source = opened.map_err(|error| self.source_settings().advised(error))?;
         driver::publish_status(&mut source);
@@ -134,6 +135,7 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
             tokio::time::sleep(POLL).await;
             return Ok(Vec::new());
         };
+
         match tokio::time::timeout(POLL, messages.recv()).await {
             Ok(Some(Message::Items { items, skipped })) => {
                 for row in skipped {

@@ -110,10 +110,12 @@ impl Group {
         if join.request.group_instance_id.is_none() && self.pending.contains_key(&member_id) {
             return self.add(member_id, join, step);
         }
+
         let instance_id = join.request.group_instance_id.as_deref();
         if let Err(error) = self.check_member(&member_id, instance_id) {
             return step.effects.refuse_join(join.ticket, error, &member_id);
         }
+
         let same = self.members.get(&member_id).map(|member| &member.protocols)
             == Some(&join.request.protocols);
         match self.state {
@@ -215,6 +217,7 @@ impl Group {
         if self.state == GroupState::CompletingRebalance {
             self.hand_out_error(ErrorCode::REBALANCE_IN_PROGRESS, step);
         }
+
         self.unsynced.clear();
         self.sync_deadline = None;
         let is_initial = self.state == GroupState::Empty;
@@ -258,6 +261,7 @@ impl Group {
         if self.members.is_empty() {
             return self.become_empty(step);
         }
+
         if !self.elect_joined_leader() {
             // Only static members remain and none has rejoined, so wait for them or for their
             // sessions to expire.

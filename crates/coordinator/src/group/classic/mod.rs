@@ -163,6 +163,7 @@ impl Group {
             member.expires_at = Some(now.tick_ms + i64::from(member.session_timeout_ms));
             group.members.insert(member.id.clone(), member);
         }
+
         if !group.members.is_empty() {
             group.state = GroupState::Stable;
             group.elect_any_leader();

@@ -13,6 +13,7 @@ impl Group {
         if let Err(error) = self.check_sync(&request) {
             return step.effects.refuse_sync(ticket, error);
         }
+
         let member_id = request.member_id.as_str();
         match self.state {
             GroupState::CompletingRebalance => {
@@ -78,6 +79,7 @@ impl Group {
             self.hand_out_error(ErrorCode::UNKNOWN_SERVER_ERROR, step);
             return self.prepare_rebalance(step);
         }
+
         let value = self.to_stored(Some(&assignments));
         let purpose = Purpose::Assignment { generation: self.generation, assignments };
         step.effects.stores.push(Store { value, purpose });
@@ -171,6 +173,7 @@ impl Group {
             // The member retries without an id and is replaced again.
             return step.effects.refuse_join(ticket, error, "");
         }
+
         let mut answer = self.joined(member_id);
         if skips_assignment {
             answer.skip_assignment = self.is_leader(member_id);

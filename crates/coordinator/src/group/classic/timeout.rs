@@ -35,9 +35,11 @@ impl Group {
                 dead.push(member.id.clone());
             }
         }
+
         for member_id in &dead {
             self.remove_member(member_id, step);
         }
+
         if !dead.is_empty() {
             self.members_left(step);
         }

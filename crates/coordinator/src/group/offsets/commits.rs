@@ -59,6 +59,7 @@ impl GroupRegistry {
         if !self.has_any(&request.topics) {
             return Pending::ready(response(self.refused(request.topics, ErrorCode::NONE)));
         }
+
         let mut state = self.state.lock();
         let topics = request.topics.clone();
         let checked = self.check_commit(&mut state, version, &request);
@@ -124,6 +125,7 @@ impl GroupRegistry {
         if !self.has_any(&commit.topics) {
             return Pending::ready(self.refused(commit.topics, ErrorCode::NONE));
         }
+
         // Apache Kafka checks the producer before the group.
         let open = if commit.group_id.is_empty() { Ok(()) } else { still_open() };
         let state = self.state.lock();
@@ -131,6 +133,7 @@ impl GroupRegistry {
         if let Err(error) = checked.and_then(|()| self.check_transactional(&state, &commit)) {
             return Pending::ready(self.refused(commit.topics, error));
         }
+
         let TransactionalCommit { group_id, transaction, topics, .. } = commit;
         let commit = self.prepare(&state, &group_id, topics, None, self.clock.now());
         let (sender, waiting) = Pending::channel();
@@ -251,6 +254,7 @@ impl GroupRegistry {
         if offsets.is_empty() {
             return answer(answers);
         }
+
         let record = |(topic, partition, offset): &(String, i32, CommittedOffset)| {
             record::of_offset(&group_id, topic, *partition, Some(offset))
         };
@@ -295,6 +299,7 @@ impl GroupRegistry {
                 }
             }
         }
+
         if let Some(producer_id) = producer_id {
             state.open.entry(producer_id).or_default().insert(group_id.to_owned());
         }
@@ -315,6 +320,7 @@ impl GroupRegistry {
         if self.state.lock().check_ready().is_err() {
             return Err(CoordinatorError::Loading { topic: self.topic.name() });
         }
+
         let (sender, waiting) = Pending::channel();
         let groups = Arc::clone(self);
         let done = move |written: Result<i64, NotWritten>| {
@@ -389,6 +395,7 @@ fn found(
             let error_code = ErrorCode::UNSTABLE_OFFSET_COMMIT;
             return OffsetFetchResponsePartition { error_code, ..nothing };
         }
+
         match slot.offsets.get(&asked.name, *partition_index) {
             None => nothing,
             Some(committed) => OffsetFetchResponsePartition {

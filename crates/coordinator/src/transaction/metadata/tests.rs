@@ -260,6 +260,7 @@ impl World {
             self.id.lost();
             return;
         }
+
         self.disk = Some(writing.next.clone());
         self.id.written();
         match writing.answer {

@@ -69,6 +69,7 @@ async fn decided_transaction_is_completed_after_a_crash() {
         for topic in ["a", "b"] {
             log.create_topic(topic, 1, TopicConfig::default()).unwrap();
         }
+
         let coordinator = start(&log);
         let producer = begin(&coordinator, &["a", "b"]).await;
         write(&log.partition("a", 0).unwrap(), producer).await;
@@ -87,11 +88,13 @@ async fn decided_transaction_is_completed_after_a_crash() {
             let aborted = log.partition(topic, 0).unwrap().aborted(0, 2).unwrap().len();
             assert_eq!(aborted, usize::from(result == TransactionResult::Abort));
         }
+
         // A request during completion gets a retriable error.
         let ask = || coordinator.transactions().end(ID, producer, result);
         while ask().await == Err(ErrorCode::CONCURRENT_TRANSACTIONS) {
             tokio::task::yield_now().await;
         }
+
         assert_eq!(ask().await, Ok(()));
         let ended = described(&coordinator).await.state;
         let expected = match result {
@@ -137,6 +140,7 @@ async fn a_retried_commit_gets_the_same_producer_after_each_crash() {
             while retry().await.is_err_and(ErrorCode::is_retriable) {
                 tokio::task::yield_now().await;
             }
+
             assert_eq!(retry().await, Ok(next));
             if is_last {
                 let partitions = [TopicPartition::new("a", 0)].into();

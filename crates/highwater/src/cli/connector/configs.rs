@@ -199,6 +199,7 @@ mod tests {
         ] {
             assert_eq!(read(name, text).unwrap(), expected, "{name}");
         }
+
         let failure = read("bad.json", r#"{"password": "s3cret""#).unwrap_err();
         assert!(failure.exit == Exit::Usage && !failure.what.contains("s3cret"), "{failure:?}");
         let failure = declared(dir.path(), "").unwrap_err();

@@ -49,6 +49,7 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
         let document = json!({ "connector": name, "done": "checked", "offsets": offsets["offsets"], "notes": notes });
         return Ok(Report::new(document, text));
     }
+
     notes.iter().for_each(|note| output::note(note));
     let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
     let created = api.call(Method::POST, "/connectors", Some(&request)).await?;
@@ -73,6 +74,7 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
         );
         return Err(error.remedy(remedy));
     }
+
     let watch = resume(api, name, true).await?;
     let status = match watch.settled().await? {
         Some(status) => status,
@@ -148,6 +150,7 @@ fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, 
     if class.starts_with("io.debezium.") {
         config.insert("debezium.defaults".to_owned(), "true".into());
     }
+
     // Debezium's default plugin is decoderbufs.
     let plugin = theirs["plugin.name"].as_str().unwrap_or("decoderbufs").trim();
     if class.ends_with(".PostgresConnector") && !plugin.eq_ignore_ascii_case("pgoutput") {
@@ -163,10 +166,12 @@ fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, 
         }
         config.insert("plugin.name".to_owned(), "pgoutput".into());
     }
+
     if arguments.no_offset && class.ends_with(".PostgresConnector") {
         let slot = theirs["slot.name"].as_str().unwrap_or("debezium");
         config.insert("slot.name".to_owned(), format!("{slot:.53}_highwater").into());
     }
+
     config.extend(patched(&arguments.set, &arguments.unset)?);
     config.retain(|_, value| !value.is_null());
     Ok(config)

@@ -45,6 +45,7 @@ pub(super) fn translated(
         return Err(CommandError::unchanged(Exit::Usage, "ORACLE_TRANSLATION_INCOMPLETE", listed(&manual))
             .remedy("run this command again with --unset KEY for these keys, and --set KEY=VALUE for their replacements"));
     }
+
     let repeats = "changes that Debezium delivered after its stored scn are delivered again";
     let notes = new.with(PropertyOutcome::Changed).map(|it| format!("{}: {}", it.key, it.note));
     let notes = notes.chain((!arguments.no_offset).then(|| repeats.to_owned())).collect();

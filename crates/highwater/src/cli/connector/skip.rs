@@ -35,6 +35,7 @@ pub(super) async fn run(
         return Err(CommandError::unchanged(Exit::Denied, "HTTP_NOT_ALLOWED", what)
             .remedy("ask an administrator to run the command in the task's error"));
     }
+
     let mut list = SkipList::parse(stored)
         .map_err(|it| CommandError::usage(format!("{} {}", it.key, it.message)))?;
     let show = format!("highwater connector show {}", shell_word(name));
@@ -47,6 +48,7 @@ pub(super) async fn run(
         let what = format!("no task of connector {name} is stopped at row {row}");
         return Err(CommandError::unchanged(Exit::Refused, "ROW_NOT_BLOCKING", what).remedy(show));
     }
+
     let patch = json!({ SKIP_ROWS: list.text() });
     let changed = reconfigure(api, Method::PATCH, name, &patch, wait.wait).await;
     let (_, watch) = changed.map_err(|error| match &*error.code {

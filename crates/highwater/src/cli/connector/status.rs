@@ -75,10 +75,12 @@ fn standing(status: &Value) -> Vec<Fact> {
         facts.push(fact("since", output::plain(&stands["highwater"]["since"])));
         facts.extend(error(stands));
     }
+
     facts.push(fact("worker", output::plain(&stands["worker_id"])));
     if !own {
         facts.extend(all.iter().flat_map(task));
     }
+
     let skipped =
         all.iter().filter_map(|task| task_fact(task, "skipped_rows")?.parse::<u64>().ok());
     let skipped = skipped.reduce(u64::saturating_add);

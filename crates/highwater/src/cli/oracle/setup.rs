@@ -37,6 +37,7 @@ fn setup(asked: &SetupSql) -> Result<Setup, CommandError> {
             "--pdbs requires the root of a container database (CDB)".to_owned(),
         ));
     }
+
     if is_common != user.to_ascii_lowercase().starts_with("c##") {
         output::note(
             "a user name must begin with C## in the root of a container database, and must not elsewhere, \

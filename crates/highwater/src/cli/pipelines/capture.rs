@@ -33,6 +33,7 @@ pub(crate) async fn run(
         };
         return Ok(output::json(&file)?);
     }
+
     let permissions = capture.permissions()?;
     let is_detached = arguments.count == Some(0);
     let work = async |api: &Api, root: Value, is_foreground| {
@@ -57,15 +58,18 @@ pub(crate) async fn run(
             started =
                 Box::pin(start(Capture::new(&registry.kinds, &terminal, &source, webhook)?)).await;
         }
+
         let capture = started?;
         if is_detached {
             return Ok(());
         }
+
         let checkpoint =
             follow::checkpoint(&output::plain(&root["kafka_cluster_id"]), capture.name());
         if capture.is_stream_new() || arguments.begin.is_some() {
             checkpoint.iter().for_each(|path| drop(std::fs::remove_file(path)));
         }
+
         let webhook_failure =
             async { Some(follow::supervise(api, capture.webhook()?, &mut HashSet::new()).await) };
         tokio::select! {

@@ -79,11 +79,13 @@ fn report(result: &CutoverReport) -> Report {
         );
         return Report::new(document, text);
     }
+
     let Some(finish) = way_back.as_ref().map(|it| &it.removal).or(finish.as_ref()) else {
         let document =
             json!({ "finished": true, "source": source, "sink": sink, "warnings": warnings });
         return Report::new(document, "The pipeline is removed. Both databases keep their tables.");
     };
+
     let document = json!({
         "cut_over": true,
         "source": source,

@@ -81,9 +81,11 @@ pub(crate) async fn supervise(
             }
             error => notes.extend(error.map(|error| error.what)),
         }
+
         if let Some(state @ ("PAUSED" | "STOPPED")) = status["connector"]["state"].as_str() {
             notes.insert(format!("connector {name} is {state}, so no changes arrive"));
         }
+
         notes.difference(printed).for_each(|note| output::note(&format!("warning  {note}")));
         *printed = notes;
         tokio::time::sleep(STATUS_INTERVAL).await;

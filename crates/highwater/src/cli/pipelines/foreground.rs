@@ -31,6 +31,7 @@ pub(super) async fn with_server(
         let api = Api::of(cli)?;
         return work(&api, api.get("/").await?, false).await;
     };
+
     let url = arguments.http_listen.map_or_else(|| cli.url.clone(), |it| format!("http://{it}"));
     let api = Api::at(cli, &url)?;
     let may_serve = arguments.http_listen.is_some() || url == DEFAULT_URL;
@@ -46,6 +47,7 @@ pub(super) async fn with_server(
         }
         return work(&api, root, false).await;
     }
+
     let flags = ServerFlags {
         config: arguments.config.clone(),
         data_dir: arguments.data_dir.clone(),

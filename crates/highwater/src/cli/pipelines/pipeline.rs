@@ -112,6 +112,7 @@ pub(super) async fn repair(
     if !plans.is_empty() {
         terminal.print(&format!("{}\n", verified.text()))?;
     }
+
     for (destination, plan) in &plans {
         let steps: Vec<_> =
             plan.tables.iter().map(|it| (safe(&it.table), safe(&it.sentence))).collect();
@@ -121,6 +122,7 @@ pub(super) async fn repair(
             facts(&steps)
         ))?;
     }
+
     let with_plans = |verified: &Verified| {
         let mut json = verified.json();
         json["repairs"] = plans.iter().map(|(name, plan)| (name.clone(), json!(plan))).collect();
@@ -135,6 +137,7 @@ pub(super) async fn repair(
         return Err(CommandError::unchanged(Exit::Refused, UNCONFIRMED, what)
             .remedy("run this command again with --yes"));
     }
+
     for (destination, plan) in due {
         verified.repair(api, destination, plan).await?;
     }

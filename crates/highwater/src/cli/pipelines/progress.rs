@@ -40,6 +40,7 @@ pub(super) async fn show(
         }
         return Ok(());
     }
+
     let mut progress = output::Progress::new();
     let mut source_warnings = finished_snapshot_warnings(api, names.source).await;
     let mut sink_warnings = HashSet::new();
@@ -53,6 +54,7 @@ pub(super) async fn show(
     if format == Output::Text {
         first_copy.conclude().iter().try_for_each(|line| output::line(line))?;
     }
+
     // The barrier's own check may have found a problem, such as a table that cannot be published.
     report_new_warnings(api, names.source, &source_warnings).await;
     report_new_warnings(api, names.sink, &sink_warnings).await;
@@ -90,6 +92,7 @@ async fn follow(
             progress.end();
             output::line(&finished.join("\n"))?;
         }
+
         let line = match format {
             Output::Json => state.to_string(),
             Output::Text => sentence(&state),

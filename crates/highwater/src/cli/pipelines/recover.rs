@@ -30,6 +30,7 @@ pub(super) async fn run(
         let text = format!("{running} It has no copy of tables to verify.");
         return Ok(Report::new(json!({ "destinations": {} }), text).print(format)?);
     }
+
     terminal.print(&format!("{running} Comparing its copies with the source.\n"))?;
     let verified = lifecycle::verify(api, &done.name, None, None).await?;
     // The consent was to an incident's plan, so without one a difference is only reported.

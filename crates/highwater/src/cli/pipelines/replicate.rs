@@ -34,6 +34,7 @@ pub(crate) async fn run(
     if arguments.dry_run {
         return Ok(output::line(&replication.preview(&terminal).await?)?);
     }
+
     let permissions = replication.permissions();
     let mut is_done = false;
     let name = replication.names().source.to_owned();
@@ -48,6 +49,7 @@ pub(crate) async fn run(
         } else if arguments.recover {
             recover::by_flag(api, cli.output, &name).await?;
         }
+
         let mut replication = match unused.take().filter(|_| !takes_over) {
             Some(replication) => replication,
             None => Replication::new(
@@ -64,6 +66,7 @@ pub(crate) async fn run(
         if takes_over {
             recovery::confirm_takeover(api, &replication, consent)?;
         }
+
         terminal.print(&replication.start(api).await?)?;
         if arguments.recover {
             recovery::finish_takeover(api, &name).await?;
@@ -71,6 +74,7 @@ pub(crate) async fn run(
         if takes_over {
             recover::by_flag(api, cli.output, &name).await?;
         }
+
         let [source, sink] =
             [replication.names().source, replication.names().sink].map(str::to_owned);
         let names = Connectors::new(&source, &sink);
@@ -126,6 +130,7 @@ fn options(arguments: &ReplicateArguments) -> Result<ReplicateOptions, CommandEr
             .sink_settings
             .insert("schema.role.map".to_owned(), arguments.map_role.join(",").into());
     }
+
     options.schema = arguments.schema.map(|level| match level {
         SchemaFlag::None => SchemaLevel::None,
         SchemaFlag::Tables => SchemaLevel::Tables,

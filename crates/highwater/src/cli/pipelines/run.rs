@@ -52,6 +52,7 @@ pub(crate) async fn run(
     if flags.check {
         return server::run(&flags, registry).await;
     }
+
     for folder in &needs.folders {
         std::fs::create_dir_all(folder).map_err(|error| {
             CommandError::usage(format!(
@@ -60,6 +61,7 @@ pub(crate) async fn run(
             ))
         })?;
     }
+
     let work = async |client: &server::OwnClient| {
         let api = client.api(&terminal);
         let remember = || needs_file.iter().for_each(|file| remember(file, &needs));
@@ -67,6 +69,7 @@ pub(crate) async fn run(
             recover::with_file(&api, cli.output, spec.name(), &request, arguments.reveal_missing)
                 .await?;
         }
+
         let is_done = start(&api, &terminal, &request, spec.name(), &remember).await?;
         let status: PipelineStatus = fetch(&api, &route(spec.name(), "status")).await?;
         let note = "Ctrl-C stops the server. The source must keep the changes until you run this command again.";

@@ -138,10 +138,12 @@ async fn patch(
         }
         set_at(&mut body, &format!("{path}=null"))?;
     }
+
     if body.is_empty() {
         return Err(CommandError::usage("no attribute to change was specified")
             .remedy("add --set PATH=VALUE or --unset PATH"));
     }
+
     if given.trail.is_some() || given.topic.is_some() {
         // A merge patch would keep the members of the previous source.
         for member in ["trail", "topic", "partition"] {
@@ -198,6 +200,7 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CommandErr
     let Value::Object(mut attributes) = body else {
         return Err(CommandError::usage("the file does not contain a JSON object"));
     };
+
     let flags = [
         ("description", given.description.clone().map(Value::from)),
         ("qualityOfService", given.qos.clone().map(Value::from)),
@@ -206,6 +209,7 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CommandErr
     for (name, value) in flags {
         attributes.extend(value.map(|value| (name.to_owned(), value)));
     }
+
     match (&given.trail, &given.topic, given.partition) {
         (Some(trail), ..) => drop(attributes.insert("source".to_owned(), json!({"trail": trail}))),
         (None, Some(topic), partition) => {
@@ -215,6 +219,7 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CommandErr
         }
         (None, None, _) => {}
     }
+
     let included = given.include.iter().map(|filter| rule("include", filter));
     let excluded = given.exclude.iter().map(|filter| rule("exclude", filter));
     let rules = included.chain(excluded).collect::<Result<Vec<_>, _>>()?;
@@ -224,9 +229,11 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CommandErr
     if given.typed_values {
         set_at(&mut attributes, "encoding.json.typedValues=true")?;
     }
+
     for set in &given.set {
         set_at(&mut attributes, set)?;
     }
+
     // The output of `stream create` can be used as a file.
     attributes.shift_remove("warnings");
     Ok(attributes)
@@ -254,12 +261,14 @@ fn set_at(attributes: &mut Map<String, Value>, set: &str) -> Result<(), CommandE
     if names.iter().any(|name| name.is_empty()) {
         return Err(malformed());
     }
+
     let last = names.pop().ok_or_else(malformed)?;
     let mut object = attributes;
     for name in names {
         let inner = object.entry(name).or_insert_with(|| json!({}));
         object = inner.as_object_mut().ok_or_else(malformed)?;
     }
+
     let flag = value.to_ascii_lowercase().parse::<bool>().map(Value::from);
     let value = flag.or_else(|_| serde_json::from_str(value)).unwrap_or_else(|_| value.into());
     object.insert(last.to_owned(), value);

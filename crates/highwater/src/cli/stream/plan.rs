@@ -54,6 +54,7 @@ impl Plan {
             return "NOT ENOUGH at any setting: the consumer is not faster than the source"
                 .to_owned();
         }
+
         let raise = |name, limit: Option<f64>, needed: f64, unit: f64| {
             limit
                 .filter(|it| *it <= needed)

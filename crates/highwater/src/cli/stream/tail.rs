@@ -96,6 +96,7 @@ pub(crate) async fn run(
             CommandError::usage(error.to_string()).remedy("specify a file in a writable folder")
         })?;
     }
+
     let path = format!("/services/v2/stream/{}", segment(name));
     let lines = (output == Output::Text).then(Lines::default);
     let mut tail =
@@ -214,11 +215,13 @@ impl Tail<'_> {
             if let (Cow::Owned(joined), Some(_)) = (&record, &self.lines) {
                 self.print_record(joined)?;
             }
+
             let record = unwrapped(&record);
             let Some(position) = position_of(record) else {
                 ending = final_ending(record);
                 continue;
             };
+
             last = Some(position);
             if let Some(left) = &mut self.left
                 && self.part.has(record)
@@ -229,6 +232,7 @@ impl Tail<'_> {
                 }
             }
         }
+
         if let Some(position) = last {
             if let Some(path) = self.checkpoint {
                 checkpoint::store(path, &position)?;

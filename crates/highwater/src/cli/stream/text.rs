@@ -21,6 +21,7 @@ impl Lines {
             let is_schema = record.get("$schema").is_some();
             return (!is_schema).then(|| printable(record.to_string().as_bytes()));
         };
+
         let line = match kind {
             "STREAM_METADATA" => metadata(record),
             "CHUNK" => return None,
@@ -83,6 +84,7 @@ impl Lines {
             }
             (None, None) => {}
         }
+
         for name in ["ddl", "point", "key_change", "snapshot", "_truncated", "withheld"] {
             words.extend(record.get(name).map(|value| format!("({name} {})", plain(Some(value)))));
         }

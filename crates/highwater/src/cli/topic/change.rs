@@ -31,6 +31,7 @@ pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Rep
             "the topic did not exist when this command began, so this command may have created it";
         return Err(if was_missing { error.kept(unknown).exit(Exit::Failed) } else { error });
     }
+
     // The topic exists, even if its ID cannot be read now.
     let described = cluster.admin.describe_topic(name).await.ok().flatten();
     let id = described.map(|described| described.id.to_string());
@@ -166,6 +167,7 @@ pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Rep
     let Some(described) = described else {
         return Err(topic_missing(topic, cluster.reader.bootstrap()));
     };
+
     let refused = |code, what: String| CommandError::unchanged(Exit::Refused, code, what);
     if is_internal(&described) {
         let what = format!("topic {topic} is an internal topic of the server or the cluster");
@@ -173,6 +175,7 @@ pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Rep
             .remedy("delete the connector, stream or group that is stored in the topic instead, with its own \
                  delete command"));
     }
+
     let settings = cluster.admin.topic_settings(topic).await?;
     let hold = settings.iter().find_map(|setting| setting.name.strip_prefix(HOLD_PREFIX));
     if let Some(hold) = hold {
@@ -181,6 +184,7 @@ pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Rep
             refused("TOPIC_HELD", what).remedy(format!("highwater topic release {topic} {hold}"))
         );
     }
+
     if !asked.yes {
         let writer = owner(cluster, topic, &settings).await.map_or_else(String::new, |owner| {
             format!("; connector {owner} writes to this topic, and stops with LOG_BEHIND_OFFSETS if it is \
@@ -191,6 +195,7 @@ pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Rep
         return Err(refused("TOPIC_DELETE_UNCONFIRMED", what)
             .remedy(format!("highwater topic delete {topic} --yes")));
     }
+
     // The topic existed. If it is reported missing, the response to an earlier attempt was lost.
     let deleted = cluster.admin.delete_topic(topic).await;
     deleted.map_err(|error| change_failure(&error, "highwater topic list"))?;

@@ -37,6 +37,7 @@ pub(crate) async fn run(cli: &Cli, arguments: &TopicArguments) -> Result<(), Com
     if let TopicCommand::Restore(asked) = &arguments.command {
         return Ok(backup::restore_topic(cli, asked).await?.print(cli.output)?);
     }
+
     let cluster = brokers::connect(cli, arguments).await?;
     let report = match &arguments.command {
         TopicCommand::Create(asked) => change::create(&cluster, asked).await,
@@ -231,6 +232,7 @@ pub(crate) async fn owner(
     if let Some(owner) = stated_owner(settings) {
         return Some(owner);
     }
+
     cluster.admin.describe_topic(CONFIGS).await.ok()??;
     let mut prefixes = HashMap::new();
     let mut note = |record: ReadRecord| {

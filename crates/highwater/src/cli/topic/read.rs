@@ -54,6 +54,7 @@ async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<ReadPosition>
         return Err(CommandError::unchanged(Exit::NotFound, "PARTITION_NOT_FOUND", what)
             .remedy(format!("highwater topic show {} lists them", read.topic)));
     }
+
     if read.offset.is_some() && wanted.len() > 1 {
         let what = format!("--offset {} needs --partition", read.offset.unwrap_or_default());
         return Err(CommandError::usage(format!(
@@ -62,6 +63,7 @@ async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<ReadPosition>
         ))
         .remedy("add --partition N"));
     }
+
     let spec = offset_spec("--begin", &read.begin)?;
     let mut places = Vec::with_capacity(wanted.len());
     for partition in wanted {
@@ -106,6 +108,7 @@ impl Printer<'_> {
             if fetched.next_offset <= next {
                 return Ok(());
             }
+
             place.next = fetched.next_offset;
             for record in &fetched.records {
                 if self.has_enough() {
@@ -132,6 +135,7 @@ impl Printer<'_> {
             let watched = self.cluster.reader.watch(self.topic, place.partition).await;
             edges.push(watched?);
         }
+
         while !self.has_enough() {
             for (place, edges) in places.iter_mut().zip(&mut edges) {
                 let end = edges.borrow_and_update().last_stable;

@@ -127,11 +127,13 @@ async fn only_servers_may_forward_requests_for_other_users() {
         let refused = admit(&http, &asked(server, behalf, None)).await;
         assert_eq!(refused, Err(Denial::Failed), "{behalf:?} is nobody");
     }
+
     for subject in [None, Some("CN=ops"), Some("CN=gone"), Some("CN=srv,O=else"), Some("CN=nobody")]
     {
         let refused = admit(&http, &asked(subject, &["ops"], None)).await;
         assert_eq!(refused, Err(Denial::MaySpeakForNobody), "{subject:?}");
     }
+
     for (subject, behalf) in [(server, "ann"), (None, "ops"), (Some("CN=ops"), "ops")] {
         let refused = admit(&http, &asked(subject, &[behalf], Some(&bearer))).await;
         assert_eq!(refused, Err(Denial::MaySpeakForNobody), "{subject:?} with a token");
@@ -180,6 +182,7 @@ async fn missing_or_invalid_credentials_are_rejected_without_details() {
         let body = String::from_utf8(body.to_vec()).unwrap();
         assert!(!body.contains("s3cret") && !body.contains(&token), "{body}");
     }
+
     let mut twice = request(Method::GET, "/", Some(&basic("ann:s3cret of ann")));
     twice.headers_mut().append(header::AUTHORIZATION, format!("Bearer {token}").parse().unwrap());
     assert_eq!(admit(&http, &twice).await, Err(Denial::Failed), "of two headers none counts");

@@ -22,6 +22,7 @@ pub(super) async fn correct(findings: &mut [Finding], worker: &Worker, kinds: &K
         let kinds = kinds.clone();
         checks.spawn_blocking(move || is_cut_over(&worker, &kinds, &name)?.then_some(at));
     }
+
     while let Some(checked) = checks.join_next().await {
         let Ok(Some(at)) = checked else { continue };
         let note = Finding::new(

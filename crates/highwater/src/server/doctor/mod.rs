@@ -174,6 +174,7 @@ fn after_unclean(cut: &[String], offline: usize) -> (Severity, String) {
             ),
         );
     }
+
     let kept = match offline {
         0 => "recovery read these partitions to the end; all acknowledged records are intact"
             .to_owned(),

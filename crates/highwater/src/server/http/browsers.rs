@@ -34,6 +34,7 @@ pub(super) async fn issue_ticket(
         let remedy = r#"send {"stream": "NAME"}"#;
         return http_error(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy);
     };
+
     if !pass.allows(Operation::Read, Resource::Stream(&stream)) {
         let what = format!("{} needs the grant read stream {stream}", pass.principal());
         return Denial::NotAllowed(what).into_response();

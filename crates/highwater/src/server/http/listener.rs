@@ -169,6 +169,7 @@ async fn speak(
         if let Some(certificate) = &certificate {
             request.extensions_mut().insert(certificate.clone());
         }
+
         let answer = inner.call(request);
         let release = release.clone();
         async move {

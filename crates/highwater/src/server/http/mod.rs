@@ -189,12 +189,14 @@ impl Guard {
             self.log_refusal(refusal, &request);
             return refused(refusal);
         }
+
         let mut closer = None;
         if opens_stream {
             let parameters = BrowserParameters::take(&mut request);
             asking.ticket = parameters.ticket;
             closer = parameters.close_on_refusal.then(|| CloseOnRefusal::new(&request)).flatten();
         }
+
         let response = self.admit(asking, request, next).await.unwrap_or_else(|refusal| refusal);
         match closer {
             Some(closer) => closer.deliver(response).await,
@@ -228,6 +230,7 @@ impl Guard {
             head.extensions.insert(admitted.pass);
             admitted.caller.and_then(|caller| head.extensions.insert(caller));
         }
+
         // Hold the body's share of the memory budget until the response is ready.
         let BufferedBody { bytes, share: _share } =
             self.bodies.gather(body).await.map_err(refused)?;

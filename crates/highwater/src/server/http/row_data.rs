@@ -71,6 +71,7 @@ pub(crate) async fn filter_response(response: Response, pass: Option<&Session>) 
     if !is_json || response.extensions().get::<Verbatim>().is_some() {
         return response;
     }
+
     let (mut head, body) = response.into_parts();
     let failed = || StatusCode::INTERNAL_SERVER_ERROR.into_response();
     let Ok(bytes) = axum::body::to_bytes(body, usize::MAX).await else { return failed() };
@@ -79,6 +80,7 @@ pub(crate) async fn filter_response(response: Response, pass: Option<&Session>) 
     if limited.is_none() && !text.contains(ROW_DATA_START) && !text.contains(SKIP_ROWS) {
         return Response::from_parts(head, Body::from(bytes));
     }
+
     let Ok(mut document) = serde_json::from_str(&text) else { return failed() };
     filter(&mut document, pass.is_some_and(sees_row_data));
     limited.inspect(|pass| hide_settings(&mut document, pass));

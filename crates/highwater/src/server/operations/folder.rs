@@ -57,6 +57,7 @@ pub(super) async fn follow(caller: &Caller) {
                 ));
                 continue;
             }
+
             for (path, text) in files {
                 let attempt =
                     attempt(worker, &api, (&path, text), name.as_deref(), earlier.remove(&path))

@@ -58,6 +58,7 @@ pub(super) fn pipeline_of(
         feed.trail = trail;
         feed.descriptions = descriptions;
     }
+
     StoredPipeline::of(
         kinds,
         &Connector::new(sink, json!(inputs.settings.resolved)),

@@ -161,9 +161,11 @@ impl LogGauges {
             }
             gauge!("highwater_log_bytes", "topic" => topic.name).set(bytes as f64);
         }
+
         for (state, count) in states {
             gauge!("highwater_log_partitions", "state" => state.to_owned()).set(count);
         }
+
         gauge!("highwater_log_held_bytes").set(self.log.held_bytes() as f64);
         gauge!("highwater_log_limit_bytes").set(self.log.limit_bytes().unwrap_or(0) as f64);
         gauge!("highwater_log_full").set(u8::from(self.log.usage().full.is_some()));
@@ -269,6 +271,7 @@ mod tests {
         for topic in ["kept", "gone"] {
             log.create_topic(topic, 2, highwater_log::TopicConfig::default()).unwrap();
         }
+
         let measures = LogGauges::new(log.clone(), folder.path().to_owned());
         let recorder = PrometheusBuilder::new().build_recorder();
         let scrape = || {

@@ -106,6 +106,7 @@ impl Loggers for LogLevels {
         {
             loggers.entry(name.to_owned()).or_insert(parent);
         }
+
         let now = Timestamp::now().as_millisecond();
         let mut changed = Vec::new();
         for (known, logger) in loggers.iter_mut() {
@@ -115,6 +116,7 @@ impl Loggers for LogLevels {
                 changed.push(known.clone());
             }
         }
+
         if !changed.is_empty() {
             (self.apply)(self.filter(&loggers));
         }

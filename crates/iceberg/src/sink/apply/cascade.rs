@@ -132,6 +132,7 @@ impl Mirror {
         let Some(link) = self.link(key, columns) else {
             return Ok(Effect { is_inexact: true, ..effect });
         };
+
         let has = |row: &Row, value: Value| link.iter().any(|(from, _)| row[*from] == value);
         new.retain(|parent| {
             let is_unknown =
@@ -142,6 +143,7 @@ impl Mirror {
         if new.is_empty() {
             return Ok(effect);
         }
+
         let fields = &self.writer.schema().fields;
         let linked = |mut row: Row, parent: Option<&Row>| {
             link.iter().for_each(|(from, to)| {

@@ -40,6 +40,7 @@ impl Applier {
         if may_change_rows(&ddl) {
             self.doubt(change)?;
         }
+
         self.layouts.remove(change.table);
         self.note_departed_rows(change, &ddl)?;
         self.attached.retain(|id, _| ddl.table_id.as_ref() != Some(id));
@@ -50,12 +51,14 @@ impl Applier {
                 return self.remove_attached(change, &ddl);
             }
         }
+
         let mut entries = self.lake.state.ledger.tables.values();
         if ddl.columns.is_empty()
             || entries.any(|entry| entry.is_split && entry.table_id == ddl.table_id)
         {
             return Ok(());
         }
+
         let description = self.description_after(change, &ddl)?;
         if ddl.actions.contains(&SchemaAction::TableDropped) {
             // The rows of a rebuilt table stay visible until its replacement has been read.
@@ -65,6 +68,7 @@ impl Applier {
                 self.remove(change, &ddl)
             };
         }
+
         let dialect = change.dialect();
         let mirror = self.lake.mirrors.get(change.table);
         let has_row_id = dialect == Some(Dialect::Oracle)
@@ -77,6 +81,7 @@ impl Applier {
         if may_change_rows(&ddl) {
             self.doubt(change)?;
         }
+
         self.set_aside_occupant(change, &ddl)?;
         let former_name = ddl.actions.iter().find_map(|action| match action {
             SchemaAction::TableRenamed { from } => Some(from),
@@ -131,6 +136,7 @@ impl Applier {
                 self.note_unfilled(Change { table: &table, ..change })?;
             }
         }
+
         // The rows of an attached partition follow without snapshot marks.
         let root = ddl.parents.last().filter(|_| may_change_rows(ddl));
         root.map_or(Ok(()), |root| self.doubt(Change { table: &root.table, ..change }))
@@ -190,6 +196,7 @@ impl Applier {
         if entry.table_id.is_some() && entry.table_id != ddl.table_id {
             return Ok(());
         }
+
         entry.is_removed = true;
         if entry.defects.contains_key(&Defect::Lost)
             && !self.lake.mirrors.contains_key(change.table)
@@ -199,6 +206,7 @@ impl Applier {
                 "the copy of a removed table was not found; if the catalog hides it, drop it"
             );
         }
+
         self.doubt(change)?;
         let mirror = self.admit(change, None)?.filter(|mirror| !mirror.checkpoint.is_history);
         mirror.map_or(Ok(()), Mirror::truncate)

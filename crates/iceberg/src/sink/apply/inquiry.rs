@@ -67,6 +67,7 @@ impl Applier {
         if self.lake.settings.is_history || !self.lake.mirrors.values().any(is_due) {
             return;
         }
+
         let read =
             async { timeout(STAMPS_TIMEOUT, self.context.table_stamps(&self.trail())).await };
         let answer = self.runtime.block_on(read).map_err(|elapsed| elapsed.to_string());
@@ -86,11 +87,13 @@ impl Applier {
                 }
                 continue;
             };
+
             let stamp = stamps.get(source).cloned().unwrap_or_default();
             let old = mirror.checkpoint.stamp.replace(stamp.clone());
             if old.is_none() {
                 mirror.first_stamped = Some(next_offset - 1);
             }
+
             let altered = old
                 .is_some_and(|old| old != stamp || has_failed && mirror.is_changed)
                 .then_some(next_offset - 1);
@@ -117,10 +120,12 @@ impl Applier {
         for (source, mirror) in &mut self.lake.mirrors {
             mirror.is_departed = departed.contains(source);
         }
+
         // A table's first stamp must precede its first barrier.
         if self.lake.mirrors.values().any(|mirror| mirror.needs_stamp) {
             self.compare_stamps(next_offset);
         }
+
         let mut doubts =
             self.lake.mirrors.values().filter_map(|it| it.checkpoint.doubt.or(it.first_stamped));
         if self.inquiry.pending.is_none()
@@ -128,6 +133,7 @@ impl Applier {
         {
             self.inquiry.pending = Some(self.request_barrier(next_offset));
         }
+
         let Some(pending) = &mut self.inquiry.pending else { return Ok(()) };
         if pending.answer.is_none() {
             // A barrier also waits for running snapshots, whose rows should not wait for it.
@@ -140,9 +146,11 @@ impl Applier {
             };
             pending.answer = pending.answers.recv_timeout(left).ok();
         }
+
         let Some(barrier) = pending.answer.take_if(|barrier| barrier.offset <= next_offset) else {
             return Ok(());
         };
+
         for (source, mirror) in &mut self.lake.mirrors {
             let is_stale = barrier.stale_tables.contains(source);
             // Only an operator ends the hold of a stale table, so it amounts to stopping that table.
@@ -158,6 +166,7 @@ impl Applier {
                 self.lake.state.ledger.entry(source).note(Defect::Unfilled, offset);
             }
         }
+
         self.inquiry.pending = None;
         if self.lake.mirrors.values().all(|mirror| mirror.checkpoint.doubt.is_none()) {
             self.displaced.clear();

@@ -46,6 +46,7 @@ impl Applier {
         if let Err(error) = mirror.settle(entry, offset - 1) {
             return self.lake.stop_table(table, error).map(|()| None);
         }
+
         let checkpoint = &mirror.checkpoint;
         let writer = &mirror.writer;
         // For consumers that know only names, a source may already have emptied the table.
@@ -94,11 +95,13 @@ impl Applier {
         if self.id_of_copy(from) == Some(id) {
             former = self.complete_copy(from, offset)?;
         }
+
         let Some(mirror) = self.lake.mirrors.get_mut(change.table) else { return Ok(false) };
         if !mirror.admit(change.record)? {
             // Its checkpoint has the outcome.
             return Ok(true);
         }
+
         let Some(former) = former else { return Ok(false) };
         let entry = self.lake.state.ledger.entry(change.table);
         let plan =
@@ -113,6 +116,7 @@ impl Applier {
         {
             return Ok(false);
         }
+
         mirror.truncate()?;
         mirror.follow(layout, change.event.hw.generation, offset)?;
         mirror.checkpoint.mapping.withheld = plan.mapping.withheld;
@@ -127,6 +131,7 @@ impl Applier {
                 self.reporter.step()?;
             }
         }
+
         entry.defects.clear();
         mirror.writer.flush()?;
         Ok(true)

@@ -30,11 +30,13 @@ impl Applier {
         if fields.iter().all(|name| name != ID) {
             return Err(bad_record("its row has no sys_id"));
         }
+
         let known = self.layouts.get(change.table);
         let has = |names: &[String], field: &str| names.iter().any(|name| name == field);
         if let Some(known) = known.filter(|it| fields.iter().all(|field| has(&it.names, field))) {
             return Ok(Arc::clone(known));
         }
+
         self.note_late_start(change);
         // A row can lack fields, and a delete has only its key, so no column is ever removed.
         self.lake.open(change.table, None)?;
@@ -46,6 +48,7 @@ impl Applier {
                 names.push(field.into_owned());
             }
         }
+
         let column = |name: String| {
             let key = name == ID;
             Column { name, key, nullable: !key, ..Column::default() }

@@ -27,6 +27,7 @@ fn evolved(is_history: bool, versions: &[&str]) -> String {
                 _ => description.identity.dropped_columns.push(column.to_owned()),
             }
         }
+
         let layout = &Layout::new(description, Some(Dialect::Postgres), false);
         let string_columns = &["s.t.raw".to_owned()];
         let plan = Planner {
@@ -48,6 +49,7 @@ fn evolved(is_history: bool, versions: &[&str]) -> String {
         };
         (fields, mapping) = (plan.schema.fields, plan.mapping);
     }
+
     let own =
         fields.iter().filter(|field| HISTORY_COLUMNS.iter().all(|(name, _)| field.name != *name));
     own.map(|field| format!("{} {} {}", field.id, field.name, field.kind))

@@ -111,11 +111,13 @@ fn design(
             );
             return Err(problem("partition.by", why));
         }
+
         let mut name = field.name.clone();
         // Only an identity field may have the name of a column.
         while *transform != Transform::Identity && schema.field_named(&name).is_some() {
             name = format!("{name}_{}", transform.name());
         }
+
         design.partition.push(PartitionField {
             source_id: field.id,
             field_id,
@@ -123,6 +125,7 @@ fn design(
             transform: *transform,
         });
     }
+
     for (name, is_descending) in &choice.sort {
         design.sort.push(SortField::new(column("sort.by", name)?.id, *is_descending));
     }

@@ -45,6 +45,7 @@ impl Lake {
         if self.stopped.contains_key(source) {
             return Ok(());
         }
+
         let since_ms = self.state.freeze(source)?;
         // A test can pass although the table fails again, and each restart reads more records.
         let age = Duration::from_millis(now_ms().saturating_sub(since_ms).max(0).cast_unsigned());
@@ -72,6 +73,7 @@ impl Lake {
         {
             return Err(stop.error.clone());
         }
+
         // A restart during the replay would keep the other tables from ever getting a new record.
         let is_replaying = self.mirrors.values().any(|it| it.checkpoint.next_offset > next_offset);
         for source in self.stopped.keys().cloned().collect::<Vec<_>>() {
@@ -134,6 +136,7 @@ impl Lake {
         if descriptions.is_empty() {
             return None;
         }
+
         let table = self.catalog.peek(&self.settings.table_name(source)).ok()??;
         let mut checkpoint = self.own_checkpoint(source, &table).ok()?;
         let description = descriptions.get(checkpoint.mapping.table_id.as_ref()?)?;
@@ -141,6 +144,7 @@ impl Lake {
         if fields.is_empty() {
             return None;
         }
+
         checkpoint.mapping.withhold(description, &[]);
         let properties = checkpoint.properties();
         match properties.and_then(|it| withdraw_fields(&*self.catalog, &table, &fields, it)) {
@@ -182,6 +186,7 @@ impl Lake {
         if !self.is_full(error) {
             return;
         }
+
         tracing::warn!("the disk is full, so snapshots expire unless a setting retains them");
         self.mirrors.clear();
         let sources = self.state.ledger.tables.keys();

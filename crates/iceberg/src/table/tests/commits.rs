@@ -160,6 +160,7 @@ fn only_an_outside_change_of_rows_is_an_incident() {
     for _ in 0..2 {
         assert_eq!(lake.write([]).incidents().outside_changes, 1);
     }
+
     lake.compact_outside();
     lake.edit_metadata(|metadata| {
         let newest = metadata["snapshots"].as_array_mut().unwrap().last_mut().unwrap();

@@ -38,6 +38,7 @@ fn repeated_updates_keep_the_files_and_their_size_bounded() {
         assert!(lake.summary("total-data-files") <= 6);
         assert!(writer.metadata().snapshots.len() <= 10);
     }
+
     assert_eq!(lake.rows(), super::lake::sorted(expected));
     assert!(lake.paths("data").len() <= 60);
     assert!(lake.paths("metadata").iter().filter(|path| path.ends_with(".avro")).count() <= 50);
@@ -68,6 +69,7 @@ fn only_own_unreferenced_files_are_deleted() {
         commit(&mut writer);
         writer.maintain().unwrap();
     }
+
     let mut remaining = lake.paths("data");
     remaining.sort();
     kept.sort();
@@ -267,6 +269,7 @@ fn erasure_reports_other_engines_files_but_not_a_sibling_tables() {
     {
         lake.storage().write(&path, vec![0]).unwrap();
     }
+
     assert_eq!(obstacles_after_deletes(&lake), [None, None]);
     for stray in [format!("{shared}/day=1/a.parquet"), format!("{own}/metadata/a-m0.avro")] {
         lake.storage().write(&stray, vec![0]).unwrap();
@@ -291,6 +294,7 @@ fn erasure_reports_a_subfolder_that_cannot_be_listed() {
         std::fs::rename(&nested, parent.join("a".repeat(250))).unwrap();
         std::fs::rename(&parent, &nested).unwrap();
     }
+
     for obstacle in obstacles_after_deletes(&lake) {
         assert!(obstacle.unwrap().contains("list or delete"));
     }

@@ -197,9 +197,11 @@ impl Model {
             }
             _ => return Ok(()),
         }
+
         if !(had_key && self.has_key && conversions.is_empty()) {
             self.stale.clear();
         }
+
         schema.fields[0].kind = Type::Long;
         let key = Vec::from_iter(self.has_key.then_some(schema.fields[0].id));
         writer.alter(schema, key, &conversions)
@@ -226,6 +228,7 @@ fn check(rounds: &[Round], has_key: bool, rewrite_files: bool, buffer_bytes: usi
             for step in first.into_iter().chain(&round.steps) {
                 next.apply(step, &mut writer, &lake).unwrap();
             }
+
             let commit =
                 if round.is_draft { TableWriter::commit_draft } else { TableWriter::commit };
             let committed = commit(&mut writer, [("round".into(), checkpoint.clone())].into());
@@ -239,6 +242,7 @@ fn check(rounds: &[Round], has_key: bool, rewrite_files: bool, buffer_bytes: usi
             if result.is_err() || round.restart {
                 writer = lake.open(options.clone()).unwrap();
             }
+
             if lake.table().metadata.properties.get("round") == Some(&checkpoint) {
                 model = next;
                 if !round.is_draft {

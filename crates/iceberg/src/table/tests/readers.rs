@@ -22,6 +22,7 @@ fn keys_where(lake: &Lake, filters: &[String]) -> Vec<Vec<i64>> {
         let request = json!({"table": lake.table().metadata_location, "where": filter, "reader": "pyiceberg"});
         writeln!(reader.stdin.as_ref().unwrap(), "{request}").unwrap();
     }
+
     let output = reader.wait_with_output().unwrap();
     assert!(output.status.success());
     let keys = |line: &str| {

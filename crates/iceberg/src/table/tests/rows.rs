@@ -16,6 +16,7 @@ fn unchanged_values_are_read_across_pages_and_row_groups() {
     for id in (0..1200).rev().filter(moves) {
         writer.update(Some(row(id, "")), vec![Value::Integer(-id), Value::Unchanged]).unwrap();
     }
+
     commit(&mut writer);
     let mut count = 0;
     for found in scan(lake.storage(), writer.metadata()).unwrap().map(Result::unwrap) {
@@ -141,6 +142,7 @@ fn a_saved_index_is_used_unless_it_is_damaged() {
             std::fs::write(file, [0; 24]).unwrap();
         }
     }
+
     lake.write([row(1, "b")]);
     assert_eq!(
         lake.rows(),

@@ -64,11 +64,13 @@ impl Broker {
         if first != self.expected {
             return None;
         }
+
         let offset = i64::try_from(self.log.len()).unwrap();
         for record in batch.records(DECOMPRESSED_MAX).unwrap() {
             let value = record.unwrap().value.unwrap();
             self.log.push(std::str::from_utf8(&value).unwrap().parse().unwrap());
         }
+
         self.expected = after(first, batch.header.record_count as u64);
         self.remembered.push_back((first, offset));
         if self.remembered.len() > IN_FLIGHT {

@@ -118,6 +118,7 @@ impl PartitionManifest {
                 return Err(format!("segment {base_offset} has missing or unexpected files"));
             }
         }
+
         if due > self.next_offset || self.log_start < 0 || self.log_start > self.next_offset {
             return Err("the offsets are inconsistent".to_owned());
         }
@@ -206,6 +207,7 @@ pub(crate) fn parse<T: Serialize + DeserializeOwned>(
         let found = format.to_string();
         return Err(LogError::OtherVersion { path: path.to_owned(), found, known: FORMAT }.into());
     }
+
     let sealed: Sealed<T> = serde_json::from_slice(bytes).map_err(failed)?;
     let content = serde_json::to_vec(&sealed.content).map_err(failed)?;
     if hex(&Sha256::digest(content)) != sealed.sha256 {

@@ -160,6 +160,7 @@ impl Archive {
             make_folder(self.fs.as_ref(), dir)?;
             site!("archive.folder", atomic_file::sync_parent(self.fs.as_ref(), dir))?;
         }
+
         let copy = extract.copy(self.fs.as_ref(), &place.dir, &folder, &self.progress)?;
         let bytes = copy.bytes();
         let mut manifest = self.manifest_of(partition);
@@ -170,6 +171,7 @@ impl Archive {
             kept.epochs = merged(&kept.epochs, &epochs);
             kept.segments.push(copy);
         }
+
         manifest::write(self.fs.as_ref(), &topic.join(MANIFEST), &manifest)?;
         self.state.lock().topics.insert(place.topic_id, manifest);
         counters::archived(bytes);
@@ -224,10 +226,12 @@ impl Archive {
             let ours = ours.clone();
             return Err(CopyError::OtherCluster { path: dir.clone(), found, ours });
         }
+
         let name = dir.to_string_lossy().into_owned();
         if atomic_file::read_text(fs, &begun)?.is_some_and(|text| text.trim_end() == name) {
             return Err(CopyError::ArchiveGone { path: dir.clone(), file: path });
         }
+
         make_private_dir(fs, dir)?;
         check_empty(fs, dir, "archive")?;
         manifest::write(fs, &path, &Owner { cluster_id: ours.clone() })?;
@@ -305,6 +309,7 @@ impl Partition {
         if !closed(&self.segments.read()) {
             return Ok(());
         }
+
         let waits =
             |reason: String| LogError::ArchiveWaits { partition: self.place.name(), reason };
         let Some(archive) = &self.archive else {

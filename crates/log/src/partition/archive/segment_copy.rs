@@ -146,6 +146,7 @@ impl SegmentRange {
             atomic_file::put(fs, &to(kind), &content)?;
             files.push((kind, content.len() as u64, hex(&Sha256::digest(&content))));
         }
+
         copy.files = files
             .into_iter()
             .map(|(kind, bytes, sha256)| FileManifest {

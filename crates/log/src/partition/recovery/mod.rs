@@ -76,6 +76,7 @@ pub(crate) fn recover(
         // predecessor look obsolete.
         place.cut(&bases(&list(place)?), at)?;
     }
+
     let bases = clear(place, log_start)?;
     let reading = ScanOptions { interval, holes_below: place.read_compaction_point()? };
     let Opened { segments, clean, batches_cut } = open_segments(place, &bases, reading, ended)?;
@@ -86,10 +87,12 @@ pub(crate) fn recover(
             format!("the log end offset {log_end} is before the log start offset {log_start}"),
         ));
     }
+
     if matches!(ended, ShutdownKind::Cut(_)) || epochs.passes(log_end) {
         epochs.begin(log_end);
         place.put_epochs(&epochs)?;
     }
+
     let producers = producer_state::load(place, &segments, log_end, now_ms)?;
     let unstable = producer_state::open_transactions(&segments, &producers, now_ms)?;
     let cleaned_to = place.settle_cleaned(log_end)?;
@@ -118,6 +121,7 @@ fn clear(place: &PartitionDir, log_start: i64) -> Result<Vec<i64>, LogError> {
         // removed.
         site!("found_start.folder", place.sync_dir())?;
     }
+
     bases.drain(..gone);
     match bases.first() {
         Some(first) if *first <= log_start => {}
@@ -131,6 +135,7 @@ fn clear(place: &PartitionDir, log_start: i64) -> Result<Vec<i64>, LogError> {
             return Err(LogError::damaged(&place.dir, "the partition has no segments".to_owned()));
         }
     }
+
     for (offset, kind) in files {
         if kind != FileKind::Snapshot && !bases.contains(&offset) {
             let path = file_name::path(&place.dir, offset, kind);
@@ -217,6 +222,7 @@ fn open_closed(
     if segment_end.next_offset == next {
         return Ok(segment);
     }
+
     let end = segment_end.next_offset;
     Err(segment.damaged(
         segment_end.size,
@@ -249,6 +255,7 @@ fn open_active(
     {
         return Ok((Rebuilt { segment, batches_cut: false }, true));
     }
+
     let tail = match ended {
         // A clean shutdown synced everything, so missing data cannot be a torn tail.
         ShutdownKind::Cleanly { .. } => Tail::Refuse,

@@ -93,6 +93,7 @@ fn replay(
     let Some((_, position)) = segment.find(from.max(segment.base_offset))? else {
         return Ok(aborted);
     };
+
     let mut scan = segment.headers(position);
     loop {
         match scan.step()? {

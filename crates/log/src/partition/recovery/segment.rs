@@ -72,12 +72,14 @@ fn indexed_tip(segment: &Segment) -> Result<Option<SegmentEnd>, LogError> {
         segment_end.size = position;
         segment_end.indexed_to = position;
     }
+
     match segment.time_index.last()? {
         Some(greatest) => segment_end.greatest = greatest,
         // Either the index was lost or no record has a timestamp. Only a scan can decide.
         None if segment_end.size > 0 => return Ok(None),
         None => {}
     }
+
     let mut scan =
         Scan::new(segment.path(), segment.file().as_ref(), Depth::Headers, segment_end.size, len);
     loop {
@@ -129,6 +131,7 @@ pub(crate) fn rebuild(
         }
         site!("torn.cut", file.set_len(*position)).map_err(LogError::io("truncate", &path))?;
     }
+
     settle(fs, &path, file.as_ref())?;
     write_indexes(fs, dir, base_offset, &found)?;
     let segment = Segment::indexed(fs, dir, base_offset, found.segment_end)?
@@ -227,6 +230,7 @@ fn write_indexes(
     for point in points {
         offsets.extend(offset_index::encode(base_offset, point.last_offset, point.position));
     }
+
     // Write the final entry as for a finished segment. A power loss may restore the next segment,
     // whose removal is not yet durable.
     let end = std::iter::once(found.segment_end.greatest);

@@ -173,6 +173,7 @@ impl<'a> Parser<'a> {
         if !self.eat("NOWAIT") && self.eat("WAIT") {
             self.lexer.next();
         }
+
         let mut clauses = Clauses { replaces_rows: ignores, ..Clauses::default() };
         clauses.alteration.is_strict = self.lexer.sql_mode & STRICT != 0;
         loop {
@@ -181,6 +182,7 @@ impl<'a> Parser<'a> {
                 break;
             }
         }
+
         let Clauses { mut alteration, replaces_rows, fills_rows, new_name } = clauses;
         alteration.only_fills = fills_rows && !replaces_rows && !alteration.is_opaque;
         let replaces_rows = replaces_rows || fills_rows;
@@ -197,6 +199,7 @@ impl<'a> Parser<'a> {
         if self.eat("LIKE") || self.eat_phrase("( LIKE") {
             return Some(Alteration { template: Some(self.table()?), ..Alteration::default() });
         }
+
         // A column can also have this clause, which then applies to the table.
         let before = self.lexer.clone();
         while self.lexer.next().is_some() {
@@ -204,6 +207,7 @@ impl<'a> Parser<'a> {
                 clauses.alteration.versioning = Some(true);
             }
         }
+
         self.lexer = before;
         self.eat("(").then_some(())?;
         self.elements(&mut clauses, false)?;
@@ -385,6 +389,7 @@ impl<'a> Parser<'a> {
                 constraint = self.identifier();
             }
         }
+
         if self.eat("PRIMARY") {
             alteration.primary_key = Some(self.key_columns()?);
         } else if self.eat("UNIQUE") {
@@ -431,11 +436,13 @@ impl<'a> Parser<'a> {
         if self.eat("(") {
             self.type_arguments(&mut spec)?;
         }
+
         let mut is_serial = spec.type_name == "serial";
         loop {
             while let Some(charset) = self.charset() {
                 spec.charset = Some(charset);
             }
+
             let Some(token) = self.token_of_element() else { break };
             let Token::Word(word) = token else { continue };
             match word.to_ascii_lowercase().as_str() {
@@ -479,6 +486,7 @@ impl<'a> Parser<'a> {
                 _ => {}
             }
         }
+
         spec.is_auto_increment |= is_serial;
         alteration.changes_unique_keys |= is_serial;
         Some(spec)

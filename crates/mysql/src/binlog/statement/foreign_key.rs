@@ -42,6 +42,7 @@ impl Parser<'_> {
         if self.eat("MATCH") {
             self.lexer.next();
         }
+
         let mut on_delete = KeyAction::None;
         let mut on_update = KeyAction::None;
         while self.eat("ON") {

@@ -33,6 +33,7 @@ impl<'a> Iterator for Lexer<'a> {
             self.rest = rest;
             return Some(Token::Word(word));
         }
+
         self.rest = &self.rest[1..];
         Some(match first {
             '`' => Token::Quoted(self.quoted('`', false)),

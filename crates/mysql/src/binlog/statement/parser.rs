@@ -115,6 +115,7 @@ impl Parser<'_> {
         if self.eat("WITH") {
             self.skip_with()?;
         }
+
         if self.eat("CREATE") {
             self.create()?;
         } else if self.eat_phrase("ALTER DATABASE") || self.eat_phrase("ALTER SCHEMA") {
@@ -164,6 +165,7 @@ impl Parser<'_> {
             self.skip("IF NOT EXISTS");
             return self.affect(Effect::CreateTemporary).map(drop);
         }
+
         let is_sequence = self.eat("SEQUENCE");
         (is_sequence || self.eat("TABLE")).then_some(())?;
         let may_exist = self.skip("IF NOT EXISTS");

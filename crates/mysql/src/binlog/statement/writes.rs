@@ -27,6 +27,7 @@ impl Parser<'_> {
             self.write_all(&tables, &Effect::Write);
             return Some(());
         }
+
         loop {
             let mut qualifier = None;
             let mut column = self.identifier()?;
@@ -51,12 +52,14 @@ impl Parser<'_> {
         {
             return;
         }
+
         self.lexer = before;
         let separator = if self.eat("FROM") { "USING" } else { "FROM" };
         let targets = self.references(&format!("{separator} {AFTER_TABLES}"));
         if !self.eat(separator) {
             return self.write_all(&targets, &Effect::Write);
         }
+
         let tables = self.references(AFTER_TABLES);
         for target in targets {
             self.write_named(&tables, &target.alias);

@@ -108,6 +108,7 @@ pub(super) fn read(
             let uses = of_change(&change, count, version, quoting).unwrap_or_default();
             uses.into_iter().flatten().try_for_each(&mut add)?;
         }
+
         count += 1;
         if count > u32::MAX / 2 {
             let what =

@@ -56,6 +56,7 @@ impl KeyOrder {
         if tables.is_empty() {
             return Ok(KeyPlan::default());
         }
+
         let mut uses = Partitions::new(directory);
         let count = key_uses::read(changes()?, &tables, layouts, quoting, |used| uses.push(used))?;
         let mut doubts = BTreeSet::new();

@@ -71,12 +71,14 @@ fn order_key(uses: &mut [KeyUse]) -> bool {
     if !has([Effect::Insert, Effect::MoveIn]) {
         return true;
     }
+
     let is_left = has([Effect::MoveOut, Effect::Delete]);
     // A statement that shifts keys is the likely cause of an arrival by update. After any other
     // change, only a deferred constraint lets another row have the key.
     let Some(likely) = row_by_row(uses, |last| last.effect == Effect::MoveIn) else {
         return !is_left;
     };
+
     let segments = || uses.iter().filter_map(|it| Some(it.row?.segment));
     let agrees = |is_other: bool| {
         let other = row_by_row(uses, |_| is_other);
@@ -147,6 +149,7 @@ fn row_by_row(uses: &[KeyUse], guess: impl Fn(&KeyUse) -> bool) -> Option<Vec<Ke
             _ => open.push(stay),
         }
     }
+
     if open.len() > 1 || open.iter().any(|stay| stay.is_first) {
         return None;
     }

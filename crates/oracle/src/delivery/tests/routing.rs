@@ -175,6 +175,7 @@ fn headers_give_the_position_of_a_change() {
     for record in &records[2..5] {
         assert_eq!(headers(record), expected);
     }
+
     let hw = records[4].hw.as_ref().unwrap();
     assert_eq!(hw.lane.as_deref(), Some("1"));
     assert_eq!(hw.position, "1/00000007.00000008.00f0.00000000");

@@ -42,6 +42,7 @@ fn snapshot_row_is_a_read_record_without_a_lane() {
         assert_eq!(source[absent], Value::Null, "{absent}");
         assert!(source.get(absent).is_some(), "{absent}");
     }
+
     let hw = record.hw.as_ref().unwrap();
     assert_eq!((&hw.lane, hw.position.as_str(), hw.index), (&None, "snapshot.0000000000000bb8", 1));
     let headers: Vec<_> = record.headers.iter().map(|(name, value)| (*name, &value[..])).collect();

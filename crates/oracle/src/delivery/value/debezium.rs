@@ -74,6 +74,7 @@ fn number(
     if let Ok(digits @ 1..) = usize::try_from(scale) {
         return (T::Decimal { precision, scale }, Some(Rewrite::Scale(digits)));
     }
+
     let follows_mode = scale == 0 && mode != DecimalMode::Precise && !has_legacy_decimals;
     match precision - scale {
         width if follows_mode || width > 18 => {

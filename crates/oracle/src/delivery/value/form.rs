@@ -136,6 +136,7 @@ impl Form {
         while let L::Json(value) = literal {
             literal = value;
         }
+
         let out = &mut scratch.text;
         // Some releases give a mask, which must then be the session's.
         let is = |mask: &Option<Cow<'_, str>>, expected| {
@@ -252,6 +253,7 @@ mod tests {
                 assert_eq!(Form::of(&column(name, None, None)), form_expected, "{name}");
             }
         }
+
         let number = |precision, scale| Form::of(&column("NUMBER", Some(precision), Some(scale)));
         assert_eq!(number(18, 0), Form::Integer);
         assert_eq!(number(19, 0), Form::Decimal);

@@ -95,6 +95,7 @@ fn plain(written: &Written<'_>, exponent: isize) -> String {
     if significant.is_empty() {
         return "0".to_owned();
     }
+
     // The number of significant digits before the decimal point.
     let point = written.whole.len().cast_signed() + exponent - leading.cast_signed();
     let sign = written.sign();

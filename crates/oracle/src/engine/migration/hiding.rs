@@ -51,6 +51,7 @@ impl<O: RecordOutput> Engine<O> {
         if !is_relevant || self.settings.columns.is_empty() || !(is_captured || may_return) {
             return Ok(Vec::new());
         }
+
         let listed = self.ask(|session| session.table_objects())?;
         let present = listed.into_iter().find(|it| it.id == row.object).map(|it| it.table);
         let Some(present) = present.filter(|it| !it.is_recycled()) else { return Ok(Vec::new()) };
@@ -62,9 +63,11 @@ impl<O: RecordOutput> Engine<O> {
         for name in [table, &present] {
             self.layouts.note_alias(name, row.object.number);
         }
+
         if !is_captured {
             return Ok(Vec::new());
         }
+
         let layout = self.ask(|session| session.layout(&present))?;
         let mut names = self.layouts.known_columns(table);
         names.extend(layout.into_iter().flat_map(|it| it.columns).map(|column| column.name));
@@ -133,11 +136,13 @@ impl<O: RecordOutput> Engine<O> {
         {
             return Ok(());
         }
+
         let last_ddl = self.last_ddl(layout)?;
         self.warn_of_unseen_columns(layout, last_ddl);
         for sighting in self.layouts.doubt_sightings(layout, skipped, last_ddl) {
             self.store_sighting(&sighting, position);
         }
+
         let is_waiting = self.migrations.waiting.contains_key(table);
         let is_doubtful = self.layouts.current(table).is_some_and(|current| {
             let differs = current.columns != layout.columns;

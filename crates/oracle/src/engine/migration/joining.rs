@@ -42,6 +42,7 @@ impl<O: RecordOutput> Engine<O> {
         {
             return Ok(());
         }
+
         let stored = self.stored.base.joined_tables.as_deref();
         let before: Joins = stored.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
         let left = described.iter().filter(|table| !self.settings.tables.captures(table));
@@ -59,6 +60,7 @@ impl<O: RecordOutput> Engine<O> {
             };
             joins.insert(name, join);
         }
+
         self.change_joins(|all| *all = joins);
         // The task stores this position before the first description, after which the table no
         // longer looks new.

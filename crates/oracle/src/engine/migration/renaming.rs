@@ -41,6 +41,7 @@ impl<O: RecordOutput> Engine<O> {
         if present.as_ref().is_some_and(|layout| self.must_wait(layout)) {
             return Ok(None);
         }
+
         let derived = match before {
             Some(before) => self.layout_after_rename(row, before, to, present.as_ref())?,
             None => None,
@@ -51,6 +52,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.waits_for_key(to, |layouts| drop(layouts.apply(created, layout.clone()))) {
             return Ok(None);
         }
+
         self.layouts.apply(created, layout)?;
         let after = self.layouts.current(to).cloned();
         // After the statement's record, a restart could not derive this version again.
@@ -139,6 +141,7 @@ impl<O: RecordOutput> Engine<O> {
         {
             return self.report_vanished(before, &after);
         }
+
         if self.migrations.rereads && !self.settings.output.debezium.skips_deletes() {
             let table = &before.table;
             let warning = format!(
@@ -162,6 +165,7 @@ impl<O: RecordOutput> Engine<O> {
         if !self.migrations.rereads || before.identity.table != after.identity.table {
             return;
         }
+
         for (name, old) in &before.identity.columns {
             let is_explained = after.column(name).is_some()
                 || after.identity.dropped.contains(&old.id)

@@ -52,6 +52,7 @@ impl<O: RecordOutput> Engine<O> {
         if sizes.is_empty() || self.progress.skip(commit, u64::MAX)? == Skip::Whole {
             return Ok(None);
         }
+
         let Some(entry) = self.buffer.settled(commit.key)? else { return Ok(None) };
         let mut found = Interrupted { sizes, ..Interrupted::default() };
         for change in entry.surviving()? {

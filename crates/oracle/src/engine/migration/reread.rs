@@ -136,6 +136,7 @@ impl<O: RecordOutput> Engine<O> {
         let Some(version) = self.layouts.current(table).filter(|_| is_wanted) else {
             return Ok(());
         };
+
         let version = version.number;
         let name = Arc::new(table.clone());
         let position = self.safe();
@@ -148,9 +149,11 @@ impl<O: RecordOutput> Engine<O> {
             let what = format!("the last changes of {table} before its name ended were not read");
             self.delivery.gap((&marked, CHANGES_REPLACED, &what), 0, layouts, &position, out)?;
         }
+
         for (index, edge) in (0..).zip([SnapshotEdge::Begin, SnapshotEdge::End]) {
             self.delivery.snapshot_edge((&marked, edge), index, layouts, &position, out)?;
         }
+
         self.migrations.gapped.remove(&table.to_string());
         self.warnings.clear(REPLACED, table);
         Ok(())

@@ -22,6 +22,7 @@ impl<O: RecordOutput> Engine<O> {
         if !self.progress.position().base.is_starting_over {
             return Ok(());
         }
+
         // The gaps carry the mark themselves, so only a position after all of them clears it.
         let point = self.progress.resume_scn();
         let position = self.safe();
@@ -30,6 +31,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.settings.snapshot.mode != SnapshotMode::Initial {
             return Ok(());
         }
+
         let existing = self.miner.objects().tables();
         let tables =
             self.captured().filter(|it| existing.contains(&it.table) && was_delivered(&it.table));
@@ -86,6 +88,7 @@ impl<O: RecordOutput> Engine<O> {
         let Some(mut last) = self.delivery.description(version, &self.layouts) else {
             return Ok(());
         };
+
         (last.identity.is_dropped, last.identity.is_displaced) = (true, is_displaced);
         let Some(change) = SchemaChange::between(None, &last) else { return Ok(()) };
         let table = &Arc::new(version.table.clone());

@@ -36,6 +36,7 @@ impl<O: RecordOutput> Engine<O> {
         if !may_apply || !is_of_table(row.operation) || is_row_undo {
             return Ok(false);
         }
+
         let table = match self.migrations.undecodable.get(&row.object) {
             Some(table) => table.clone(),
             None => {
@@ -82,6 +83,7 @@ impl<O: RecordOutput> Engine<O> {
         if !self.migrations.rereads || gone.is_empty() {
             return Ok(());
         }
+
         let mut listed = self.ask(|session| session.table_objects())?;
         listed.retain(|object| !self.miner.objects().holds(object.id));
         for (table, number) in gone {
@@ -160,6 +162,7 @@ impl<O: RecordOutput> Engine<O> {
                 &mut self.records,
             )?);
         };
+
         let attempt = Attempt {
             table: Arc::clone(&change.table),
             version: change.table_version,
@@ -185,6 +188,7 @@ impl<O: RecordOutput> Engine<O> {
             let positions = positions.rebased(&self.progress.position().base);
             emission.reposition(Box::new(move |changes| positions.at(changes)));
         }
+
         let change = ReplacedChange {
             table,
             version: *version,

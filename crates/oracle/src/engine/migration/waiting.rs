@@ -42,6 +42,7 @@ impl<O: RecordOutput> Engine<O> {
             let causes: Vec<_> = self.key_defect(layout).into_iter().chain(defect).collect();
             return (!causes.is_empty()).then(|| causes.join("; also, "));
         }
+
         // In every mode, a new table waits rather than deliver updates that identify no row.
         let may_wait = layout.logging == SupplementalLogging::None
             && self.settings.snapshot.mode == SnapshotMode::Initial
@@ -80,6 +81,7 @@ impl<O: RecordOutput> Engine<O> {
         {
             return Ok(());
         }
+
         let existing = self.miner.objects().tables();
         for table in Vec::from_iter(self.migrations.waiting.keys().cloned()) {
             if existing.contains(&table) {

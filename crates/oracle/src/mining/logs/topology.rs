@@ -109,6 +109,7 @@ fn check_shape(database: &Database, settings: &MiningSettings) -> Result<(), Ora
             "enable ARCHIVELOG mode; otherwise, redo that is overwritten before it is read is lost",
         ));
     }
+
     if !database.has_supplemental_logging {
         return Err(refuse(
             format!(
@@ -134,6 +135,7 @@ pub fn check_role(database: &Database, capture: CaptureMode) -> Result<(), Oracl
     if is_fit {
         return Ok(());
     }
+
     let remedy = match capture {
         CaptureMode::Online => {
             "capture from a primary that is open READ WRITE, or set cdc.capture.mode=archive_only"

@@ -191,6 +191,7 @@ impl Frames {
                 self.bytes
             ));
         }
+
         let mut frame = vec![0; length as usize];
         self.fill(&mut frame)?;
         match checksum(length, &frame) == sum {

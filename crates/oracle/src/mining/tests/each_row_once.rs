@@ -269,6 +269,7 @@ impl Run {
             self.end_a_retry();
             return Some(step);
         };
+
         for row in step.rows.by_ref() {
             let row = row.unwrap().row().clone();
             if row.at.address.is_some() {
@@ -277,6 +278,7 @@ impl Run {
                 self.without_address.insert(row.at.scn.0, true);
             }
         }
+
         self.miner.applied(*step);
         self.retries = 0;
         None

@@ -468,6 +468,7 @@ fn rows_from_before_a_ddl_are_read_by_a_dictionary_in_the_redo() {
         fake.log(1, sequence).begins_dictionary = sequence == 1;
         fake.log(1, sequence).ends_dictionary = sequence == 2;
     }
+
     let scn = fake.scn;
     let mut miner = miner(&mut fake, from_scn(scn));
     write_lagging(&mut fake);
@@ -539,6 +540,7 @@ fn reopened_thread_with_a_missing_log_stops_the_task() {
     while !matches!(step(&mut miner, &mut fake), Ok(Step::Idle)) {
         apply(&mut miner, &mut fake);
     }
+
     let first = fake.tick();
     fake.list_log(2, first);
     fake.state(2).is_open = true;

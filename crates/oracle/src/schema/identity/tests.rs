@@ -43,6 +43,7 @@ impl Migration {
             (self.table, class) = (to.beside(&self.table), DdlClass::Create);
             apply(self, &class);
         }
+
         let [before, after] =
             [before, self.current()].map(|version| version.description(("", 0), |_| false));
         self.layouts = restored(vec![LayoutVersion::read(&after).unwrap()]);

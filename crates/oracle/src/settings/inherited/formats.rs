@@ -89,9 +89,11 @@ pub(crate) fn modes(config: &Config) -> Result<Option<ValueModes>, Problem> {
             _ => Ok(None),
         };
     };
+
     if has_debeziums {
         return Err(Problem::new(TEMPORAL, "cannot be combined with Debezium's value formats"));
     }
+
     if routing_name(config) != "table" {
         let what = format!(
             "selects OSO's formats, which require topic.routing=table; for a trail, set {TEMPORAL}=text \
@@ -99,6 +101,7 @@ pub(crate) fn modes(config: &Config) -> Result<Option<ValueModes>, Problem> {
         );
         return Err(Problem::new(TEMPORAL, what));
     }
+
     let has_schema = |converter| {
         config.given(converter).is_some() && config.flag(&format!("{converter}.schemas.enable"))
     };

@@ -193,12 +193,14 @@ impl JournalPlan {
                 );
                 return Err(damaged(key, &why));
             }
+
             if head.after.map(place) != before.map(place) {
                 return Err(damaged(
                     key,
                     &"the chunk does not start where the previous chunk ends",
                 ));
             }
+
             journaled.chunks.push(key.generation);
             journaled.last = head.last;
             journaled.changes += head.events;

@@ -39,11 +39,13 @@ impl Payload {
         if first.thread != at.thread {
             return false;
         }
+
         frame.encode(&mut self.tables, &mut self.frames);
         if length > 0 && self.frames.len() > limit {
             self.frames.truncate(length);
             return false;
         }
+
         self.span = Some((first, end(frame)));
         match frame {
             Frame::Change(_) => self.events += 1,
@@ -79,6 +81,7 @@ pub(crate) fn frames(
         }
         frames.push(frame);
     }
+
     let (events, undos) = gathered;
     if gathered != (head.events, head.undos) {
         let of_events = head.events;

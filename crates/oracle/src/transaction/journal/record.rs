@@ -330,6 +330,7 @@ mod tests {
             assert_eq!(error.code, Code::JournalCorruption);
             assert!(error.what.contains("3:5.12.614") && error.what.contains("chunk 2"), "{error}");
         }
+
         assert!(ChunkHead::decode(&key(), b"[]").is_err());
         for key in
             [&b""[..], b"{}", br#"{"server":"s","con_id":1,"xid":"1.2","chunk":0,"generation":1}"#]

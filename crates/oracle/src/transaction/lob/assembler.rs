@@ -186,6 +186,7 @@ impl Assembly {
             self.locator = Some(Locator { change, head, is_fresh: true });
             return Vec::new();
         }
+
         let at = change.at;
         // The pieces of a value that was begun name no column.
         if let Some(open) = self.open.as_mut().filter(|_| head.is_none())
@@ -194,11 +195,13 @@ impl Assembly {
             open.edit(target, edit, at);
             return Vec::new();
         }
+
         match edit {
             LobEdit::End => return Vec::new(),
             LobEdit::Append(_) => return self.unlocated(change),
             _ => {}
         }
+
         let row = self.located(change, head, &edit);
         let Some(head) = row.head else { return self.unlocated(row.change) };
         let closed = match &self.open {

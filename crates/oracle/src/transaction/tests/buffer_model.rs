@@ -279,6 +279,7 @@ impl Compared {
         let &Event::Change { verb, row, is_placeholder, is_locator, is_other_table } = event else {
             return;
         };
+
         let mut change = change(self.at, verb, &row_id(row));
         if is_placeholder {
             change.row_id = format!("{PLACEHOLDER}#R{}", self.at).into();
@@ -291,6 +292,7 @@ impl Compared {
         if is_other_table {
             change.table = table("LINES");
         }
+
         self.held.buffer.add(key(transaction), change.clone(), self.now).unwrap();
         let model = self.models.entry(transaction).or_default();
         model.downgraded = None;

@@ -225,9 +225,11 @@ fn undone_lob_calls_remove_neither_their_row_nor_older_calls() {
     for change in changes.iter().cloned().chain([calls(4, "row 1")]) {
         held.buffer.add(key(1), change, now).unwrap();
     }
+
     for at in 5..8 {
         held.buffer.undo(key(1), &undo(at, Verb::Update, "row 1")).unwrap();
     }
+
     let read = read(held.buffer.commit(key(1), point(8), 0).unwrap().unwrap());
     assert_eq!(read[..3], changes);
     assert!(is_unavailable(&read[3]));
@@ -246,10 +248,12 @@ fn lob_calls_are_removed_with_the_insert_of_their_row() {
     for change in [insert, calls, other.clone()] {
         held.buffer.add(key(1), change, now).unwrap();
     }
+
     let undos = [(Verb::Delete, "row 2"), (Verb::Update, "row 1"), (Verb::Delete, "row 1")];
     for (at, (verb, row)) in (4..).zip(undos) {
         held.buffer.undo(key(1), &undo(at, verb, row)).unwrap();
     }
+
     held.buffer.add(key(1), other.clone(), now).unwrap();
     assert_eq!(read(held.buffer.commit(key(1), point(8), 0).unwrap().unwrap()), [other]);
     let counts = UndoCounts { removed: 3, downgraded: 0, unmatched: 0 };

@@ -113,6 +113,7 @@ impl Cluster {
                 Record::Change(..) | Record::Heartbeat => {}
             }
         }
+
         if let Some(last) = stored.checked_sub(1) {
             self.position = task.given[last].position.clone();
             self.acknowledged.insert(number);

@@ -209,6 +209,7 @@ impl Task {
                 buffer.restore(key, frames, now).unwrap();
             }
         }
+
         plan.transactions().for_each(|key| buffer.journaled(key));
         let generation = position.generation + 1;
         let journal = plan.into_journal(settings(), generation).unwrap();
@@ -271,6 +272,7 @@ impl Task {
         if !self.broken.takes_rows_again && self.journal.has_row(row.key, &row.at) {
             return;
         }
+
         match row.action {
             Action::Insert { row: number } => {
                 self.close(row.key);
@@ -313,6 +315,7 @@ impl Task {
             let mark = Mark { commit: row.at.address, changes: size, of: size };
             self.position.marks.insert(row.at.thread, mark);
         }
+
         self.position.resume.insert(row.at.thread, row.at);
         for (change, number) in committed.changes.zip(1..) {
             let change = change.unwrap();

@@ -92,6 +92,7 @@ pub async fn wait_for_automatic(api: &dyn Server, name: &str, error: &CommandErr
     if error.exit == Exit::Usage || [REJECTED, UNCONFIRMED].contains(&&*error.code) {
         return false;
     }
+
     let path = route(name, "recover");
     let mut has_waited = false;
     let mut is_healthy = false;
@@ -101,6 +102,7 @@ pub async fn wait_for_automatic(api: &dyn Server, name: &str, error: &CommandErr
         if telling(&status)["state"] != RESTARTING && watch.settled().await.is_err() {
             break;
         }
+
         let request = RecoverRequest::default();
         let Ok(plan) = post::<PipelinePlan>(api, &path, &request).await else { return false };
         let is_automatic =

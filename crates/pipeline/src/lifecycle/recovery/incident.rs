@@ -96,6 +96,7 @@ impl Incident {
                     Some(LostSource { cause, failure, is_history_intact, is_retried });
             }
         }
+
         for member in pipeline.members.iter().filter(|member| member.kind != Kind::Stream) {
             let name = member.stored.name.clone();
             let failure = failure(&api.get(&path(&name, "/status")).await?);

@@ -137,6 +137,7 @@ pub async fn recover(
         }
         return progress(context, name, recovery, request.retry).await;
     }
+
     let has_consent =
         |plan: &PipelinePlan| request.yes || request.approve == Some(plan.hash.clone());
     if let Some(mut plan) = plan::of_resting_source(&pipeline) {
@@ -148,6 +149,7 @@ pub async fn recover(
     } else if request.retry || request.yes || request.approve.is_some() {
         incident::refresh(context.api, &pipeline).await?;
     }
+
     let Some(incident) = Incident::read(context, &pipeline).await? else {
         recorder::update(context, &pipeline).await;
         let doubts = doubted_tables(&context.api.get(&path(name, "/status")).await?);
@@ -161,6 +163,7 @@ pub async fn recover(
         }
         return Ok(plan);
     };
+
     let mut recovery = plan::recovery(context, &pipeline, &incident)?;
     let mut plan = planned(name, plan::steps(&pipeline, &incident, &recovery));
     plan.hash = identity(&plan);

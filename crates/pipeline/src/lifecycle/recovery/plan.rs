@@ -37,12 +37,14 @@ pub(super) fn of_doubts(
     let Some(reason) = doubts.values().next() else {
         return (planned(name, Vec::new()), Recovery::default());
     };
+
     let sentence = format!("The source reports {reason}. Read {} again.", listed(&tables));
     let mut steps = vec![step(Effect::Read, name, tables.clone(), sentence)];
     for Member { key, stored, .. } in pipeline.members.iter().filter(|it| it.kind == Kind::Copy) {
         let sentence = format!("Destination {key} {LOSS}");
         steps.push(step(Effect::Delete, &stored.name, Vec::new(), sentence));
     }
+
     let recovery = Recovery {
         code: reason.split(':').next().unwrap_or_default().to_owned(),
         doubted_tables: tables,
@@ -80,6 +82,7 @@ pub(super) fn recovery(
             format!("the source's {key} reads no rows, so nothing would replace the lost changes");
         return Err(first_set(&pipeline.name, Action::set(key, "initial"), what));
     }
+
     let sinks: Vec<_> = incident.sinks.iter().map(|sink| sink.name.clone()).collect();
     let Some(source) = &incident.source else {
         let mut members = sinks.iter().filter_map(|name| pipeline.member(name, false));
@@ -90,10 +93,12 @@ pub(super) fn recovery(
         let code = incident.sinks.first().map(|it| it.failure.code.clone()).unwrap_or_default();
         return Ok(Recovery { code, sinks, ..Recovery::default() });
     };
+
     if !matches!(setting(&config, START_SCN).trim(), "" | "0") {
         let what = format!("with {START_SCN}, the source would start over in redo that is lost");
         return Err(first_set(&pipeline.name, Action::set(START_SCN, "0"), what));
     }
+
     let is_other_server = source.cause == LostPosition::OtherServer;
     let compares_first = is_other_server
         && sinks.is_empty()
@@ -152,6 +157,7 @@ pub(super) fn steps(
         }
         return steps;
     };
+
     let read = match recovery.compares_first {
         true => {
             "Start at the server's current position and compare the copies. Read every table \

@@ -84,6 +84,7 @@ pub(super) async fn run(context: Context<'_>, leads: impl Fn() -> bool) -> Infal
         if attempts.is_empty() && !context.platform.connectors().iter().any(has_policy) {
             continue;
         }
+
         let Ok(observed) = Observed::read(context).await else { continue };
         attempts.retain(|sink, _| observed.connectors.iter().any(|it| it.name == *sink));
         for pipeline in observed.pipelines.values() {
@@ -159,6 +160,7 @@ async fn attend(
     else {
         return;
     };
+
     let members = pipeline.members.iter().map(|it| (it.stored.name.as_str(), &it.stored.config));
     let form = form_of(context.kinds, &source.config);
     let rules =
@@ -171,11 +173,13 @@ async fn attend(
     if progress.pending.as_mut().is_some_and(|it| it.take_warning(Instant::now())) {
         warn_of_outdated(context, &sink.name);
     }
+
     let is_changed = progress.inputs != inputs;
     let is_due = is_changed || progress.attempted_at.is_none_or(|at| at.elapsed() >= INTERVAL);
     if !is_due || !progress.may_log_in(context, sink).await {
         return;
     }
+
     // The settings may name another target.
     let known = progress.stored.as_ref().filter(|(_, at)| !is_changed && at.elapsed() < TRUST);
     let storing = store(context, &pipeline.name, sink, rules, known.map(|it| it.0.clone()));
@@ -242,11 +246,13 @@ async fn store(
         let described: SourceTables = fetch(context.api, &path).await?;
         rules.follow(&decode::<Vec<_>>(&json!(described.versions.unwrap_or_default()))?);
     }
+
     let record = rules.map(|rules| json!(rules).to_string()).unwrap_or_default();
     let kind = context.kinds.target_of_class(&sink.class);
     let Some(kind) = kind.filter(|_| known.as_ref() != Some(&record)) else {
         return Ok(Stored::Known);
     };
+
     let resolved = context.platform.resolve(&sink.config);
     let resolved =
         resolved.map_err(|all| CommandError::new(Exit::Failed, "CONFIG_INVALID", listed(&all)))?;

@@ -99,6 +99,7 @@ impl Names {
             }
             newest.insert(id, names);
         }
+
         present.extend(newest.into_values().flatten());
         let tables = tables.into_values().collect();
         let columns = columns.into_values().collect();
@@ -177,6 +178,7 @@ impl Rules {
                 }
             }
         }
+
         for list in [&mut found.rules, &mut found.unused] {
             list.sort();
             list.dedup();
@@ -193,6 +195,7 @@ impl Part {
             if matches!(value.trim(), "" | "[]" | "false" | "null") {
                 continue;
             }
+
             let common = key.strip_prefix("cdc.").unwrap_or(key);
             if common.starts_with("column.mask.") || common.starts_with("column.truncate.") {
                 // The rest of a hash's key is its salt.
@@ -251,6 +254,7 @@ impl Part {
         if !self.tables.is_empty() && !is_narrow(new) && !is_narrow(source) {
             lost.push(format!("the limit to {}", tables_of(&self.tables.join(","))));
         }
+
         let tables = both(|it| &it.exclude_tables);
         let columns = both(|it| &it.exclude_columns);
         let mut require = |noun: &str, earlier: &[String], present: &[String]| {
@@ -263,6 +267,7 @@ impl Part {
             let same = new.masks.get(kind).into_iter().flatten().chain(&columns);
             require(&format!("the mask {kind} on"), earlier, &Vec::from_iter(same.cloned()));
         }
+
         let followed: Vec<_> = self.followed.iter().map(|name| name_pattern(name)).collect();
         require(
             "the hiding of column",

@@ -127,6 +127,7 @@ async fn restart_source(api: &dyn Server, name: &str, recovery: &mut Recovery) -
     for sink in &recovery.sinks {
         move_sink(api, sink, TRAIL_END, recovery).await?;
     }
+
     let mut settings = Map::new();
     settings.extend(recovery.compares_first.then(|| (SNAPSHOT_MODE.into(), "no_data".into())));
     settings.extend(recovery.replaces_slot.then(|| (ADOPT.into(), REPLACE.into())));
@@ -161,6 +162,7 @@ async fn move_to(api: &dyn Server, name: &str, to: &str, recovery: &Recovery) ->
         return Err(CommandError::unchanged(Exit::Refused, &refusal.code, refusal.what)
             .remedy(refusal.remedy.unwrap_or_default()));
     }
+
     let cause =
         if recovery.is_automatic { "automatic recovery" } else { "highwater pipeline recover" };
     let approval = build!(MoveApproval {

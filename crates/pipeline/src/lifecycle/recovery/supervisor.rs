@@ -76,6 +76,7 @@ async fn recover_all(context: Context<'_>, is_needed: impl Fn() -> Option<bool>)
             attempts.retain(|_, attempt| attempt.is_running);
             continue;
         }
+
         let Ok(observed) = Observed::read(context).await else { continue };
         attempts.retain(|name, it| it.is_running || observed.pipelines.contains_key(name));
         for (name, pipeline) in observed.pipelines {

@@ -229,6 +229,7 @@ pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Conse
     for destination in spec.destinations.iter_mut().filter(|it| is_copy(it)) {
         destination.overwrite = true;
     }
+
     spec.source.settings.insert(RECOVERY_GAP.to_owned(), "true".into());
     let send = async |action: &str, spec: &PipelineSpec| {
         let mut request = file.clone();
@@ -242,6 +243,7 @@ pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Conse
         spec.source.settings.insert(ADOPT.to_owned(), REPLACE.into());
         planned = send("plan", &spec).await;
     }
+
     let plan = planned?;
     // A new pipeline has no other steps that reveal.
     let revealed = |is_of_rules: bool| -> Vec<String> {
@@ -259,6 +261,7 @@ pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Conse
         spec.source.settings.remove(ADOPT);
         send("apply", &spec).await?;
     }
+
     first_snapshots(api, spec.name()).await?;
     send("apply", &PipelineSpec::read(&file.text, &file.path)?).await?;
     let is_events = |it: &&DestinationSpec| it.mode.as_ref().is_some_and(|it| it.value == "events");

@@ -436,6 +436,7 @@ fn sent(history: &History, from: Lsn) -> Vec<Message> {
                 Step::Widen(table, width) => widths[usize::try_from(table).unwrap()] = width,
             }
         }
+
         transaction.push(commit(lsn, lsn + 5));
         if lsn >= from.0 {
             messages.extend(transaction);

@@ -52,6 +52,7 @@ impl EventBuilder {
         let (Some(open), Some(known)) = (&self.open, self.relations.get(&oid)) else {
             return Err(undescribed(oid));
         };
+
         let commit = open.commit();
         let at = (&*open.position, open.index);
         let delivery = &mut self.delivery;
@@ -94,6 +95,7 @@ impl EventBuilder {
         if resolved.fresh || resolved.before.is_some() {
             delivery.described.note(oid, root, &Moment::Commit(commit));
         }
+
         let change = resolved.change.as_ref().filter(|change| {
             delivery.is_announced(oid, change) && stored.is_event(relation, change)
         });
@@ -109,10 +111,12 @@ impl EventBuilder {
             let position = self.delivery.tracker.position((self.floor(), position));
             out.push(SourceItem::Record(self.delivery.output.description(description, position)));
         }
+
         let table = Arc::new(table);
         if let Some(known) = self.relations.get_mut(&oid) {
             (known.table, known.key_pending) = (Some(Arc::clone(&table)), key_pending);
         }
+
         if let Some(change) = change {
             let statement = &change.statement(Dialect::Postgres);
             let op = Op::Ddl { statement, is_inferred: true, change: Some(change) };

@@ -142,6 +142,7 @@ fn a_slot_of_another_owner_is_never_dropped() {
         assert_eq!(with(None, Some(&foreign), Adopt::Resnapshot), Err(code));
         assert_eq!(with(Some(&intent), Some(&foreign), Adopt::No), Err(code));
     }
+
     let in_use = Slot { active_pid: Some(7), ..slot() };
     assert_eq!(with(None, Some(&in_use), Adopt::Resnapshot), Err(code::SLOT_FOREIGN));
     assert_eq!(with(Some(&intent), Some(&in_use), Adopt::No), Err(code::SLOT_FOREIGN));

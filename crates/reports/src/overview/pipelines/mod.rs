@@ -100,11 +100,13 @@ fn origin(wired: &Wired<'_>, parts: &Parts<'_>) -> Origin {
     if !wired.sources.is_empty() {
         return Origin::Source;
     }
+
     let is_unreadable = wired.topics.is_empty()
         && wired.readers.iter().any(|reader| reader.condition == Condition::Broken);
     if !parts.is_complete || is_unreadable {
         return Origin::Unknown;
     }
+
     let Some(stored) = parts.stored else { return Origin::External };
     let mut existing = wired.topics.iter().filter_map(|topic| stored.get(*topic)).peekable();
     if existing.peek().is_none() {

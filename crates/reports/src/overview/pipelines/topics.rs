@@ -57,6 +57,7 @@ pub(super) fn written<'a>(source: &'a ConnectorTopics, stored: Stored<'a>) -> Na
     for topic in auxiliary(source) {
         topics.remove(topic);
     }
+
     if topics.is_empty() {
         topics.extend(source.routing.iter().flat_map(Routing::named).map(String::as_str));
     }

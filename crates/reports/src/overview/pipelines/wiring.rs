@@ -46,15 +46,18 @@ pub(super) fn connect<'a>(parts: &mut Parts<'a>) -> Vec<Wired<'a>> {
     for source in sources {
         wiring.add_source(source, parts.stored);
     }
+
     let stored = parts.stored.into_iter().flat_map(BTreeMap::keys).map(String::as_str);
     let stored = stored.filter(|topic| (parts.shows_topic)(topic));
     let known: Names<'_> = wiring.by_topic.keys().copied().chain(stored).collect();
     for stream in parts.streams.drain(..) {
         wiring.add_reader(&stream.step, stream.topic.into_iter().collect());
     }
+
     for sink in sinks {
         wiring.add_reader(&sink.step, topics::read(sink.topics, &known, parts.stored));
     }
+
     for (index, pipeline) in wiring.pipelines.iter().enumerate() {
         if pipeline.sources.is_empty() {
             for topic in &pipeline.topics {
@@ -62,6 +65,7 @@ pub(super) fn connect<'a>(parts: &mut Parts<'a>) -> Vec<Wired<'a>> {
             }
         }
     }
+
     for group in &parts.groups {
         wiring.add_group(group);
     }
@@ -97,6 +101,7 @@ impl<'a> Wiring<'a> {
                 writers.push(index);
             }
         }
+
         let pipeline = &mut self.pipelines[index];
         match &source.topics.routing {
             Some(Routing::Trail(_)) => pipeline.routing = "trail",
@@ -130,6 +135,7 @@ impl<'a> Wiring<'a> {
                 shares.entry(index).or_default().push(topic);
             }
         }
+
         if shares.is_empty() || !sourceless.is_empty() {
             let share = sourceless.iter().copied().collect();
             shares.insert(self.pipeline_of(sourceless), share);

@@ -140,6 +140,7 @@ impl Observed {
         if !shown.is_empty() && !shown.contains(ID) {
             return Err(Error::ColumnHidden(ID.to_owned()));
         }
+
         let dictionary = match dictionary::definition(client, name).await {
             Err(Error::Dictionary { why, .. }) => Err(why),
             other => Ok(other?),

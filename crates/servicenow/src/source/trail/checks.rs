@@ -159,6 +159,7 @@ pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, Connect
             }
         }
     }
+
     let note =
         |what, reason, remedy| Finding::new(Severity::Note, "SOURCE_DELETES", what, reason, remedy);
     findings.extend((!has_deletes.is_empty()).then(|| match settings.shared.skipped.delete {

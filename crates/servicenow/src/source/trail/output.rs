@@ -139,6 +139,7 @@ impl Trail {
         if observed.table.time_column != polled.table.time_column && !observed.sample.is_empty() {
             self.change_time_column(polled, &observed.table.time_column);
         }
+
         let fields = observed.fields(&polled.fields, &settings);
         if fields != polled.fields {
             self.change_fields(polled, fields);

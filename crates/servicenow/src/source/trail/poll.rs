@@ -211,6 +211,7 @@ impl Trail {
         if !is_forced && !is_due(polled.future_due) {
             return Ok(Stage::Changes);
         }
+
         // The poll of changes that follows covers the time up to a barrier.
         let from = polled.barrier.unwrap_or(now.plus(1));
         let mut table = polled.table.cursors_only();
@@ -285,6 +286,7 @@ impl Trail {
                 search.found.insert(id);
             }
         }
+
         for ids in changed.chunks(IDS_AT_ONCE) {
             let mut table = polled.table.clone();
             table.query = self.query(&with_ids(ids))?;
@@ -302,10 +304,12 @@ impl Trail {
                 }
             }
         }
+
         search.pages += 1;
         if !search.scan.is_complete() {
             return Ok(Stage::Future(search));
         }
+
         polled.versions.forget_vanished(search.from, &search.found);
         let pause = polled.table.interval.saturating_mul(FUTURE_PAUSE.saturating_mul(search.pages));
         polled.future_due = Instant::now() + pause.min(Duration::from_secs(3_600));
@@ -334,17 +338,20 @@ impl Trail {
         if polled.gaps.len() > REMEMBERED_GAPS {
             polled.gaps.clear();
         }
+
         for version in skipped {
             if polled.gaps.insert(version) {
                 self.write_gap(polled)?;
             }
         }
+
         for (PositionedRow { cursor, .. }, row) in page.iter().zip(&rows) {
             let version = Version::of(row, &polled.table.time_column);
             if !polled.versions.take(&cursor.id, version.as_ref()) {
                 self.write_row(polled, row, Some(cursor.second))?;
             }
         }
+
         if let Some(second) = page.last().map(|last| last.cursor.second) {
             polled.read_until = polled.read_until.max(second);
             self.context.state.change_table(&polled.name, |it| it.changes.pass_row(second.0));
@@ -390,6 +397,7 @@ impl Trail {
             let before = Image { fields: &polled.fields, row, missing: Cell::Absent };
             self.write(polled, Op::Delete(before), Some(audit.cursor.second))?;
         }
+
         if let Some(second) = last {
             self.context.state.change_table(&polled.name, |it| it.deletes.pass_row(second.0));
         }

@@ -98,6 +98,7 @@ impl Scan {
                 evidence.reach = Some(RowBoundary::After(at));
             }
         }
+
         let Evidence { limit, count, rows: shown, .. } = evidence;
         self.outcome = self.sweep.take(window.clone(), evidence)?;
         self.counts = shown < limit || self.outcome != PageOutcome::Advanced;

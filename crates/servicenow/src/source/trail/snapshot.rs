@@ -75,16 +75,19 @@ impl Trail {
             // This snapshot delivers the missing values, or raises the warning again.
             self.context.warnings.clear(MISSING_FIELD, &name);
         }
+
         self.admit(polled, &rows).await?;
         // A new description can replace the job.
         if self.context.jobs.job(&polled.name) != Some(&job) {
             return Ok(());
         }
+
         let has_gap = job.cursor.has_gap || self.context.settings.follows_loss();
         if has_gap && job.is_first && job.cursor.began.is_none() {
             let what = &format!("a snapshot replaces the changes of {name} that were not read");
             self.write::<NoRow>(polled, Op::Gap { code: CHANGES_REPLACED, what }, None)?;
         }
+
         let from = self.context.output.records.len();
         let mut job = job;
         job.cursor.has_hidden_rows |= scan.may_lack_rows;
@@ -92,10 +95,12 @@ impl Trail {
         if let Some(repair) = Repair::of_job(&job) {
             self.context.output.records[from..].iter_mut().for_each(|it| repair.address(it));
         }
+
         written?;
         if scan.skipped.take().is_some() {
             self.write_gap(polled)?;
         }
+
         job.cursor.last_id = scan.last_id();
         self.context.jobs.change_job(&polled.name, |stored| stored.clone_from(&job));
         self.store_future(polled);
@@ -103,6 +108,7 @@ impl Trail {
             let finding = checks::hidden_rows(&name, scan.hidden_rows);
             warn(&mut self.context, "hidden rows", &name, finding);
         }
+
         match scan.is_complete() {
             true => self.context.jobs.end(&polled.name, Ending::Completed, None),
             false => self.running = Some(Running { table: name, job, scan }),
@@ -126,6 +132,7 @@ impl Trail {
             if let Some(op) = source::before_first_row(self.context.shared(), read).op(&point) {
                 self.write_mark(polled, op, stamp, job)?;
             }
+
             let position = self.context.position();
             for repair in Repair::of_job(job).iter() {
                 for key in &repair.removals {
@@ -141,6 +148,7 @@ impl Trail {
                 }
             }
         }
+
         let is_final = self.context.jobs.waiting_count() == 1;
         let last = if is_final { SnapshotMark::Last } else { SnapshotMark::LastOfTable };
         for (number, row) in (1..).zip(rows) {
@@ -154,6 +162,7 @@ impl Trail {
                 polled.remember(row);
             }
         }
+
         match source::after_last_row(self.context.shared(), read).op(&point) {
             Some(op) if is_last => self.write_mark(polled, op, stamp, job),
             _ => Ok(()),

@@ -142,6 +142,7 @@ impl DatabaseSource for Trail {
             Some(offset) => context.resume(offset).await?,
             None => context.begin(Offset::default(), false).await?,
         }
+
         let address = settings.address();
         let mut addresses = context.state.tables().values().filter_map(|it| it.address.as_ref());
         if let Some(other) = addresses.find(|it| **it != address) {
@@ -156,6 +157,7 @@ impl DatabaseSource for Trail {
                 remedy,
             ));
         }
+
         // The clock keeps the positions of descriptions in order after an offset reset. The main
         // loop stores the offset before the first record.
         context.offset.run = (context.offset.run + 1).max(now_us().unsigned_abs() / 1_000_000);
@@ -164,6 +166,7 @@ impl DatabaseSource for Trail {
             context.state.set_table(name, None);
             context.jobs.remove(name);
         }
+
         let tables = BTreeMap::new();
         let mut trail = Self { context, client, tables, sequence: 0, barrier: None, running: None };
         for name in &names {
@@ -192,6 +195,7 @@ impl DatabaseSource for Trail {
             tokio::time::sleep(wait).await;
             return Ok(());
         };
+
         self.poll(&mut polled).await?;
         self.tables.insert(polled.name.clone(), polled);
         Ok(())
@@ -245,6 +249,7 @@ impl Trail {
                 .jobs
                 .queue(&name, Job { is_first: known.is_none(), cursor, ..Job::default() });
         }
+
         let start = ReadUntil::new(self.now()?.minus(observed.table.lag + 1).0);
         let mut state =
             known.unwrap_or_else(|| TableState::new(observed.fields(&[], &settings), start));

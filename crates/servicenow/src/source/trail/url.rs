@@ -92,6 +92,7 @@ impl UrlForm for Url {
         if host.is_empty() {
             return Err("it has no host".to_owned());
         }
+
         let address = host.parse::<IpAddr>().ok();
         // Only a simulator or a local proxy listens there, and the password stays on this machine.
         let mut has_tls = host != "localhost" && !address.is_some_and(|it| it.is_loopback());
@@ -105,6 +106,7 @@ impl UrlForm for Url {
                 _ => return Err(format!("it has {}; use sslmode", url.unknown(name))),
             };
         }
+
         let label = host.split('.').next().filter(|_| address.is_none() && host != "localhost");
         let database = match &*url.database {
             "" => label.unwrap_or("servicenow"),

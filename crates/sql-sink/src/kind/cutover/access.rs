@@ -36,12 +36,14 @@ impl SqlCutover<'_> {
         if !is_copied([&self.source, &self.target], &pipeline.sink) {
             return Ok(questions);
         }
+
         let Some((losses, present)) = sides.losses(&pipeline.sink.name).await? else {
             self.warn_once(
                 "the source's earlier privileges are unknown, so undo in the target any REVOKE that froze it",
             );
             return Ok(questions);
         };
+
         let warnings = [present.unrecorded_freeze(&losses), present.unprivileged(&losses)];
         warnings.iter().flatten().for_each(|warning| self.warn_once(warning));
         for mut loss in losses {
@@ -56,6 +58,7 @@ impl SqlCutover<'_> {
             if loss.holdings.is_empty() {
                 continue;
             }
+
             if !is_permanent && self.log.accepts(&loss.freeze()) {
                 self.warn_once(&loss.restoration());
                 sides.scope.restored.extend(loss.holdings);
@@ -97,6 +100,7 @@ impl SqlCutover<'_> {
         if !is_copied([&self.source, &self.target], &pipeline.sink) {
             return Ok(());
         }
+
         self.log.operator.note("Copying access. A REVOKE in the source applies to the target too.");
         let mut previous = Vec::new();
         let mut failures = Vec::new();
@@ -111,15 +115,18 @@ impl SqlCutover<'_> {
             if fixes.is_empty() || fixes == previous {
                 break;
             }
+
             for fix in fixes.iter().filter(|fix| round == 0 && fix.is_more_open) {
                 let text = format!("Correcting the target: {}", fix.difference.text());
                 self.log.operator.note(&safe(text));
             }
+
             let mut writer = self.target.connect_writable(self.timeout).await?;
             failures = privileges::apply(&mut writer, engine, &fixes).await?;
             names.extend(fixes.iter().map(|fix| fix.difference.name.clone()));
             previous = fixes;
         }
+
         failures.iter().for_each(|failure| self.warn_once(failure));
         if !names.is_empty() && failures.is_empty() {
             self.log
@@ -145,6 +152,7 @@ impl SqlCutover<'_> {
             self.warn_once("owners, privileges and settings are not copied to another engine");
             return Ok(differences);
         }
+
         let plan = privileges::plan(&mut source, &mut target, &scope).await?;
         plan.notes.iter().for_each(|note| self.warn_once(note));
         let is_full = is_set(&pipeline.sink.config, LEVEL, "full");

@@ -64,6 +64,7 @@ pub(super) async fn compare(
     if engines == [Engine::Postgres; 2] {
         return Ok(findings);
     }
+
     let folds = engines == [Engine::MySql, Engine::Postgres];
     let originals = read(source).await?;
     let existing = read(target).await?;
@@ -79,6 +80,7 @@ pub(super) async fn compare(
         if folds && copy.table != copy.table.to_ascii_lowercase() {
             note(needs_quotes, &copy.to_string());
         }
+
         for column in columns {
             let lower = column.name.to_lowercase();
             let named = |name: &str| others.iter().find(|other| other.name == name);
@@ -95,17 +97,20 @@ pub(super) async fn compare(
             } else if folds && other.name != other.name.to_ascii_lowercase() {
                 note(needs_quotes, &name);
             }
+
             if folds && is_sink_stopped && column.is_stamped && !other.is_stamped {
                 note(
                     "the target has no trigger in place of ON UPDATE CURRENT_TIMESTAMP for",
                     &name,
                 );
             }
+
             if let Some(what) = comparison_change(column, other) {
                 note(&what, &name);
             }
         }
     }
+
     findings.notes =
         groups.iter().map(|(what, names)| format!("{what}: {}", listed(names))).collect();
     Ok(findings)

@@ -84,6 +84,7 @@ pub(super) async fn copy(
                 }
                 batch += &format!("SELECT lo_unlink('{oid}');");
             }
+
             batch += &format!("SELECT lo_create('{oid}');");
             for start in (0..*size).step_by(PART_BYTES) {
                 let sql = format!("SELECT encode(lo_get('{oid}', {start}, {PART_BYTES}), 'hex')");

@@ -153,10 +153,12 @@ impl CutoverTarget for SqlCutover<'_> {
                 Reason::AtCutover => {}
             }
         }
+
         // Within one engine, the comparison of definitions names them.
         if self.source.engine != self.target.engine && !left_out.is_empty() {
             self.warn_once(&format!("the target does not get these: {}", left_out.join(", ")));
         }
+
         // A lower level does not promise the views, which then belong to the operator.
         let is_full = is_set(&pipeline.sink.config, LEVEL, "full");
         let unfilled = if is_sink_stopped {

@@ -20,6 +20,7 @@ impl SqlCutover<'_> {
         if engine == Engine::Postgres {
             return Ok(freezing_postgres(&name));
         }
+
         let is_mariadb = source.value("SELECT VERSION()").await?.contains("MariaDB");
         let is_shared = source.server == self.connect_target().await?.server;
         Ok(vec![match (is_shared, is_mariadb) {

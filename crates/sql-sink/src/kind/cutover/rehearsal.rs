@@ -62,6 +62,7 @@ impl RehearsalTarget for SqlCutover<'_> {
         if source.engine == Engine::MySql {
             return add_cascades(&mut source, &tables, changes).await;
         }
+
         let name = publication(pipeline);
         let sql = format!(
             "SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = {}",

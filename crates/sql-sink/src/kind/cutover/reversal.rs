@@ -55,6 +55,7 @@ impl ReversalTarget for SqlCutover<'_> {
         if self.source.engine != self.target.engine {
             return Err(refused("--reverse needs two databases of one engine", OMIT));
         }
+
         configure_comparison(&pipeline.sink, &mut options);
         if let Some(cause) = lossy_setting(pipeline).or(options.base.ignored_columns.first()) {
             let what = format!(
@@ -62,6 +63,7 @@ impl ReversalTarget for SqlCutover<'_> {
             );
             return Err(refused(&what, OMIT));
         }
+
         let captured = self.captured(pipeline, all, &options).await?;
         let scope = captured.scope();
         let mut old = self.connect_source().await?;
@@ -74,6 +76,7 @@ impl ReversalTarget for SqlCutover<'_> {
         if options.folds_names || lineages(scope).any(is_renamed) {
             return Err(refused("--reverse needs the same names in both databases", OMIT));
         }
+
         let mut plan = Reversal::default();
         let (key, list) = table_list(scope, own_tables(&mut new).await?);
         plan.source_settings.extend((!list.is_empty()).then(|| (key.to_owned(), list.into())));
@@ -125,6 +128,7 @@ impl ReversalTarget for SqlCutover<'_> {
         if plan.triggers.is_empty() {
             return Ok(());
         }
+
         let copies = self.connect_target().await?.rows(MYSQL_TRIGGERS).await?;
         let mut old = self.source.connect_writable(self.timeout).await?;
         // A trigger that the new database lacks would be lost. The sink's checks name it instead.

@@ -104,6 +104,7 @@ impl SqlCutover<'_> {
         if !left_out.is_empty() {
             self.log.warn(&format!("the pipeline does not copy {}", listed(left_out)));
         }
+
         let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
         let wanted: BTreeSet<_> = lineages.map(|name| names.of(name)).collect();
         let existing = sessions.target.tables().await?.into_iter().map(|table| table.name);
@@ -149,6 +150,7 @@ impl SqlCutover<'_> {
                 CounterGap::Missing { .. } => {}
             }
         }
+
         let mut remedy = String::new();
         for (role, database, privileges, objects) in
             [("source", source, reading, source_grants), ("target", target, writing, target_grants)]
@@ -160,6 +162,7 @@ impl SqlCutover<'_> {
                 remedy += &format!("\n    -- in the {role}\n{}", indented(&grants));
             }
         }
+
         if !remedy.is_empty() {
             let what = "the user may not read or set some sequences";
             return Err(CommandError::new(Exit::Denied, CUTOVER_REFUSED, what)
@@ -180,6 +183,7 @@ impl SqlCutover<'_> {
         if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
             return Ok(());
         }
+
         if marker.is_final() {
             let copied = marker.large_objects.as_ref();
             if copied == Some(&large_objects::fingerprint(source).await?) {
@@ -189,12 +193,14 @@ impl SqlCutover<'_> {
             // Any object that differs may be one that an application has written.
             may_replace &= copied == Some(&large_objects::fingerprint(target).await?);
         }
+
         let is_hidden = |table: &TableName, column: &str| options.ignores(table, column);
         let selection = source.select_large_objects(scope, is_hidden).await?;
         let total = selection.count;
         if total == 0 && !scope.is_whole {
             return Ok(());
         }
+
         let copied = match large_objects::copy(source, target, writer, &selection, may_replace)
             .await
         {
@@ -232,6 +238,7 @@ impl SqlCutover<'_> {
                 self.log.warn(&format!("rows violate the foreign key {name}, which is NOT VALID"));
             }
         }
+
         if !names.is_empty() {
             let repair = if is_live {
                 "Correct them there"
@@ -273,6 +280,7 @@ impl SqlCutover<'_> {
                 skipped.push(table);
             }
         }
+
         if !skipped.is_empty() {
             self.log.warn(&format!("the owner must run ANALYZE on {}", listed(&skipped)));
         }

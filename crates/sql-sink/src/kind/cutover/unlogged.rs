@@ -183,6 +183,7 @@ impl Table {
             if statements.is_empty() {
                 return reader.rows("CLOSE unlogged").await.map(drop);
             }
+
             for sql in statements {
                 writer.rows(&sql).await?;
             }
@@ -238,6 +239,7 @@ async fn columns(
     {
         if is_own == "t" { &mut names } else { &mut related }.push(name);
     }
+
     let sql = format!(
         "SELECT attname, format_type(atttypid, atttypmod), array_position(conkey, attnum) FROM pg_attribute
          LEFT JOIN pg_constraint ON conrelid = attrelid AND contype = 'p'
@@ -273,6 +275,7 @@ async fn columns(
                 .ignored_columns
                 .extend(names.iter().map(|table| format!("{table}.{name}")));
         }
+
         if !is_left_out {
             columns.push(Column { name, parsed, key: key.parse().ok(), mask: own.mask });
         }
@@ -295,6 +298,7 @@ impl SqlCutover<'_> {
             hides_columns |= !rules_of(connector, &first.name)?.is_empty();
             hides_tables |= EXCLUSIONS.iter().any(|key| !connector.setting(key).is_empty());
         }
+
         let mut source = self.connect_source().await?;
         let mut target = self.connect_target().await?;
         let proven =
@@ -308,6 +312,7 @@ impl SqlCutover<'_> {
         if doubts.is_empty() {
             return Ok(());
         }
+
         let what = format!(
             "exclusions and masks do not follow renames in unlogged tables, and no record from the pipeline's creation \
              shows that these have kept their names: {}",
@@ -424,6 +429,7 @@ impl SqlCutover<'_> {
         if tables.is_empty() || marker.is_final() {
             return Ok(());
         }
+
         let existing = self.connect_target().await?.tables().await?;
         let exists = |copy: &TableName| existing.iter().any(|table| table.name == *copy);
         self.refuse_renames(pipeline, &tables).await?;
@@ -434,6 +440,7 @@ impl SqlCutover<'_> {
         for Table { name, .. } in &tables {
             marker.unlogged_tables.insert(name.to_string(), row_versions(&mut source, name).await?);
         }
+
         let engine = self.target.engine;
         let mut writer = self.target.connect_writable(self.timeout).await?;
         let mut prefix = "";
@@ -447,10 +454,12 @@ impl SqlCutover<'_> {
         } else if is_set(&pipeline.sink.config, "foreign.key.checks", "false") {
             prefix = "SET LOCAL session_replication_role = replica; ";
         }
+
         if prefix.is_empty() {
             // A trigger of the target may write to rows that a rehearsal has compared.
             options.changes = None;
         }
+
         let only = if engine == Engine::Postgres { "ONLY " } else { "" };
         for table in tables.iter().rev() {
             let schema = engine.quoted(&table.copy.schema);
@@ -465,6 +474,7 @@ impl SqlCutover<'_> {
             };
             writer.rows(&sql).await?;
         }
+
         let mut reader =
             ReadOnlySession::connect(self.source.address(), "source", self.timeout).await?;
         for table in &tables {

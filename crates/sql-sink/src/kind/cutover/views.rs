@@ -76,6 +76,7 @@ impl SqlCutover<'_> {
         if waiting.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut writer = self.target.connect_writable(self.timeout).await?;
         // The order does not cover a view that reads an unpopulated one through a function.
         loop {

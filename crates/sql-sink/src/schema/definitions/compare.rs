@@ -129,6 +129,7 @@ impl Survey {
             let place = |name| target.fields.iter().position(|own| own == name);
             return source.fields.iter().filter_map(place).is_sorted();
         }
+
         let spelled = |item: &Item| {
             let mut tokens = tokens(&item.content, self.engine == Engine::MySql);
             if let Some(alias) = only_alias(&tokens).filter(|_| class == Class::View) {
@@ -166,9 +167,11 @@ impl Survey {
                 }
             }
         }
+
         for item in &self.excluded {
             unpaired.remove(&item.key());
         }
+
         let is_relevant = |item: &&Item| match &item.root {
             Some(root) => {
                 copies.contains(root) || self.extent.is_whole && item.class() == Class::Table
@@ -215,6 +218,7 @@ impl Survey {
             if columns.iter().filter_map(place).is_sorted() {
                 continue;
             }
+
             let mut order = Item {
                 kind: "column order".to_owned(),
                 relation: Some(table.clone()),

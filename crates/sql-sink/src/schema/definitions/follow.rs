@@ -95,6 +95,7 @@ impl Pass {
         if moment == Moment::Stopped && self.survey.engine == Engine::MySql {
             mappings = runner.target.mappings(None).await?;
         }
+
         self.failures.clear();
         for gap in &gaps {
             let item = gap.item();
@@ -102,6 +103,7 @@ impl Pass {
             if is_changed && self.repaired.contains(&item.key()) {
                 continue;
             }
+
             let plan = planner.plan(gap);
             if let Gap::Changed { target, .. } = gap
                 && target.is_marker
@@ -109,6 +111,7 @@ impl Pass {
             {
                 forget_marker(runner, target, &mut mappings).await?;
             }
+
             let obstacle = plan.obstacle.map(|key| format!("the target's own {key} depends on it"));
             let mut failure = obstacle.map(|cause| omission(item, cause, String::new()));
             for attempt in plan.attempts {
@@ -127,6 +130,7 @@ impl Pass {
             }
             self.failures.extend(failure);
         }
+
         drop(gaps);
         self.record_spellings(&rewritten).await?;
         Ok(runner.successes > successes)

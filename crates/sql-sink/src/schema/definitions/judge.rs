@@ -25,6 +25,7 @@ impl Survey {
             if renamed.contains(&key) {
                 continue;
             }
+
             let state = match gap {
                 _ if gap.item().is_unreadable => "cannot be read by the user",
                 Gap::Missing(_) => "is missing in the target",

@@ -47,12 +47,14 @@ pub(super) async fn read(
         items.push(parts.item("table", "", ""));
         items.extend(parts.options(facts));
     }
+
     for table in reader.tables(&names.keys().cloned().collect()).await? {
         let Some(copy) = names.get(&table.name) else { continue };
         let parts = Parts { name: &table.name, copy };
         items.extend(table.columns.iter().flat_map(|column| parts.column(column)));
         items.extend(parts.structure(&catalog, &table));
     }
+
     let others = reader.others().await?;
     items.extend(others.into_iter().map(|it| other(it, &catalog.default_schema, destination)));
     items.extend(trigger_orders(reader).await?);
@@ -165,6 +167,7 @@ impl Parts<'_> {
                 ..self.item("primary key", "", key.trim_end_matches(" USING BTREE"))
             });
         }
+
         for object in &table.objects {
             let content = object.definition.replacen(&ENGINE.quoted(&object.name), "", 1);
             items.push(Item {
@@ -173,6 +176,7 @@ impl Parts<'_> {
                 ..self.item(object.kind.noun(), &object.name, &content)
             });
         }
+
         if !table.partitioning.is_empty() {
             let item = self.item("partitioning", "", &table.partitioning);
             items.push(self.set_by(&table.partitioning, item));

@@ -73,6 +73,7 @@ impl<'a> Planner<'a> {
                 }
             }
         }
+
         let is_enabled = matches!(survey.extent.level, Some(Level::Tables | Level::Full))
             && !survey.is_relocated();
         Self { survey, objects, is_enabled, gone: BTreeSet::new(), may_restart: false }
@@ -167,10 +168,12 @@ impl<'a> Planner<'a> {
         if !(self.may_change(target) || target.root.is_some() && self.follows(source)) {
             return;
         }
+
         let alteration = format!("{}{}", target.subject, source.alteration);
         if !source.alteration.is_empty() {
             plan.add(alteration.clone());
         }
+
         match source.class() {
             // The present value can be outside the new limits.
             Class::Sequence | Class::Identity if self.may_restart => {
@@ -205,6 +208,7 @@ impl<'a> Planner<'a> {
                 return;
             }
         }
+
         let statements: Vec<_> = statements.iter().filter(|sql| !sql.is_empty()).collect();
         if statements.last().is_some_and(|sql| ***sql == target.removal) {
             attempt.dropped.push(target.id());
@@ -231,6 +235,7 @@ impl<'a> Planner<'a> {
                 self.release(dependent, seen, attempt)?;
                 continue;
             };
+
             let sql = match item.class() {
                 _ if self.gone.contains(&item.id()) => continue,
                 // These hold data. The server adapts them, or rejects the statement.

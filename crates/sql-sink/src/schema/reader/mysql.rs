@@ -73,6 +73,7 @@ fn parse(name: &TableName, text: &str) -> Option<Table> {
             table.is_simple = false;
         }
     }
+
     let is_start = |word: &&str| *word == "PARTITION" || word.starts_with("/*!50");
     let (options, partitioning) =
         rest.split_at(rest.iter().position(is_start).unwrap_or(rest.len()));
@@ -99,6 +100,7 @@ fn column(line: &str, parts: &[&str]) -> Option<Column> {
     if column.is_custom {
         column.labels = items(declared).into_iter().filter_map(string_value).collect();
     }
+
     let mut others = Vec::new();
     while !rest.is_empty() {
         let used = match rest {

@@ -28,14 +28,17 @@ impl Applier {
         let Some(waiting) = self.waiting.as_ref().filter(|all| all.has_rows()) else {
             return Ok(released);
         };
+
         let ids = Vec::from_iter(waiting.rows.keys().cloned());
         let mut tables = HashMap::new();
         if self.settings.engine() == Engine::Postgres {
             self.target.execute("SET CONSTRAINTS ALL IMMEDIATE").await?;
         }
+
         for id in ids {
             self.retry(&id, false, &mut tables).await?;
         }
+
         let changed = self.changing_tables(shape);
         let Some(waiting) = &mut self.waiting else { return Ok(released) };
         // A change of a partition can move or remove rows by their values.
@@ -51,6 +54,7 @@ impl Applier {
                 }
             }
         }
+
         for name in waiting.remove(|_, row| row.migrating.is_none() && changed.contains(&row.table))
         {
             released.has_lost_rows = true;
@@ -112,11 +116,13 @@ impl Applier {
             // The table has only made room for another one.
             return Ok(RowMigration::between(engine, old, new, &[]));
         };
+
         let migration = RowMigration::between(engine, old, new, &identity.dropped);
         // The row has the values that a rule hides from now on.
         let Some(mut migration) = migration.filter(|_| identity.exposed.is_empty()) else {
             return Ok(None);
         };
+
         let Some(table) = self.target.describe(&new.table).await? else { return Ok(None) };
         let settings = &*self.settings;
         let collation = self.target.collation();

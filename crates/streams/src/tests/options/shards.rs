@@ -56,6 +56,7 @@ async fn a_moved_key_is_a_delete_and_an_insert_and_a_truncate_reaches_all() {
             "wrong_shard"
         );
     }
+
     for invalid in ["2/2", "0/0", "0/1025", "1"] {
         assert_eq!(server.refused(&format!("orders?shard={invalid}")).await.0, 400);
     }

@@ -30,6 +30,7 @@ async fn heartbeat_position_survives_retention_of_filtered_records() {
     for id in 2..=4 {
         log.append(TRAIL, row(id));
     }
+
     let heartbeat = moved_on(&mut client, &last).await;
     log.purge(TRAIL, 3);
     log.append(TRAIL, row(9));

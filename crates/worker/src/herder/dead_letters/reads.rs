@@ -84,6 +84,7 @@ impl Reads {
         for source in sources {
             reports[&source] = herder.report(&source, "snapshot").await.unwrap_or_default();
         }
+
         for mut read in std::mem::take(&mut self.0) {
             let report = &reports[&read.scope.source];
             let is_open = match self.has_table_of(&read.scope) {
@@ -120,6 +121,7 @@ impl Read {
         if !herder.leads() {
             return Err("this server no longer leads its group".to_owned());
         }
+
         // A sink that was deleted must cause no further reads of the source.
         herder.dead_letter_topic(&self.scope.sink).map_err(|refusal| refusal.message())?;
         let Some(accepted) = &self.accepted else {
@@ -127,6 +129,7 @@ impl Read {
             self.request(herder).await.map_err(|_| "the source did not accept the request")?;
             return Ok(true);
         };
+
         match reread::state(accepted, report) {
             ReadState::Running => self.last_reported = Instant::now(),
             ReadState::Unreported if self.last_reported.elapsed() < REPORT_TIMEOUT => {}

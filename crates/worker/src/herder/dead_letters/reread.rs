@@ -34,6 +34,7 @@ pub(super) async fn all(
             .or_default()
             .push(letter);
     }
+
     for (topic, letters) in topics {
         let Some(source) = topic.and_then(|topic| herder.source_writing(topic)) else {
             let why = topic.map_or(NO_ORIGIN.to_owned(), |topic| {
@@ -44,6 +45,7 @@ pub(super) async fn all(
             );
             continue;
         };
+
         let described = herder.described_tables(&source).await?;
         let removes_rows = removes_rows && !source.config.list("skipped.operations").contains(&"d");
         let mut tables = BTreeMap::<String, TableLetters>::new();
@@ -55,6 +57,7 @@ pub(super) async fn all(
                 Err(why) => drop(outcomes.insert(letter.id, LetterOutcome::Failed(why))),
             }
         }
+
         for (table, letters) in tables {
             for Group { condition, letters } in reread::grouped(&letters) {
                 let scope = Scope {

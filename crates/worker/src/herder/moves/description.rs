@@ -98,6 +98,7 @@ impl Describer {
             let verb = if direction == Direction::Reset { "Reset" } else { "Move" };
             return format!("{verb} {} offsets{way}", changes.len());
         };
+
         let from = self.place(before.as_ref());
         let to = self.place(after.as_ref());
         match direction {
@@ -140,6 +141,7 @@ impl Describer {
             let position = self.position(offset);
             return build!(MovePosition { words: self.words(offset), offset: fields, position });
         }
+
         let described = changes.iter().take(MAX_DESCRIBED);
         let mut words: Vec<_> = described
             .map(|it| format!("{}: {}", label(&it.partition), self.words(side(it)).join(" ")))

@@ -121,6 +121,7 @@ impl<'a> LogScan<'a> {
             }
             end = from;
         }
+
         Ok(if start <= floor || tally.boundary.is_some() {
             tally.result()
         } else {
@@ -187,6 +188,7 @@ impl Tally {
             if self.boundary.is_some_and(|generation| generation != hw.generation) {
                 return Some(self.result());
             }
+
             match fate {
                 Redelivery::Before if self.rewound_at_ms.is_none_or(|at| written_ms < at) => {
                     self.boundary = Some(hw.generation);
@@ -202,6 +204,7 @@ impl Tally {
                 _ => {}
             }
         }
+
         // Lanes interleave, so the scan ends only after a whole window without a repeat.
         let may_end = self.boundary.is_some() || self.undecided > 0;
         (may_end && self.again == counted).then(|| self.result())
@@ -240,6 +243,7 @@ impl Tally {
             Some((own, low, _)) if *own == generation && id < *low => *low = id,
             _ => runs.push((generation, id.clone(), id)),
         }
+
         let has_room = runs.len() <= MAX_RUNS;
         if fate == Redelivery::Truncated {
             self.truncated += u64::from(!is_seen);

@@ -82,6 +82,7 @@ impl Herder {
             let text = format!("A move requires a reason of 1 to {MAX_REASON} characters");
             return Err(Refusal::BadRequest(text));
         }
+
         let _alone = self.shared.offsets.moving.lock().await;
         approve(name, &self.propose(name, request).await?, approval)?;
         let earlier = self.configs().target(name);
@@ -91,6 +92,7 @@ impl Herder {
         if written.as_ref().is_err_and(|it| !matches!(it, Refusal::Log(_))) {
             self.set_target(name, earlier).await?;
         }
+
         let proposal = written?;
         let mut changes = proposal.consequences.changes.clone();
         // The move is done, so a failure to read it back must not be reported as a failure of the move.
@@ -100,9 +102,11 @@ impl Herder {
                 change.after = own.and_then(|it| it.offset.clone());
             }
         }
+
         if approval.resume {
             self.set_target(name, TargetState::Started).await?;
         }
+
         Ok(build!(MoveResult {
             before: proposal.describer.side(&changes, |it| it.before.as_ref()),
             after: proposal.describer.side(&changes, |it| it.after.as_ref()),
@@ -143,6 +147,7 @@ impl Herder {
         if changes.is_empty() {
             return Ok(Vec::new());
         }
+
         let moves = self.shared.offsets.moves(name).await.map_err(Refusal::Unread)?;
         let describer = Describer::of(self.plan(name).ok().as_deref());
         let headline = || describer.headline(&changes, describer.direction(&changes)) + ".";
@@ -171,6 +176,7 @@ impl Herder {
             let what = format!("connector {name} has no recorded move that can be undone");
             consequences.refused = Some(MoveTarget::refused(what, "specify a position or a time"));
         }
+
         let describer = Describer::of(Some(&plan));
         let direction = match (&consequences.refused, &target) {
             (Some(_), _) => Direction::Unknown,
@@ -180,12 +186,14 @@ impl Herder {
         if target == Target::Previous && direction == Direction::Forward {
             consequences.effects.push(RETURNS.to_owned());
         }
+
         let is_running = self.configs().target(name) == TargetState::Started;
         if consequences.refused.is_some() {
             consequences.effects.clear();
         } else if is_running && direction != Direction::Reset {
             consequences.effects.push(STILL_RUNNING.to_owned());
         }
+
         // A digest of secret values could be used to test guesses of them.
         let mut settings = properties;
         settings.retain(|key, _| !crate::is_suspect(key));
@@ -204,6 +212,7 @@ impl Herder {
         if plan.sink().is_none() {
             self.fence(&plan).await?;
         }
+
         let proposal = self.propose(name, request).await?;
         approve(name, &proposal, approval)?;
         let terms =
@@ -235,12 +244,14 @@ fn approve(name: &str, proposal: &Proposal, approval: &Approval) -> Result<(), R
     if let Some(error) = &proposal.consequences.refused {
         return Err(Refusal::Connector(error.clone()));
     }
+
     if proposal.hash().as_ref() != Some(&approval.hash) {
         return Err(stale(&format!(
             "the hash does not match the current plan. {}",
             proposal.summary()
         )));
     }
+
     match proposal.confirmation() {
         Some(needed) if approval.allow_skip.as_ref() != Some(&needed) => {
             Err(Refusal::Connector(MoveTarget::refused(

@@ -87,6 +87,7 @@ fn total(counts: &[RecordCount]) -> RecordCount {
             }
         }
     }
+
     sentences.dedup();
     sentences.truncate(MAX_SENTENCES);
     match (is_known, sentences.join(" ")) {

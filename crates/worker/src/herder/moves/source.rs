@@ -58,6 +58,7 @@ impl Herder {
             }
             all.changes.push(change);
         }
+
         if all.refused.is_none() {
             all.effects.push(NEW_GENERATION.to_owned());
         }
@@ -100,6 +101,7 @@ impl Herder {
                 counted.map_err(Refusal::Unread)?;
             }
         }
+
         // A start-over that has not run has delivered nothing, so its undo restores the earlier state.
         let has_position =
             current.is_some_and(|it| pipeline.connector.compare_offsets(it, it).is_some());
@@ -151,6 +153,7 @@ impl Herder {
                 truncated += tally.truncated;
             }
         }
+
         all.effects.extend((truncated > 0).then(|| {
             format!(
                 "Transactions that were open at the new position are repeated without their earlier \

@@ -64,6 +64,7 @@ fn each_provider_resolves_its_references() {
     ] {
         assert_eq!(resolve(&providers, &value).unwrap(), expected, "{value}");
     }
+
     // As in Kafka Connect, the `dir` provider does not trim the file.
     let dir = format!("${{dir:{}:whole}}", dir.path().display());
     assert_eq!(resolve(&providers, &dir).unwrap(), format!("{SECRET}\r\n"));

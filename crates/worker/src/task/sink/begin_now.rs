@@ -26,15 +26,18 @@ impl RunningSink {
                 present.insert(topic.clone(), TopicEnds::default());
             }
         }
+
         if present.is_empty() {
             return Ok(());
         }
+
         // The ends are measured first, because the stored ones can take seconds to read.
         for topic in shared.cluster.admin.topics().await? {
             if let Some(ends) = present.get_mut(&topic.name) {
                 *ends = measure(&shared.cluster, &topic).await?;
             }
         }
+
         let sink = &self.context.connector;
         let group = &self.group;
         let mut stored = shared.offsets.topic_ends(sink, group).await?;
@@ -45,6 +48,7 @@ impl RunningSink {
                 ends
             });
         }
+
         if !records.is_empty() {
             shared.journal.write(records).await?;
         }

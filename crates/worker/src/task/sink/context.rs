@@ -95,11 +95,13 @@ impl WorkerSinkContext {
             self.meter.skipped.one();
             return Ok(());
         };
+
         let mut dead_letters = dead_letters.lock().await;
         if dead_letters.has(record) {
             // The earlier letter may be unacknowledged, and a rebalance makes the tracker forget it.
             return self.mark_dead_lettered(dead_letters.settle().await);
         }
+
         self.meter.skipped.one();
         self.tracker().dead_letter_sent(&record.from, record.offset);
         let connector = self.connector.as_str();

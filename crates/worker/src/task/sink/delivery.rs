@@ -106,6 +106,7 @@ impl RunningSink {
         if !self.batch.records().is_empty() {
             return Ok(());
         }
+
         while let Some(record) = self.batch.raw().front() {
             if !self.conversion.has_transforms() && self.task.reads_raw(record) {
                 if let Some(original) = self.batch.take() {
@@ -121,6 +122,7 @@ impl RunningSink {
                 return Ok(());
             }
         }
+
         if self.batch.is_empty() {
             self.trouble = None;
             self.pass();
@@ -156,6 +158,7 @@ impl RunningSink {
         if failure.error.retry == Retry::Backoff && !is_first {
             return Ok(false);
         }
+
         let (attempt, failing_for) = self.batch.refused();
         let Failure { stage, class, error } = *failure;
         match self.context.tolerance.judge(stage, &error, attempt, failing_for, rand::random()) {
@@ -207,6 +210,7 @@ impl RunningSink {
         if count == 0 {
             return;
         }
+
         let mut tracker = self.context.tracker();
         let now = jiff::Timestamp::now().as_millisecond();
         for (number, record) in (1..=count).zip(self.batch.records()) {

@@ -117,6 +117,7 @@ impl RunningSink {
         else {
             return;
         };
+
         uncopied.attempted = Some(Instant::now());
         let written = write(
             shared,

@@ -54,6 +54,7 @@ impl LagProbe {
         if is_measuring(meter) {
             return;
         }
+
         // The backlog is the whole connector's, so only one task reports it.
         let mut tasks = (0..).map_while(|task| shared.meters.of(&pipeline.name, task));
         let backlog = match pipeline.task == 0 && !tasks.any(|it| is_measuring(&it)) {
@@ -63,6 +64,7 @@ impl LagProbe {
         if is_measuring(meter) {
             return;
         }
+
         let now = Timestamp::now().as_millisecond();
         meter.lag_records.set(backlog.as_ref().map(|it| it.records));
         let age = |it: &Backlog| it.oldest.map_or(0, |oldest| now - waiting_since(oldest, now));

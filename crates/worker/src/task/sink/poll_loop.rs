@@ -101,6 +101,7 @@ impl RunningSink {
         if let Some(activity) = self.starts.activity() {
             return activity;
         }
+
         match (&self.trouble, self.consumer.awaited()) {
             (Some(trouble), _) => trouble.clone(),
             (None, None) => self.task.activity(),
@@ -153,6 +154,7 @@ impl RunningSink {
                     failure = failure.or(Some(error));
                 }
             }
+
             if let Some(error) = failure {
                 if let Err(unstored) = self.finish().boxed().await {
                     tracing::warn!(%unstored, "a failed sink could not be drained");
@@ -195,6 +197,7 @@ impl RunningSink {
                 self.put().await?;
             }
         }
+
         self.pass_transactions();
         self.confirm();
         if self.batch.is_empty() && !paused && !self.starts.is_waiting() {
@@ -202,6 +205,7 @@ impl RunningSink {
         } else {
             self.consumer.pause();
         }
+
         // A paused batch is not due until the task resumes.
         let due = self.batch.due().filter(|_| !paused);
         let left = due.map_or(POLL, |due| due.saturating_duration_since(Instant::now()));
@@ -386,6 +390,7 @@ impl RunningSink {
         if self.reported.elapsed() < REPORT_PAUSE {
             return Ok(());
         }
+
         self.reported = Instant::now();
         self.measure();
         let activity = self.activity();

@@ -54,6 +54,7 @@ impl RunningSink {
             *self.context.meter.confirmed.lock() = confirmed.collect();
             self.context.meter.accepted.lock().clone_from(&accepted);
         }
+
         let progress =
             progress.unwrap_or(SinkProgress { confirmed: durable, ..SinkProgress::default() });
         let now = Timestamp::now();
@@ -70,12 +71,14 @@ impl RunningSink {
         ) {
             meter.last_written.set(Some(now.as_millisecond()));
         }
+
         if amount.records > 0 {
             self.status.send_if_modified(|status| {
                 status.last_record = Some(now);
                 false
             });
         }
+
         let has_stepped = std::mem::replace(&mut self.steps, progress.steps) != progress.steps;
         let is_waiting = self.unconfirmed.len() > 0 || !self.batch.is_empty();
         // Until a new run has read its backlog, the times of the previous run stay.
@@ -90,6 +93,7 @@ impl RunningSink {
         if is_waiting && !is_paused {
             wait.begin(now.as_millisecond());
         }
+
         let is_failing = self.stalled_since.is_some();
         wait.is_failing.store(is_failing, Ordering::Relaxed);
         wait.stuck_since.set(self.unconfirmed.stuck_since().filter(|_| is_failing));

@@ -81,6 +81,7 @@ impl StartSearch {
         if trail_id.is_none() && !matches!(self.begin, Some(Begin::Now | Begin::Snapshot)) {
             return Ok(PartitionStart::default());
         }
+
         let stored = self.shared.offsets.sink_start(&self.group, topic).await;
         let stored = stored.map_err(|error| log_error(&error))?;
         let committed = self.shared.cluster.admin.group_offsets(&self.group).await;
@@ -91,6 +92,7 @@ impl StartSearch {
             // No snapshot replaces the changes that such a sink would skip.
             return Ok(PartitionStart { reads_hidden: true, ..PartitionStart::default() });
         }
+
         let begin = self.begin.filter(|_| is_new || is_successor || self.is_rewound);
         if let Some(SinkStart { topic_id, from, until, is_incomplete, is_fill }) = stored {
             let is_current = begin.is_none() && Some(&topic_id) == trail_id.as_ref();
@@ -105,6 +107,7 @@ impl StartSearch {
             // An operator has reset the sink, or moved it to the history before its snapshots.
             self.store(None).await?;
         }
+
         let mut origin = None;
         let start = match begin {
             None => return Ok(PartitionStart::default()),
@@ -130,6 +133,7 @@ impl StartSearch {
                 {
                     return Ok(PartitionStart::default());
                 }
+
                 if !self.baselines()?.offers_rows(topic).await? {
                     let offset = has_hidden.then_some(hidden_before);
                     return self.incomplete(trail_id.unwrap_or_default(), offset).await;
@@ -145,6 +149,7 @@ impl StartSearch {
         let Some(Start { offset, filter }) = start else {
             return self.begin_fill(topic_id, is_incomplete, origin).await;
         };
+
         let until = filter.until();
         self.store(Some(&SinkStart {
             topic_id,
@@ -351,6 +356,7 @@ impl StartSearch {
         {
             *origin = Some(Origin { offset: self.offset(OffsetSpec::Latest).await?, tables });
         }
+
         loop {
             let is_crowded = self.shared.is_log_crowded.load(Ordering::Relaxed)
                 && self.baselines()?.follows_readers(topic);

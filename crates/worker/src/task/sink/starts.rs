@@ -87,6 +87,7 @@ impl Starts {
             );
             add_warning(facts, warning);
         }
+
         if let Some(topics) = self.topics(|start| start.is_incomplete)
             && self.configured != Some(Begin::Earliest)
         {
@@ -220,9 +221,11 @@ impl RunningSink {
         {
             meter.is_starting.store(false, Ordering::Release);
         }
+
         if !meter.is_filling.load(Ordering::Acquire) {
             return Ok(());
         }
+
         let durable = {
             let tracker = self.context.tracker();
             if tracker.is_settled() { tracker.accepted() } else { tracker.durable() }
@@ -237,6 +240,7 @@ impl RunningSink {
             state.advance(self.consumer.position(partition).unwrap_or(0));
             is_filling |= !fill.driver.is_empty() || durable.get(partition) < Some(&state.until());
         }
+
         if !is_filling {
             meter.is_filling.store(false, Ordering::Release);
             if let Some(shared) = &self.starts.shared {
@@ -307,6 +311,7 @@ impl RunningSink {
         if *offset >= fill.as_ref().map_or(start.filter.until(), |fill| fill.until()) {
             return !is_baseline;
         }
+
         let event = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers).ok();
         let table = event.as_ref().and_then(ChangeEvent::qualified_table);
         let is_admitted = match &mut fill {

@@ -33,6 +33,7 @@ impl Running {
         if let BarrierPhase::Sent { request, stores } = self.barrier {
             self.end_barrier(request, stores).await?;
         }
+
         if self.barrier == BarrierPhase::None {
             let barriers = self.status.borrow().barriers.clone();
             match barriers.unanswered().inspect(|_| barriers.begin()) {

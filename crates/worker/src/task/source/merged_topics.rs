@@ -141,6 +141,7 @@ impl MergedTopics {
         if let Some(tables) = self.new_descriptions().await {
             self.shared = self.shared_among(&task.table_topics(&tables));
         }
+
         let herder = self.herder.as_ref().and_then(Weak::upgrade);
         let foreign = herder.map(|it| it.topics_of_other_sources(connector)).unwrap_or_default();
         let mut merged = match self.rerouting {

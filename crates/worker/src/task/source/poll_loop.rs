@@ -152,11 +152,13 @@ impl Running {
         if items.iter().any(|item| !matches!(item, SourceItem::Idle(_))) {
             self.meter.batches.one();
         }
+
         let mut writer = Arc::clone(&self.writer).lock_owned().await;
         for item in items {
             if self.must_stop() {
                 return Ok(());
             }
+
             match item {
                 SourceItem::Idle(position) => {
                     writer.idle(position);
@@ -184,6 +186,7 @@ impl Running {
                     None => return Ok(()),
                 },
             }
+
             if writer.ends_at_record(!self.in_transaction) {
                 let position = writer.store().await?;
                 self.tell(position).await?;
@@ -237,6 +240,7 @@ impl Running {
         if value.value.is_null() && !self.values()?.conversion.chain.keeps_envelopes() {
             record.headers.retain(|(name, _)| *name != SOURCE_HEADER);
         }
+
         let (own, hw, position) = writer.headers.prepare(record);
         let timestamp = hw.as_ref().and_then(|hw| hw.commit_time_us).map(|it| it.div_euclid(1_000));
         let topic = own.topic;
@@ -270,6 +274,7 @@ impl Running {
             let advised = |error| if is_skippable(&error) { or_tolerated(error) } else { error };
             return self.converted(record, writer).await.map_err(advised);
         };
+
         let original = (Arc::clone(&record.topic), [record.key.clone(), record.value.clone()]);
         match self.converted(record, writer).await {
             Err(error) if is_skippable(&error) => {
@@ -303,6 +308,7 @@ impl Running {
         if let Some((merged, route)) = self.merged_topics.as_mut().zip(route) {
             merged.note(route, record);
         }
+
         let mut attempts = Attempts::default();
         loop {
             let converted = {
@@ -405,16 +411,19 @@ impl Running {
         if self.is_only_reader {
             self.meter.stale_tables.set(stale_tables.len().try_into().ok());
         }
+
         let stored = self.writer.lock().await.stored().cloned();
         self.status.send_if_modified(|status| {
             if acknowledged > 0 {
                 status.last_record = Some(jiff::Timestamp::now());
             }
+
             let known = status.held.as_ref().and_then(|held| held.hold.as_ref().ok()?.as_ref());
             let news = hold.is_some() && known != hold.as_ref();
             if news {
                 status.held = Some(Held::now(Ok(hold)));
             }
+
             let changed = news
                 || status.activity != activity
                 || status.facts != facts

@@ -89,6 +89,7 @@ impl Partition<'_> {
                 }
                 break;
             }
+
             offset = fetched.next_offset;
             fetched.records.retain(|record| range.contains(&record.offset));
             if !fetched.records.is_empty() {

@@ -42,6 +42,7 @@ impl Readers {
             let shown = (watch::Sender::new(Status::unassigned()), Arc::clone(meter));
             openings.push(startup::open(reader, shared, used, stop.subscribe(), shown));
         }
+
         let mut opened = join_all(openings).await;
         if opened.iter().any(Result::is_err) {
             for running in &mut opened {
@@ -49,6 +50,7 @@ impl Readers {
                 running.task.stop().await;
             }
         }
+
         let running =
             opened.into_iter().map(|reader| Ok(Running { is_only_reader: false, ..reader? }));
         let running = running.collect::<Result<_, ConnectorError>>()?;
@@ -110,6 +112,7 @@ fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
                 None => facts.push((name, value.clone())),
             }
         }
+
         task.stale_tables.extend_from_slice(&reader.stale_tables);
         task.last_record = task.last_record.max(reader.last_record);
         if reader.stall.silence(Timestamp::now()).is_some() {

@@ -79,6 +79,7 @@ impl RowSkipper {
             };
             dead_letters = Some((Mutex::new(writer), limit));
         }
+
         let can_skip = can_skip_rows(connector.as_ref());
         let keys = connector.config().keys();
         Ok(Self {
@@ -199,6 +200,7 @@ impl RowSkipper {
         if change.is_none() && (is_side || !self.has_converters) {
             return Err(error);
         }
+
         let is_truncate = change.as_ref().is_some_and(EncodedChange::is_truncate);
         if error.code == WITHOUT_KEY && is_truncate && self.has_skipped_operations {
             error.remedy = format!(
@@ -207,6 +209,7 @@ impl RowSkipper {
                 patch = Action::set(SKIPPED_OPERATIONS, "t")
             );
         }
+
         let mut note = String::new();
         if !self.is_tolerant {
             let id =
@@ -222,6 +225,7 @@ impl RowSkipper {
             note = permission.inspect_err(|_| self.meter.record_failures.one())?;
             error.what += &note;
         }
+
         let gap = match self.topics.routing {
             Routing::Trail(_) => {
                 let cause = (error.code, note.as_str());
@@ -249,6 +253,7 @@ impl RowSkipper {
             let letter = fitted(dead_letters.letter_of(record, &cause), *limit);
             dead_letters.write(letter).await?;
         }
+
         self.count();
         tracing::warn!(
             code = error.code,

@@ -230,6 +230,7 @@ async fn start(
         task.stop().await;
         return Err(error);
     }
+
     let name = pipeline.name.clone();
     let tolerance = pipeline.settings.tolerance;
     let values = pipeline.conversion.as_ref().map(|conversion| SourceConverter {

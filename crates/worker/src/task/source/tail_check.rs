@@ -128,6 +128,7 @@ async fn look_at(reader: &Reader, entry: &TailEntry) -> Result<TailLookup, Kafka
     if *offset < start || *offset >= end {
         return Ok(TailLookup::NoRecord { start, end });
     }
+
     match reader.fetch(topic, *partition, *offset, FETCH_BYTES).await {
         Ok(fetched) => Ok(fetched.records.first().filter(|first| first.offset == *offset).map_or(
             TailLookup::NoRecord { start, end },

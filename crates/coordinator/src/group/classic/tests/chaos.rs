@@ -138,6 +138,7 @@ impl World {
         if client.generation == 0 {
             return;
         }
+
         let generation = client.generation;
         let assigned: Vec<(String, String)> =
             client.led.iter().map(|id| (id.clone(), format!("{generation}:{id}"))).collect();
@@ -221,10 +222,12 @@ impl World {
                 assert_eq!(*leader, joined.member_id, "two leaders of {generation:?}");
             }
         }
+
         let Some(client) = self.clients.iter_mut().find(|client| client.joining == Some(ticket))
         else {
             return;
         };
+
         client.joining = None;
         match joined.error_code {
             ErrorCode::NONE => {
@@ -280,6 +283,7 @@ impl World {
                 || (is_away && commit == Err(ErrorCode::UNKNOWN_MEMBER_ID));
             assert!(refused, "{member_id} was replaced and commits: {commit:?}");
         }
+
         let leads = group.leader.as_ref().is_none_or(|leader| group.members.contains_key(leader));
         assert!(leads, "the leader is a member");
         assert!(

@@ -80,6 +80,7 @@ impl Auditor {
         if !worker.is_auditor(source.as_deref()) {
             return Ok(());
         }
+
         self.refresh(source.as_deref(), settings);
         let cluster = Arc::clone(&self.cluster);
         let sink = self.sink.clone();
@@ -110,6 +111,7 @@ impl Auditor {
         if !self.is_current() {
             self.load();
         }
+
         let worker = &self.operations.worker;
         let since = |name: &str| {
             let status = worker.summary(name).map(|summary| summary.status).unwrap_or_default();
@@ -123,6 +125,7 @@ impl Auditor {
         if circumstances.settings != self.circumstances.settings {
             self.schedule = Schedule::default();
         }
+
         for side in [Side::Source, Side::Sink] {
             if circumstances.tasks_since[side as usize]
                 != self.circumstances.tasks_since[side as usize]
@@ -130,6 +133,7 @@ impl Auditor {
                 self.schedule.note_restart(side);
             }
         }
+
         self.is_changed |= self.ledger.adopt(circumstances.settings.each_ref());
         self.circumstances = circumstances;
         if let Some(source) = worker.summary(source) {
@@ -153,12 +157,14 @@ impl Auditor {
         if !is_due || !self.is_current() || !view.worker.is_auditor(view.source) {
             return Ok(());
         }
+
         let state = json!({ AUDIT_OVERVIEW: overview, LEDGER: self.ledger });
         if self.stored.as_deref() != Some(&state) {
             view.worker.store_audit(view.sink, Some(&state)).await?;
             self.load();
             self.stored_at = Instant::now();
         }
+
         self.is_changed = false;
         if overview.different > before.map_or(0, |before| before.different) {
             let sink = view.sink;

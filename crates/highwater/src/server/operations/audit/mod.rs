@@ -91,12 +91,14 @@ async fn supervise(operations: Arc<Operations>, log: &Bootstrap) {
             task.abort();
             set_gauges(&sink, [f64::NAN; 3], f64::NAN);
         }
+
         for sink in &wanted {
             running.entry(sink.clone()).or_insert_with(|| {
                 tokio::task::spawn_local(Auditor::new(&operations, &cluster, sink).run())
             });
             measure(worker, sink);
         }
+
         let ended = worker.audited_sinks().into_iter().filter(|sink| !wanted.contains(sink));
         for sink in ended.filter(|_| worker.is_auditor(None)) {
             if let Err(error) = worker.store_audit(&sink, None).await {

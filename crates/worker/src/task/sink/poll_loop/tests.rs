@@ -77,6 +77,7 @@ async fn random_kills_lose_no_record_and_commit_nothing_early() {
             to_repeat += durable.range(committed..).count();
         }
     }
+
     let last = rig.run(0, &[STATIC]).await;
     rig.until_kept(written).await;
     last.stop().await;
@@ -253,12 +254,14 @@ async fn tasks_share_partitions_and_flush_before_a_rebalance() {
     for partition in 0..4 {
         rig.write(partition, &["x"; 50]).await;
     }
+
     rig.until("given", async |rig| rig.shelves.shelf().given.len() == 200).await;
     let other = rig.run(1, &[("offset.flush.interval.ms", "60000")]).await;
     rig.until_kept(200).await;
     for partition in 0..4 {
         rig.write(partition, &["y"; 50]).await;
     }
+
     rig.until("given", async |rig| rig.shelves.shelf().given.len() >= 400).await;
     tokio::join!(one.stop(), other.stop());
     let shelf = rig.shelves.shelf();
@@ -408,6 +411,7 @@ async fn dropped_records_never_advance_the_offset_past_undelivered_ones() {
         let missing = (0..committed).step_by(2).find(|offset| !durable.contains(offset));
         assert_eq!(missing, None, "{committed} is committed");
     }
+
     let last = rig.run(0, &drops).await;
     rig.until_committed(0, 2 * i64::try_from(written).unwrap()).await;
     last.stop().await;

@@ -103,6 +103,7 @@ impl Model {
         if !self.touched.is_empty() {
             self.tail = std::mem::take(&mut self.touched);
         }
+
         let tail: BTreeMap<_, _> = pending
             .tail
             .0
