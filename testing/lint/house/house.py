@@ -61,9 +61,9 @@ TESTS_MAY_USE = {"broker", "conformance", "log", "oracle-double", "oracle-driver
 TESTS_MAY_ALSO_USE = {"pipeline": SYSTEMS}
 
 LONGEST_FILE = 900
-MEDIAN_FILE = 160
+MEDIAN_FILE = 150
 LONGEST_FUNCTION = 120
-MEDIAN_FUNCTION = 10
+MEDIAN_FUNCTION = 9
 # Names that say nothing about what is inside.
 EMPTY_NAMES = {"util", "utils", "common", "types", "helper", "helpers", "manager", "misc"}
 REASONLESS = re.compile(r"#!?\[(allow|expect)\((?!.*reason\s*=)[^)]*\)\]")
