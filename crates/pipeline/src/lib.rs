@@ -17,12 +17,17 @@
 pub mod audit;
 pub mod capture;
 pub mod cutover;
+mod execute;
 pub mod file;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 pub mod guided;
 pub mod lifecycle;
 mod membership;
+mod model;
+mod observe;
+mod plan;
+mod recovery;
 pub mod repair;
 pub mod replicate;
 pub mod source;
@@ -33,5 +38,5 @@ pub mod waiting;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::audit::extra_rows::{audited_extra_rows, verified_extra_rows};
-    pub use crate::lifecycle::platform::with_log_inspector;
+    pub use crate::model::platform::with_log_inspector;
 }

@@ -1,10 +1,9 @@
 //! Checks and creates a new pipeline inside the server, for the REST routes and the guided start.
 //!
-//! `request` validates what is asked, and `outcome` records what happens. `catalog` lists the
-//! source's tables, and `names` finds what exists under a pipeline's name.
+//! `request` validates what is asked, and `outcome` records what happens. `names` finds what
+//! exists under a pipeline's name.
 
-pub(crate) mod catalog;
-pub(crate) mod names;
+mod names;
 mod outcome;
 mod request;
 
@@ -21,10 +20,11 @@ use highwater_control::server::Server;
 use highwater_http_sink::AllowedUrls;
 use serde_json::Value;
 
-use self::catalog::Catalog;
 use self::request::Destination;
 use crate::capture::WebhookRequest;
 use crate::capture::{Attachment, Capture};
+use crate::execute::reservation::Reservation;
+use crate::observe::catalog::Catalog;
 use crate::replicate::Replication;
 use crate::source::plan::{Plan, SourceRequest};
 use crate::source::{checked_config, report_new_warnings};
@@ -97,7 +97,7 @@ impl Run<'_> {
         let name = self.plan(&self.request.source)?.name;
         // Reserved before it is found free, so that no other request creates it in between.
         let _reservation =
-            (action == Action::Create).then(|| names::Reservation::new(&name)).transpose()?;
+            (action == Action::Create).then(|| Reservation::new(&name)).transpose()?;
         let name = match self.request.source.name {
             Some(_) => names::require_free(api, &name).await.map(|()| name)?,
             None => names::first_free(api, &name).await?,

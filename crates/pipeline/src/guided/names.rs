@@ -3,44 +3,17 @@
 //! The commands resume and change an existing pipeline. These routes only create new ones, because
 //! an existing trail can hold the tables and columns that the request leaves out.
 
-use std::collections::BTreeSet;
-
 use highwater_api::build;
 use highwater_api::pipelines::PipelinePart;
 use highwater_api::topics::TopicList;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, existing, fetch, path, stream_path};
-use parking_lot::Mutex;
 
 use crate::membership::{sink_name, webhook_name};
 use crate::source::plan::MAX_NAME;
 
 /// The highest number that is appended to a taken name.
 const MAX_SUFFIX: usize = 20;
-
-/// The names of the pipelines that this server is creating.
-static RESERVED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-
-/// Keeps a second request from creating a pipeline of the same name. Its command would adopt the
-/// first one's connectors, and replace their excluded columns and their destination.
-pub(crate) struct Reservation(String);
-
-impl Reservation {
-    pub(crate) fn new(name: &str) -> Result<Self, CommandError> {
-        if RESERVED.lock().insert(name.to_owned()) {
-            return Ok(Self(name.to_owned()));
-        }
-        let what = format!("an earlier request is still creating the pipeline {name}");
-        Err(CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
-            .remedy("look for it in the overview, or choose another name"))
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        RESERVED.lock().remove(&self.0);
-    }
-}
 
 /// Returns the parts that exist of the pipeline `name`.
 pub(super) async fn parts(api: &dyn Server, name: &str) -> Result<Vec<PipelinePart>, CommandError> {

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use highwater_api::build;
 use highwater_api::lifecycle::{Effect, FileRequest, Phase, PipelinePlan, PlanState, PlanStep};
 use highwater_cdc::filter::NameFilter;
 use highwater_control::error::CommandError;
@@ -19,17 +18,20 @@ use highwater_control::text::{items, plain, shell_word};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::changes::{Change, Changes, DestinationChange};
-use super::checks::{Checked, Checks};
 use super::delete::{remove_member, require_unmanaged};
-use super::discover::{Kind, Observed, Pipeline, definition};
-use super::effects::{Effects, step};
-use super::record::{Record, digest_of};
-use super::selection::{Lists, missing_from};
-use super::wanted::{Wanted, WantedPart};
-use super::{Context, export, listed, overwrite, recovery, refused};
+use crate::execute::overwrite;
+use crate::execute::reservation::reserve;
 use crate::file::PipelineSpec;
-use crate::guided::names::Reservation;
+use crate::model::pipeline::{Kind, Observed, Pipeline, definition};
+use crate::model::record::{Record, digest_of};
+use crate::model::selection::{Lists, missing_from};
+use crate::model::{Context, listed, refused};
+use crate::observe::checks::{Checked, Checks};
+use crate::plan::changes::{Change, Changes, DestinationChange};
+use crate::plan::effects::{Effects, planned, step};
+use crate::plan::export;
+use crate::plan::wanted::{Wanted, WantedPart};
+use crate::recovery;
 use crate::source::consequences::offer_clearing;
 use crate::source::plan::note_retention;
 use crate::source::sharing::selects;
@@ -47,27 +49,6 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
     let spec = PipelineSpec::read(&request.text, &request.path)?;
     let _reservation = reserve(spec.name())?;
     Box::pin(run(context, request, &spec, true)).await
-}
-
-/// Keeps a second request from changing the same pipeline. Only the leader changes pipelines.
-pub(super) fn reserve(name: &str) -> Result<Reservation> {
-    Reservation::new(name).map_err(|_| {
-        let what = format!("an earlier request is still changing pipeline {name}");
-        refused(what, format!("wait until it has finished, then {RETRY}"))
-    })
-}
-
-/// Returns a plan that has not run.
-pub(super) fn planned(name: &str, steps: Vec<PlanStep>) -> PipelinePlan {
-    let risky = steps.iter().filter(|step| step.effect.needs_consent());
-    let risky: Vec<_> = risky.map(|step| json!([step.effect, step.part, step.names])).collect();
-    build!(PipelinePlan {
-        name: name.to_owned(),
-        state: PlanState::Planned,
-        needs_consent: !risky.is_empty(),
-        hash: digest_of(&json!([name, risky])),
-        steps,
-    })
 }
 
 pub(super) async fn run(

@@ -12,12 +12,14 @@ use highwater_control::text::shell_word;
 use http::Method;
 use serde_json::json;
 
-use super::apply::{planned, reserve};
-use super::discover::{Kind, Member, Observed, Pipeline, form_of, prefix_of};
-use super::effects::{removal, step};
-use super::record::Removal;
-use super::wanted::CLASS;
-use super::{Context, listed, refused, topics};
+use crate::execute::reservation::reserve;
+use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of, prefix_of};
+use crate::model::record::Removal;
+use crate::model::{Context, listed, refused};
+use crate::observe::topics;
+use crate::plan::effects::planned;
+use crate::plan::effects::{removal, step};
+use crate::plan::wanted::CLASS;
 
 type Result<T> = std::result::Result<T, CommandError>;
 

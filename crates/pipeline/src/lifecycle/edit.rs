@@ -10,16 +10,17 @@ use highwater_control::selection::name_filter;
 use highwater_control::text::shell_word;
 use serde_json::{Map, json};
 
-use super::apply::{reserve, run};
-use super::checks::Checks;
-use super::discover::{Observed, Pipeline};
-use super::picker::Picker;
-use super::selection::{STREAM_KEYS, WEBHOOK_KEYS};
+use super::apply::run;
 use super::status::stored_spec;
-use super::wanted::Wanted;
-use super::{Context, refused};
+use crate::execute::reservation::reserve;
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
-use crate::guided::catalog::Catalog;
+use crate::model::pipeline::{Observed, Pipeline};
+use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS};
+use crate::model::{Context, refused};
+use crate::observe::catalog::Catalog;
+use crate::observe::checks::Checks;
+use crate::plan::picker::Picker;
+use crate::plan::wanted::Wanted;
 use crate::source::plan::{EXCLUDED_TABLES, TABLES};
 use crate::source::spelling::Spelling;
 

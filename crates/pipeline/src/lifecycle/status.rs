@@ -11,12 +11,13 @@ use highwater_control::server::{fetch, path, stream_path, url_flag};
 use highwater_control::text::shell_word;
 use http::Method;
 
-use super::discover::{Kind, Member, Observed, Pipeline, form_of};
-use super::export::{source_url, spec};
-use super::selection::{Lists, names_of};
-use super::wanted::WEBHOOK_URL;
-use super::{Context, StoredConnector, recovery, refused};
 use crate::file::PipelineSpec;
+use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
+use crate::model::selection::{Lists, names_of};
+use crate::model::{Context, StoredConnector, refused};
+use crate::plan::export::{source_url, spec};
+use crate::plan::wanted::WEBHOOK_URL;
+use crate::recovery;
 
 type Result<T> = std::result::Result<T, CommandError>;
 

@@ -19,14 +19,14 @@ use http::Method;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::changes::Changes;
-use super::discover::{Kind, Observed, Pipeline, discover};
-use super::effects::Effects;
-use super::names::{Catalog, Column, compiled, confirm};
-use super::selection::Lists;
-use super::wanted::Wanted;
 use super::*;
 use crate::file::PipelineSpec;
+use crate::model::pipeline::{Kind, Observed, Pipeline, discover};
+use crate::model::selection::Lists;
+use crate::plan::changes::Changes;
+use crate::plan::effects::Effects;
+use crate::plan::names::{Catalog, Column, compiled, confirm};
+use crate::plan::wanted::Wanted;
 
 type Result<T> = std::result::Result<T, CommandError>;
 

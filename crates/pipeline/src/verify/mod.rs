@@ -2,9 +2,10 @@
 //!
 //! `verdict` judges a comparison, `advice` says how to repair it, and `report` formats it. `stored`
 //! compares inside the server, with the logins of a pipeline's connectors. `rows` opens a source whose
-//! connector reads the rows.
+//! connector reads the rows. `pipeline` compares all copies of one pipeline.
 
 pub(crate) mod advice;
+pub(crate) mod pipeline;
 pub(crate) mod report;
 mod rows;
 mod stored;

@@ -1,0 +1,4 @@
+//! Changes pipelines. Each step can be repeated after a crash.
+
+pub(crate) mod overwrite;
+pub(crate) mod reservation;

@@ -1,0 +1,47 @@
+//! The values that planning and execution share. No I/O.
+//!
+//! `pipeline` is what exists, and `record` the stored progress of its last change or `recovery`.
+//! `selection` converts the lists of tables and columns. `platform` declares the server's part.
+
+pub(crate) mod pipeline;
+pub(crate) mod platform;
+pub(crate) mod record;
+pub(crate) mod recovery;
+pub(crate) mod selection;
+
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::remedy::Remedy;
+use highwater_control::text::{safe, segment};
+
+pub use platform::{Context, Notes, Platform, StoredConnector};
+
+/// The error code for a change that the pipeline's state does not allow.
+pub const REFUSED: &str = "PIPELINE_REFUSED";
+
+/// The error code for a plan that lacks consent.
+pub const UNCONFIRMED: &str = "PIPELINE_UNCONFIRMED";
+
+/// The error code for a pipeline that does not exist.
+pub const NOT_FOUND: &str = "PIPELINE_NOT_FOUND";
+
+/// The path of the list of pipelines, and the start of the other routes.
+pub const PIPELINES: &str = "/highwater/v1/pipelines";
+
+/// Returns the path of one pipeline's route, such as `status`.
+pub fn route(name: &str, action: &str) -> String {
+    format!("{PIPELINES}/{}/{action}", segment(name))
+}
+
+pub(crate) fn refused(what: String, remedy: impl Into<Remedy>) -> CommandError {
+    CommandError::unchanged(Exit::Refused, REFUSED, safe(what)).remedy(remedy)
+}
+
+/// Formats names for a sentence.
+pub(crate) fn listed<T: AsRef<str>>(names: &[T]) -> String {
+    const MAX_LISTED: usize = 20;
+    let shown: Vec<_> = names.iter().take(MAX_LISTED).map(AsRef::as_ref).collect();
+    match names.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}

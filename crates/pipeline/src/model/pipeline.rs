@@ -1,0 +1,221 @@
+//! Finds the pipelines among the stored connectors and streams, without changing them. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::{Routing, SinkConnector as _, UrlForm, nearest};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::TopicUser;
+use highwater_control::kind::{Kinds, Settings, setting};
+use highwater_control::text::{safe, shell_word};
+use highwater_http_sink::{AllowedUrls, HttpSink};
+use serde_json::Value;
+
+use super::record::Record;
+use super::{NOT_FOUND, StoredConnector};
+use crate::source::plan::TRAIL;
+
+/// The kinds of destination.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    /// A sink that keeps copies of tables.
+    Copy,
+    Webhook,
+    Stream,
+    /// Any other sink.
+    Sink,
+}
+
+impl Kind {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Copy => "copy",
+            Self::Webhook => "webhook",
+            Self::Stream => "stream",
+            Self::Sink => "sink",
+        }
+    }
+}
+
+/// A stored destination. A stream has the form of a connector whose settings are its attributes.
+#[derive(Clone)]
+pub(crate) struct Member {
+    /// Its name in the pipeline's file.
+    pub(crate) key: String,
+    pub(crate) kind: Kind,
+    pub(crate) stored: StoredConnector,
+}
+
+/// A source with everything that reads only its topics.
+#[derive(Clone, Default)]
+pub(crate) struct Pipeline {
+    pub(crate) name: String,
+    /// `None` if only the record remains.
+    pub(crate) source: Option<StoredConnector>,
+    pub(crate) members: Vec<Member>,
+    pub(crate) record: Record,
+}
+
+impl Pipeline {
+    /// Returns the sink or the stream of this name.
+    pub(crate) fn member(&self, name: &str, is_stream: bool) -> Option<&Member> {
+        let mut all = self.members.iter();
+        all.find(|it| it.stored.name == name && (it.kind == Kind::Stream) == is_stream)
+    }
+
+    /// Returns the source connector and the sinks.
+    pub(crate) fn connectors(&self) -> impl Iterator<Item = &StoredConnector> {
+        let sinks = self.members.iter().filter(|member| member.kind != Kind::Stream);
+        self.source.iter().chain(sinks.map(|member| &member.stored))
+    }
+}
+
+/// Everything on the server that a pipeline can consist of.
+pub(crate) struct Observed {
+    pub(crate) connectors: Vec<StoredConnector>,
+    pub(crate) streams: Vec<StoredConnector>,
+    pub(crate) pipelines: BTreeMap<String, Pipeline>,
+}
+
+impl Observed {
+    /// Returns the pipeline of this name, or an error that suggests another name.
+    pub(crate) fn named(&self, name: &str) -> Result<&Pipeline, CommandError> {
+        self.pipelines.get(name).ok_or_else(|| {
+            let near = nearest(name, self.pipelines.keys().map(String::as_str));
+            let what = format!("there is no pipeline {}", safe(name));
+            CommandError::unchanged(Exit::NotFound, NOT_FOUND, what).remedy(match near {
+                Some(near) => format!("did you mean {}?", shell_word(near)),
+                None => "highwater pipeline list".to_owned(),
+            })
+        })
+    }
+}
+
+pub(crate) fn is_below(prefix: &str, topic: &str) -> bool {
+    topic.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('.'))
+}
+
+/// Converts a stream's definition to settings, whose values are JSON.
+pub(crate) fn attributes(definition: &Value) -> Settings {
+    let members = definition.as_object().into_iter().flatten();
+    members.map(|(name, value)| (name.clone(), value.to_string())).collect()
+}
+
+/// Converts such settings back to a definition.
+pub(crate) fn definition(attributes: &Settings) -> Value {
+    let value = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
+    attributes.iter().map(|(name, text)| (name.clone(), value(text))).collect()
+}
+
+/// Returns the syntax of a source's URLs, if it has one.
+pub(crate) fn form_of(kinds: &Kinds, config: &Settings) -> Option<&'static dyn UrlForm> {
+    kinds.source_of_class(setting(config, "connector.class"))?.url_form()
+}
+
+/// Returns a source's trail, or the prefix of its topics.
+pub(crate) fn prefix_of(kinds: &Kinds, config: &Settings) -> Option<String> {
+    let key = form_of(kinds, config).map_or(TRAIL, |form| form.key(TRAIL));
+    Some(setting(config, key).to_owned()).filter(|prefix| !prefix.is_empty())
+}
+
+/// Returns the topics that a sink or a stream reads.
+pub(crate) fn topics_read(reader: &StoredConnector) -> BTreeSet<&str> {
+    let named = setting(&reader.config, "topics").split(',').map(str::trim);
+    let named: BTreeSet<_> = named.filter(|topic| !topic.is_empty()).collect();
+    if named.is_empty() { reader.active_topics.iter().map(String::as_str).collect() } else { named }
+}
+
+/// Returns true if a pipeline's source writes `topic`, which `reader` reads.
+fn writes(kinds: &Kinds, pipeline: &Pipeline, reader: &StoredConnector, topic: &str) -> bool {
+    let Some(source) = &pipeline.source else {
+        return pipeline.record.trail.as_deref() == Some(topic);
+    };
+
+    match &source.routing {
+        // Another program's topic can have the same prefix, and its readers are not the pipeline's.
+        Some(Routing::Tables(prefix)) => {
+            let is_written =
+                source.active_topics.contains(topic) || source.auxiliary_topics.contains(topic);
+            is_below(prefix, topic) && (is_written || has_created(pipeline, reader))
+        }
+        Some(routing) => routing.named().iter().any(|own| own == topic),
+        // A source whose secret cannot be read keeps its destinations.
+        None => {
+            prefix_of(kinds, &source.config).as_deref() == Some(topic)
+                || source.active_topics.contains(topic)
+        }
+    }
+}
+
+/// Returns true if a sink's settings select a topic of this source, even if it has had no record.
+fn reads_from(sink: &TopicUser, pipeline: &Pipeline) -> bool {
+    let routing = pipeline.source.iter().flat_map(|source| &source.routing);
+    routing.flat_map(Routing::named).any(|topic| sink.reads(topic))
+}
+
+/// Returns true if the pipeline's file has created this sink.
+fn has_created(pipeline: &Pipeline, sink: &StoredConnector) -> bool {
+    let Record { keys, starting, .. } = &pipeline.record;
+    !sink.class.is_empty() && (keys.contains_key(&sink.name) || starting.contains(&sink.name))
+}
+
+fn kind_of(kinds: &Kinds, sink: &StoredConnector) -> Kind {
+    if kinds.target_of_class(&sink.class).is_some() {
+        Kind::Copy
+    } else if HttpSink::new(AllowedUrls::default()).classes().contains(&sink.class.as_str()) {
+        Kind::Webhook
+    } else {
+        Kind::Sink
+    }
+}
+
+pub(crate) fn discover(
+    kinds: &Kinds,
+    connectors: &[StoredConnector],
+    streams: &[StoredConnector],
+    records: &BTreeMap<String, Value>,
+) -> BTreeMap<String, Pipeline> {
+    let mut pipelines = BTreeMap::<String, Pipeline>::new();
+    for (name, record) in records {
+        pipelines.entry(name.clone()).or_default().record = Record::read(record);
+    }
+
+    for source in connectors.iter().filter(|connector| connector.is_source) {
+        pipelines.entry(source.name.clone()).or_default().source = Some(source.clone());
+    }
+
+    pipelines.iter_mut().for_each(|(name, pipeline)| pipeline.name.clone_from(name));
+    let sinks = connectors.iter().filter(|it| !it.is_source).map(|it| (kind_of(kinds, it), it));
+    for (kind, reader) in sinks.chain(streams.iter().map(|stream| (Kind::Stream, stream))) {
+        let topics = topics_read(reader);
+        let user = TopicUser::connector(&reader.name, &reader.config);
+        let mut feeders: Vec<_> = pipelines
+            .values_mut()
+            .filter(|pipeline| {
+                // A sink with a pattern has no topics before its first record.
+                (topics.is_empty() && has_created(pipeline, reader))
+                    || (!topics.is_empty() && reads_from(&user, pipeline))
+                    || topics.iter().any(|topic| writes(kinds, pipeline, reader, topic))
+            })
+            .collect();
+        // A reader of several sources belongs to none, so that no pipeline changes or deletes it.
+        if let [pipeline] = &mut feeders[..]
+            && topics.iter().all(|topic| writes(kinds, pipeline, reader, topic))
+        {
+            let key = free_key(pipeline, &reader.name, kind);
+            pipeline.members.push(Member { key, kind, stored: reader.clone() });
+        }
+    }
+    pipelines
+}
+
+/// Returns a destination's name in the file: that of its connector without the pipeline's.
+fn free_key(pipeline: &Pipeline, name: &str, kind: Kind) -> String {
+    const MAX_KEY: usize = 50;
+    let own = name.strip_prefix(&format!("{}-", pipeline.name)).filter(|key| !key.is_empty());
+    let key = own.unwrap_or(if name == pipeline.name { kind.name() } else { name });
+    let plain = |it: char| if it.is_ascii_alphanumeric() || "-.".contains(it) { it } else { '_' };
+    let key: String = key.chars().map(plain).take(MAX_KEY).collect();
+    let numbered = (2..=pipeline.members.len() + 1).map(|number| format!("{key}_{number}"));
+    let mut candidates = [key.clone()].into_iter().chain(numbered);
+    candidates.find(|it| pipeline.members.iter().all(|other| other.key != *it)).unwrap_or_default()
+}

@@ -1,0 +1,129 @@
+//! The server as the operations on whole pipelines see it, beyond its REST API.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use async_trait::async_trait;
+use highwater_connector::{AllowedPaths, Problem, Routing};
+use highwater_control::error::CommandError;
+use highwater_control::internal::LogInspector;
+use highwater_control::kind::{Kinds, Settings};
+use highwater_control::operator::{Event, Operator};
+use highwater_control::server::Server;
+use serde_json::Value;
+
+/// The most notes that an answer has.
+const MAX_NOTES: usize = 200;
+
+/// A connector with its stored secrets. It has no `Debug`, because of them.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct StoredConnector {
+    /// Its name.
+    pub name: String,
+    /// Whether it writes to the log.
+    pub is_source: bool,
+    /// The canonical name of its class.
+    pub class: String,
+    /// Its settings, which must never be shown.
+    pub config: Settings,
+    /// Its settings with their secrets masked.
+    pub shown: Settings,
+    /// Kafka Connect's state of the connector, such as `PAUSED`.
+    pub state: String,
+    /// The topics that a source writes, if its configuration is valid.
+    pub routing: Option<Routing>,
+    /// The topics that it has read or written.
+    pub active_topics: BTreeSet<String>,
+    /// Its topics for table descriptions, state, signals and dead letters.
+    pub auxiliary_topics: BTreeSet<String>,
+    /// A sink's consumer group.
+    pub group: Option<String>,
+}
+
+/// The state and the powers that no route exposes.
+#[async_trait(?Send)]
+pub trait Platform {
+    /// Returns the connectors whose configurations the caller may see.
+    fn connectors(&self) -> Vec<StoredConnector>;
+
+    /// Returns the records of the pipelines that the caller may see, by name.
+    fn records(&self) -> BTreeMap<String, Value>;
+
+    /// Stores a pipeline's record durably, or removes it.
+    async fn store(&self, name: &str, record: Option<Value>) -> Result<(), CommandError>;
+
+    /// Resolves references under the server's allow-lists. The platform removes their values from
+    /// the operation's answer.
+    fn resolve(&self, settings: &Settings) -> Result<Settings, Vec<Problem>>;
+
+    /// Validates a stream's definition, and adds its defaults.
+    fn complete_stream(&self, definition: &Value) -> Result<Value, String>;
+
+    /// Returns true if the followed folder has the file with this path.
+    fn follows(&self, path: &str) -> bool;
+
+    /// Returns the id of a topic, as a sink stores it in its checkpoint. Returns `None` if the topic
+    /// does not exist, which is the default.
+    async fn topic_id(&self, _topic: &str) -> Result<Option<String>, CommandError> {
+        Ok(None)
+    }
+
+    /// Deletes a topic. Succeeds if it does not exist.
+    async fn delete_topic(&self, topic: &str) -> Result<(), CommandError>;
+
+    /// Deletes a consumer group. Succeeds if it does not exist.
+    async fn delete_group(&self, group: &str) -> Result<(), CommandError>;
+}
+
+/// Everything that an operation on a whole pipeline uses.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    pub(crate) api: &'a dyn Server,
+    pub(crate) platform: &'a dyn Platform,
+    pub(crate) kinds: &'a Kinds,
+    pub(crate) allowed_paths: &'a AllowedPaths,
+    /// Without it, a deletion keeps all topics.
+    pub(crate) log: Option<&'a dyn LogInspector>,
+}
+
+impl<'a> Context<'a> {
+    /// Combines the parts. `api` has the caller's rights.
+    pub const fn new(
+        api: &'a dyn Server,
+        platform: &'a dyn Platform,
+        kinds: &'a Kinds,
+        allowed_paths: &'a AllowedPaths,
+    ) -> Self {
+        Self { api, platform, kinds, allowed_paths, log: None }
+    }
+}
+
+/// Returns a context whose deletions can prove which topics are a pipeline's own.
+pub const fn with_log_inspector<'a>(
+    context: Context<'a>,
+    log: &'a dyn LogInspector,
+) -> Context<'a> {
+    Context { log: Some(log), ..context }
+}
+
+/// An operator without secrets, who collects the messages of a request.
+#[derive(Default)]
+pub struct Notes(RefCell<Vec<String>>);
+
+impl Notes {
+    /// Returns the messages, each once.
+    pub fn take(&self) -> Vec<String> {
+        self.0.take()
+    }
+}
+
+impl Operator for Notes {
+    fn report(&self, event: Event<'_>) {
+        let mut notes = self.0.borrow_mut();
+        let note = event.message().map(|message| message.to_string().trim().to_owned());
+        if let Some(note) = note.filter(|note| notes.len() < MAX_NOTES && !notes.contains(note)) {
+            notes.push(note);
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The stored progress of a pipeline's last change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_api::lifecycle::{Phase, PlanStep};
+use highwater_control::error::CommandError;
+use highwater_control::kind::Settings;
+use highwater_control::text::hex;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::recovery::Recovery;
+use super::{Platform, refused};
+
+const VERSION: u32 = 1;
+
+/// The keys of each connector, by its name.
+pub(crate) type Keys = BTreeMap<String, BTreeSet<String>>;
+
+/// The value of a `highwater-pipeline-NAME` record. It has no `Debug`, because it can hold secrets.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Record {
+    v: u32,
+    pub(crate) phase: Phase,
+    /// The path of the file that was last applied.
+    pub(crate) file: Option<String>,
+    /// The digest of that file. It is never shown, because the file can hold secrets.
+    pub(crate) digest: String,
+    /// The trail, by which the destinations are found without the source connector.
+    pub(crate) trail: Option<String>,
+    /// The settings that came from the file. Only these are removed when the file omits them.
+    pub(crate) keys: Keys,
+    /// All settings after the last change. A plan mentions others that the file lacks.
+    pub(crate) known_keys: Keys,
+    /// The connectors that an unfinished change has yet to start.
+    pub(crate) starting: BTreeSet<String>,
+    /// The sinks whose targets have recorded that the file's `overwrite: true` is used.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) overwrites: BTreeSet<String>,
+    /// Whether an unfinished change has reconfigured the source, so that its trail has a history.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_source_changed: bool,
+    /// Patterns of the tables that an unfinished change has yet to read again.
+    pub(crate) reads: BTreeSet<String>,
+    /// The steps of an unfinished change that have consent.
+    pub(crate) approved: Vec<PlanStep>,
+    /// The steps of a newer file that lack consent.
+    pub(crate) held: Vec<PlanStep>,
+    /// The parts that an unfinished deletion must remove after the source connector is gone.
+    pub(crate) removal: Option<Removal>,
+    /// The remaining work of a recovery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) recovery: Option<Recovery>,
+    /// The times of the recent automatic recoveries, in seconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) recovered_at: Vec<u64>,
+}
+
+/// The remains of a source connector.
+#[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Removal {
+    /// The connector's configuration, for the login to its database.
+    pub(crate) source: Settings,
+    pub(crate) topics: BTreeSet<String>,
+    /// The ids of those topics, by name. They outlast the connectors' proof of ownership.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) topic_ids: BTreeMap<String, String>,
+    /// The topics that stay, for the answer of the attempt that succeeds.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) kept_topics: BTreeSet<String>,
+}
+
+impl Default for Record {
+    fn default() -> Self {
+        Self {
+            v: VERSION,
+            phase: Phase::Adopted,
+            file: None,
+            digest: String::new(),
+            trail: None,
+            keys: Keys::new(),
+            known_keys: Keys::new(),
+            starting: BTreeSet::new(),
+            overwrites: BTreeSet::new(),
+            is_source_changed: false,
+            reads: BTreeSet::new(),
+            approved: Vec::new(),
+            held: Vec::new(),
+            removal: None,
+            recovery: None,
+            recovered_at: Vec::new(),
+        }
+    }
+}
+
+impl Record {
+    /// Reads a record. One of a later release gets an unknown phase, which allows no change.
+    pub(crate) fn read(value: &Value) -> Self {
+        let known = Self::deserialize(value).ok().filter(|record| record.v == VERSION);
+        known.unwrap_or_else(|| Self {
+            phase: Phase::Other("unknown".to_owned()),
+            ..Self::default()
+        })
+    }
+
+    /// Fails unless this release understands the record.
+    pub(crate) fn require_known(&self, name: &str) -> Result<(), CommandError> {
+        match self.phase {
+            Phase::Other(_) => Err(refused(
+                format!("pipeline {name} was changed by a later release"),
+                "send the request to a server of that release",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) async fn store(
+        &self,
+        platform: &dyn Platform,
+        name: &str,
+    ) -> Result<(), CommandError> {
+        platform.store(name, Some(json!(self))).await
+    }
+}
+
+/// Returns the path of the file that was last applied to each pipeline, by the pipeline's name.
+pub fn applied_files(records: &BTreeMap<String, Value>) -> BTreeMap<String, String> {
+    records.iter().filter_map(|(name, it)| Some((name.clone(), Record::read(it).file?))).collect()
+}
+
+/// Returns true if a stored record belongs to an unfinished change, whose snapshots may not have
+/// been requested yet.
+pub fn is_changing(record: &Value) -> bool {
+    Record::read(record).phase == Phase::Changing
+}
+
+pub(crate) fn digest_of(value: &Value) -> String {
+    hex(digest(&SHA256, value.to_string().as_bytes()).as_ref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_is_stable_and_a_later_one_allows_no_change() {
+        let stored = json!({
+            "v": 1, "phase": "changing", "file": "/etc/shop.yaml", "digest": "00", "trail": "shop",
+            "keys": { "shop": ["a"] }, "known_keys": { "shop": ["a", "b"] }, "starting": ["shop-lake"],
+            "reads": ["public\\.a"],
+            "approved": [{ "effect": "reveal", "part": "shop", "names": ["a.b"], "sentence": "S" }],
+            "held": [], "removal": { "source": { "name": "shop" }, "topics": ["shop"] },
+        });
+        assert_eq!(json!(Record::read(&stored)), stored);
+        assert!(Record::read(&stored).require_known("shop").is_ok());
+        assert!(Record::read(&json!({ "v": 2 })).require_known("shop").is_err());
+    }
+}

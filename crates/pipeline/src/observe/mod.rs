@@ -1,0 +1,7 @@
+//! Reads the server's state, the source's catalog and the targets. Changes nothing.
+
+pub(crate) mod catalog;
+pub(crate) mod checks;
+pub(crate) mod row_rules;
+mod state;
+pub(crate) mod topics;

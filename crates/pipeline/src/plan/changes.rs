@@ -1,0 +1,425 @@
+//! Compares the settings that a file stands for with the stored ones. No I/O.
+//!
+//! A setting that the file omits is removed only if an earlier file has set it, so that the choices
+//! of commands and of operators stay.
+
+use std::collections::BTreeSet;
+
+use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_connector::{UrlForm, mask_url_passwords, patterns};
+use highwater_control::connector::PASSWORD;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Settings, SinkMatch, setting};
+use highwater_control::text::shell_word;
+use serde_json::{Map, Value, json};
+
+use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
+use crate::file::MASK;
+use crate::model::pipeline::{Kind, Member, Observed, Pipeline, attributes, form_of, prefix_of};
+use crate::model::selection::{WEBHOOK_KEYS, list_keys, missing_from};
+use crate::model::{Context, StoredConnector, refused};
+use crate::source::plan::{TRAIL, writes_trail};
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// The settings of one connector or stream, before and after a change.
+#[derive(Clone)]
+pub(crate) struct Change {
+    /// `None` for a new part.
+    pub(crate) before: Option<Settings>,
+    pub(crate) after: Settings,
+}
+
+impl Change {
+    /// Returns the keys of an existing part whose values differ.
+    pub(crate) fn keys(&self) -> Vec<String> {
+        let Some(before) = &self.before else { return Vec::new() };
+        let all: BTreeSet<_> = before.keys().chain(self.after.keys()).collect();
+        all.into_iter().filter(|key| before.get(*key) != self.after.get(*key)).cloned().collect()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.before.as_ref() == Some(&self.after)
+    }
+}
+
+pub(crate) struct DestinationChange<'a> {
+    pub(crate) wanted: &'a WantedDestination<'a>,
+    pub(crate) change: Change,
+    /// The members of a copy's entry that have changed, and that its target turns into settings.
+    pub(crate) members: Vec<&'static str>,
+    /// The stored settings that the target must derive again.
+    pub(crate) outdated: Vec<&'static str>,
+}
+
+impl DestinationChange<'_> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.change.is_empty() && self.members.is_empty() && self.outdated.is_empty()
+    }
+}
+
+/// Everything that a file changes.
+pub(crate) struct Changes<'a> {
+    pub(crate) source: Change,
+    pub(crate) form: Option<&'static dyn UrlForm>,
+    pub(crate) trail: Option<String>,
+    pub(crate) destinations: Vec<DestinationChange<'a>>,
+    pub(crate) removed: Vec<&'a Member>,
+}
+
+impl<'a> Changes<'a> {
+    pub(crate) fn between(
+        context: Context<'_>,
+        wanted: &'a Wanted<'a>,
+        pipeline: &'a Pipeline,
+        observed: &Observed,
+    ) -> Result<Self> {
+        let comparison = Comparison { context, wanted, pipeline, observed };
+        let source = comparison.source()?;
+        let form = form_of(context.kinds, &source.after);
+        let trail = prefix_of(context.kinds, &source.after);
+        let mut changes =
+            Self { source, form, trail, destinations: Vec::new(), removed: Vec::new() };
+        for destination in &wanted.destinations {
+            let change = comparison.destination(destination, &changes)?;
+            changes.destinations.push(change);
+        }
+
+        let is_wanted = |member: &&Member| {
+            wanted.destinations.iter().any(|it| {
+                it.part.name == member.stored.name
+                    && (it.kind == Kind::Stream) == (member.kind == Kind::Stream)
+            })
+        };
+        changes.removed = pipeline.members.iter().filter(|member| !is_wanted(member)).collect();
+        // Other readers know tables only by name, and need the second read after a rename.
+        let reads_names =
+            |it: &DestinationChange<'_>| it.change.before.is_none() && it.wanted.kind != Kind::Copy;
+        if changes.destinations.iter().any(reads_names)
+            && !wanted.source.keys.contains_key(FOLLOW_IDS_KEY)
+        {
+            changes
+                .source
+                .after
+                .entry(FOLLOW_IDS_KEY.to_owned())
+                .and_modify(|it| *it = "false".to_owned());
+        }
+        Ok(changes)
+    }
+}
+
+struct Comparison<'a, 'b> {
+    context: Context<'b>,
+    wanted: &'a Wanted<'a>,
+    pipeline: &'a Pipeline,
+    observed: &'b Observed,
+}
+
+impl<'a> Comparison<'a, '_> {
+    fn refusal(&self, part: &WantedPart, what: String, remedy: String) -> CommandError {
+        self.wanted.spec.locate(part.line, refused(what, remedy))
+    }
+
+    fn merged(&self, part: &WantedPart, stored: Option<&StoredConnector>) -> Result<Change> {
+        let mut after = stored.map_or_else(|| part.defaults.clone(), |it| it.config.clone());
+        // An edit is no new version of the file, so it omits nothing.
+        let is_new_version = stored.is_some() && !self.wanted.spec.is_edit;
+        let earlier = self.pipeline.record.keys.get(&part.name).filter(|_| is_new_version);
+        after.retain(|key, value| {
+            let is_cleared =
+                part.cleared.contains(&key.as_str()) && !matches!(value.trim(), "" | "[]");
+            let is_omitted = earlier.is_some_and(|keys| keys.contains(key))
+                && !part.keys.contains_key(key)
+                && !part.defaults.contains_key(key);
+            !is_cleared && !is_omitted
+        });
+        // A setting that the file no longer gives returns to the default of a new connector.
+        let omitted = earlier.into_iter().flatten().filter(|key| !part.keys.contains_key(*key));
+        after
+            .extend(omitted.filter_map(|key| Some((key.clone(), part.defaults.get(key)?.clone()))));
+        for (key, value) in &part.keys {
+            if stored.is_some_and(|stored| is_stored(stored, key, value)) {
+                continue;
+            } else if value.contains(MASK) {
+                let line = part.lines.get(key).copied().unwrap_or(part.line);
+                let cause = format!("{key} is masked, but this server has no such secret to keep");
+                let suggestion = "write the secret, or a reference such as ${env:NAME}";
+                return Err(self.wanted.spec.mistake(line, cause, suggestion));
+            }
+            after.insert(key.clone(), value.clone());
+        }
+        Ok(Change { before: stored.map(|it| it.config.clone()), after })
+    }
+
+    fn source(&self) -> Result<Change> {
+        let part = &self.wanted.source;
+        let stored = self.pipeline.source.as_ref();
+        let name = shell_word(&part.name);
+        if stored.is_none() && self.observed.connectors.iter().any(|it| it.name == part.name) {
+            let what = format!("connector {name} already exists, and is not a source");
+            return Err(self.refusal(part, what, "give the pipeline another name".to_owned()));
+        }
+
+        let mut change = self.merged(part, stored)?;
+        let Some(before) = &change.before else { return Ok(change) };
+        let kinds = self.context.kinds;
+        let form = form_of(kinds, before);
+        let mut identity = vec![CLASS, "topic.routing", form.map_or(TRAIL, |form| form.key(TRAIL))];
+        if let Some(form) = form {
+            let port = form.key("database.port");
+            if !before.contains_key(port) && change.after.get(port) == default_port(form).as_ref() {
+                change.after.remove(port);
+            }
+            identity.extend([form.key("database.hostname"), port, form.database_key()]);
+            identity.extend(form.identity_keys());
+        }
+
+        // A list of databases can grow, but its first one is the URL's.
+        let first = |config: &Settings, key| {
+            let value = setting(config, key);
+            let is_list = form.is_some_and(|form| form.database_key() == key);
+            value.split(',').next().filter(|_| is_list).unwrap_or(value).to_owned()
+        };
+        let other =
+            identity.into_iter().find(|key| first(before, key) != first(&change.after, key));
+        let scheme = self.wanted.spelling.as_ref().map(|spelling| spelling.form.schemes());
+        let is_other_system =
+            scheme.is_some_and(|own| form.is_none_or(|form| form.schemes() != own));
+        match other.or(is_other_system.then_some(CLASS)) {
+            None => Ok(change),
+            Some(key) => Err(self.refusal(
+                part,
+                format!("pipeline {name} has another {key}, and its position is valid only there"),
+                format!(
+                    "give the new pipeline another name; or, if the database has moved, first run \
+                     highwater connector patch {name} {key}=VALUE"
+                ),
+            )),
+        }
+    }
+
+    fn destination(
+        &self,
+        wanted: &'a WantedDestination<'a>,
+        changes: &Changes<'_>,
+    ) -> Result<DestinationChange<'a>> {
+        let WantedDestination { part, kind, .. } = wanted;
+        let is_stream = *kind == Kind::Stream;
+        let member = self.pipeline.member(&part.name, is_stream);
+        let others = if is_stream { &self.observed.streams } else { &self.observed.connectors };
+        let is_taken = match member {
+            Some(member) => member.kind != *kind && *kind != Kind::Sink,
+            None => others.iter().any(|other| other.name == part.name),
+        };
+        if is_taken {
+            let what = format!(
+                "{} already exists, and is not a {} of this pipeline",
+                part.name,
+                kind.name()
+            );
+            return Err(self.refusal(part, what, "give the destination another name".to_owned()));
+        }
+
+        let settings = changes.source.after.iter().map(|(key, value)| (key.clone(), json!(value)));
+        let trail = changes.trail.as_ref().filter(|_| writes_trail(&Map::from_iter(settings)));
+        let names_topics =
+            ["topics", "topics.regex"].iter().any(|key| part.keys.contains_key(*key))
+                || wanted.stream.contains_key("source");
+        if trail.is_none() && !names_topics && member.is_none() {
+            let suggestion = "name its topics with the setting topics, or with the stream's source";
+            return Err(self.wanted.spec.mistake(
+                part.line,
+                "the source writes no trail",
+                suggestion,
+            ));
+        }
+
+        let stored = member.map(|member| &member.stored);
+        let change = if is_stream {
+            self.stream(wanted, trail, stored)?
+        } else {
+            self.merged(part, stored)?
+        };
+        let mut result =
+            DestinationChange { wanted, change, members: Vec::new(), outdated: Vec::new() };
+        if let Some(trail) = trail.filter(|_| !is_stream && !names_topics) {
+            result.change.after.entry("topics".to_owned()).or_insert_with(|| trail.clone());
+        }
+
+        match (kind, stored) {
+            (Kind::Copy, Some(stored)) => self.compare_target(&mut result, stored, changes)?,
+            (Kind::Webhook, None) => self.start_webhook(&mut result.change.after, part, changes)?,
+            _ => {}
+        }
+        Ok(result)
+    }
+
+    fn stream(
+        &self,
+        wanted: &WantedDestination<'_>,
+        trail: Option<&String>,
+        stored: Option<&StoredConnector>,
+    ) -> Result<Change> {
+        let WantedPart { name, line, .. } = &wanted.part;
+        let is_valid = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+        if stored.is_none()
+            && (name.len() > crate::source::plan::MAX_NAME || !name.chars().all(is_valid))
+        {
+            let cause = format!(
+                "{name} is too long for a stream's name, or has other characters than letters, digits, - and _"
+            );
+            return Err(self.wanted.spec.mistake(*line, cause, "add a shorter name with name:"));
+        }
+
+        let mut given = wanted.stream.clone();
+        given.entry("source").or_insert_with(|| json!({ "trail": trail }));
+        let complete = self.context.platform.complete_stream(&given.into()).map_err(|cause| {
+            let suggestion = "correct it; docs/reference/stream-protocol.md lists the attributes";
+            self.wanted.spec.mistake(*line, format!("the stream's attribute {cause}"), suggestion)
+        })?;
+        Ok(Change { before: stored.map(|it| it.config.clone()), after: attributes(&complete) })
+    }
+
+    fn start_webhook(
+        &self,
+        after: &mut Settings,
+        part: &WantedPart,
+        changes: &Changes<'_>,
+    ) -> Result<()> {
+        let Pipeline { name, record, .. } = self.pipeline;
+        let is_resumed = record.starting.contains(name) && !record.is_source_changed;
+        let is_new_trail =
+            changes.source.before.is_none() || is_resumed && changes.source.is_empty();
+        let begin = match (setting(after, WEBHOOK_MODE), is_new_trail) {
+            // A new trail has no history, and the first changes may precede the webhook's start.
+            ("events", true) => "earliest",
+            ("events", false) => "now",
+            ("", _) if after.contains_key("begin") => return Ok(()),
+            ("", _) => {
+                let suggestion =
+                    "add mode: events for the application's changes, or mode: copy for all rows";
+                return Err(self.wanted.spec.mistake(
+                    part.line,
+                    "the webhook has no mode",
+                    suggestion,
+                ));
+            }
+            _ => "snapshot",
+        };
+        after.entry("begin".to_owned()).or_insert_with(|| begin.to_owned());
+        Ok(())
+    }
+
+    /// Compares the members of a copy that are not settings: its URL and its schema level.
+    fn compare_target(
+        &self,
+        result: &mut DestinationChange<'_>,
+        stored: &StoredConnector,
+        changes: &Changes<'_>,
+    ) -> Result<()> {
+        let WantedDestination { spec, url, part, .. } = result.wanted;
+        let kind = self.context.kinds.target(url)?;
+        let target = kind.target(url, &())?;
+        if !kind.has_class(&stored.class)
+            || target.sink_match(&json!(stored.shown)) != SinkMatch::Exact
+        {
+            let name = shell_word(&part.name);
+            return Err(self.refusal(
+                part,
+                format!(
+                    "destination {} writes to another target, which holds its position",
+                    spec.key
+                ),
+                format!(
+                    "give the new target another name in destinations; or, if it has moved, first \
+                     change the address with highwater connector patch {name} KEY=VALUE"
+                ),
+            ));
+        }
+
+        let Some(described) = kind.url_of(&stored.shown) else { return Ok(()) };
+        let is_same_url = kind.target(&described.url, &()).is_ok_and(|it| it.url() == target.url());
+        result.members.extend((!is_same_url).then_some("url"));
+        let is_same_level =
+            spec.schema.is_none_or(|level| described.schema.is_none_or(|it| it == level));
+        result.members.extend((!is_same_level).then_some("schema"));
+        let form = changes.form;
+        let is_login = |key: &String| {
+            key.starts_with("database.") && form.is_none_or(|form| key != form.database_key())
+                || form.is_some_and(|form| key == form.key(PASSWORD))
+        };
+        if changes.source.keys().iter().any(is_login) {
+            let is_derived =
+                |key: &&str| stored.config.contains_key(*key) && !part.keys.contains_key(*key);
+            result.outdated.extend(described.source_login_keys.into_iter().filter(is_derived));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the port of a URL that names none.
+pub(crate) fn default_port(form: &dyn UrlForm) -> Option<String> {
+    let url = format!("{}://user@host/database", form.schemes().first()?);
+    form.settings(&url, &|_| None).ok()?.connection.remove(form.key("database.port"))
+}
+
+/// Returns true if a file's value means the same as the stored one.
+fn is_stored(stored: &StoredConnector, key: &str, value: &str) -> bool {
+    let Some(own) = stored.config.get(key) else { return false };
+    if own == value || stored.shown.get(key).is_some_and(|shown| shown == value) {
+        true
+    } else if key == WEBHOOK_URL {
+        shown_url(own) == value
+    } else if WEBHOOK_KEYS.contains(&key) {
+        let [own, value] = [own.as_str(), value].map(|it| serde_json::from_str::<Value>(it).ok());
+        own.is_some() && own == value
+    } else {
+        let [own, value] = [own.as_str(), value].map(patterns);
+        list_keys(None).contains(&key)
+            && missing_from(&own, &value).is_empty()
+            && missing_from(&value, &own).is_empty()
+    }
+}
+
+/// Returns a webhook's URL without the parts that can be tokens: its password, its query, and each
+/// long segment of its path.
+pub(crate) fn shown_url(url: &str) -> String {
+    const TOKEN_LENGTH: usize = 16;
+    if url.starts_with("${") {
+        return url.to_owned();
+    }
+
+    let url = mask_url_passwords(url);
+    let (address, query) =
+        url.split_once('?').map_or((&*url, None), |(it, query)| (it, Some(query)));
+    let is_token = |part: &str| {
+        part.len() >= TOKEN_LENGTH
+            && !part.contains("${")
+            && part.contains(|letter: char| letter.is_ascii_digit() || letter.is_ascii_uppercase())
+    };
+    // The scheme, an empty part and the host come first.
+    let parts = address.split('/').enumerate();
+    let parts: Vec<_> =
+        parts.map(|(at, part)| if at > 2 && is_token(part) { MASK } else { part }).collect();
+    parts.join("/") + &query.map(|_| format!("?{MASK}")).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shown_url_keeps_its_route_but_no_token() {
+        for (url, expected) in [
+            ("https://a.example/hooks/orders", "https://a.example/hooks/orders"),
+            (
+                "https://ann:s3cret@a.example/h?key=s3cret",
+                "https://ann:********@a.example/h?********",
+            ),
+            ("https://a.example/T01/xoxb1s3cretS3CRETs3cret", "https://a.example/T01/********"),
+            ("${env:HOOK}", "${env:HOOK}"),
+        ] {
+            assert_eq!(shown_url(url), expected);
+        }
+    }
+}

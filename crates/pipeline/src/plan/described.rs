@@ -1,0 +1,291 @@
+//! Confirms a file's new names against the tables that a source's connector lists. No I/O.
+//!
+//! `names` does the same for a source that can be queried. A name that a connector already has is
+//! not checked, because it still hides a table or column that was renamed since.
+
+use highwater_cdc::rules::{Masks, Rules};
+use highwater_connector::definitions::{Column, Table};
+use highwater_connector::{nearest, patterns};
+use highwater_control::error::CommandError;
+use highwater_control::kind::Settings;
+use serde_json::Value;
+
+use super::changes::Changes;
+use super::names::compiled;
+use crate::file::{PipelineSpec, Selection, Text};
+use crate::model::pipeline::Kind;
+use crate::model::selection::{Lists, STREAM_KEYS, list_keys, missing_from, to_lists, to_rules};
+use crate::source::spelling::{Spelling, split_column};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum List {
+    Tables,
+    ExcludedTables,
+    ExcludedColumns,
+}
+
+/// One entry of a list.
+pub(crate) struct Name<'a> {
+    text: &'a Text,
+    list: List,
+    /// Whether it becomes a rule or a mask, which match otherwise than a connector's patterns.
+    is_rule: bool,
+}
+
+/// The reason why a name would not have its effect.
+#[derive(PartialEq, Debug)]
+struct Mismatch {
+    cause: String,
+    suggestion: String,
+}
+
+fn entries(selection: &Selection, is_rule: bool) -> impl Iterator<Item = Name<'_>> {
+    let lists = [
+        (List::Tables, &selection.tables),
+        (List::ExcludedTables, &selection.exclude_tables),
+        (List::ExcludedColumns, &selection.exclude_columns),
+    ];
+    lists
+        .into_iter()
+        .flat_map(move |(list, texts)| texts.iter().map(move |text| Name { text, list, is_rule }))
+}
+
+/// Returns the tables that the source newly excludes. Its own checks confirm its other names.
+pub(crate) fn of_source<'a>(
+    spec: &'a PipelineSpec,
+    spelling: &Spelling,
+    changes: &Changes<'_>,
+) -> Vec<Name<'a>> {
+    let earlier = changes.source.before.as_ref().map(|config| Lists::of(config, changes.form));
+    let earlier = earlier.unwrap_or_default();
+    entries(&spec.source.selection, false)
+        .filter(|name| name.list == List::ExcludedTables && !name.is_in(&earlier, spelling))
+        .collect()
+}
+
+/// Returns the names that the destinations do not have yet.
+pub(crate) fn of_destinations<'a>(spelling: &Spelling, changes: &'a Changes<'_>) -> Vec<Name<'a>> {
+    let mut names = Vec::new();
+    for destination in &changes.destinations {
+        let earlier = destination.change.before.as_ref().map(|config| Lists::of(config, None));
+        let earlier = earlier.unwrap_or_default();
+        let wanted = destination.wanted;
+        let own = entries(&wanted.spec.part.selection, wanted.kind != Kind::Copy);
+        names.extend(own.filter(|name| !name.is_in(&earlier, spelling)));
+    }
+    names
+}
+
+impl Name<'_> {
+    /// Returns true if a mistake in the name would send what it was meant to hide.
+    pub(crate) fn hides(&self) -> bool {
+        self.list != List::Tables
+    }
+
+    /// Returns a selection that has only this name, in `list`.
+    fn alone(&self, list: List) -> Selection {
+        let own = |other| Vec::from_iter((list == other).then(|| self.text.clone()));
+        Selection {
+            tables: own(List::Tables),
+            exclude_tables: own(List::ExcludedTables),
+            exclude_columns: own(List::ExcludedColumns),
+        }
+    }
+
+    fn is_in(&self, earlier: &Lists, spelling: &Spelling) -> bool {
+        let alone = self.alone(self.list);
+        let settings: Settings = match self.is_rule {
+            true => {
+                let texts = to_rules(spelling, &alone).map(|list| Value::from(list).to_string());
+                STREAM_KEYS.map(str::to_owned).into_iter().zip(texts).collect()
+            }
+            false => {
+                let keys = list_keys(None).map(str::to_owned);
+                keys.into_iter().zip(to_lists(spelling, &alone)).collect()
+            }
+        };
+        let own = Lists::of(&settings, None);
+        missing_from(&earlier.tables, &own.tables).is_empty()
+            && missing_from(&earlier.exclude_tables, &own.exclude_tables).is_empty()
+            && missing_from(&earlier.columns, &own.columns).is_empty()
+    }
+
+    /// Fails unless the name applies to some of `tables`, and to all that it seems to name.
+    pub(crate) fn confirm(
+        &self,
+        spec: &PipelineSpec,
+        spelling: &Spelling,
+        tables: &[Table],
+    ) -> Result<(), CommandError> {
+        self.mismatch(spelling, tables).map_or(Ok(()), |Mismatch { cause, suggestion }| {
+            Err(spec.mistake(self.text.line, cause, suggestion))
+        })
+    }
+
+    fn mismatch(&self, spelling: &Spelling, tables: &[Table]) -> Option<Mismatch> {
+        match self.list {
+            List::ExcludedColumns => self.column_mismatch(spelling, tables),
+            List::Tables | List::ExcludedTables => self.table_mismatch(spelling, tables),
+        }
+    }
+
+    fn table_mismatch(&self, spelling: &Spelling, tables: &[Table]) -> Option<Mismatch> {
+        let own = compiled(&patterns(&spelling.table(&self.text.value)));
+        let named: Vec<_> = tables.iter().filter(|it| own.matches(&it.name.dotted())).collect();
+        if named.is_empty() {
+            let is_qualified = self.text.value.contains('.');
+            let spell = |Table { name, .. }: &Table| match is_qualified {
+                true => format!("{}.{}", name.schema, name.name),
+                false => name.name.clone(),
+            };
+            return Some(self.unknown("table", tables.iter().map(spell).collect()));
+        } else if !self.is_rule {
+            return None;
+        }
+
+        let [rules, _] = to_rules(spelling, &self.alone(List::Tables));
+        let rules = Rules::from_json(&rules.into());
+        let is_missed =
+            |name: &String| !rules.as_ref().is_ok_and(|rules| rules.selects_table(name, None));
+        named.iter().map(|it| it.name.qualified()).find(is_missed).map(|it| self.missed(&it))
+    }
+
+    fn column_mismatch(&self, spelling: &Spelling, tables: &[Table]) -> Option<Mismatch> {
+        let own = compiled(&Vec::from_iter(spelling.column(&self.text.value)));
+        let full_name =
+            |table: &Table, column: &Column| format!("{}.{}", table.name.dotted(), column.name);
+        let columns = || tables.iter().flat_map(|it| it.columns.iter().map(move |own| (it, own)));
+        let named: Vec<_> =
+            columns().filter(|(table, column)| own.matches(&full_name(table, column))).collect();
+        if named.is_empty() {
+            let is_qualified = split_column(&self.text.value).0.is_some();
+            let spell = |(table, column): (&Table, &Column)| match is_qualified {
+                true => format!("{}.{}", table.name.name, column.name),
+                false => column.name.clone(),
+            };
+            return Some(self.unknown("column", columns().map(spell).collect()));
+        }
+
+        if let Some((table, key)) = named.iter().find(|(table, it)| table.key.contains(&it.name)) {
+            let key = full_name(table, key);
+            return Some(Mismatch {
+                cause: format!("{key} is part of its table's key, which identifies the rows"),
+                suggestion: "keep the column, or leave out the table".to_owned(),
+            });
+        } else if !self.is_rule {
+            return None;
+        }
+
+        let [_, masks] = to_rules(spelling, &self.alone(List::ExcludedColumns));
+        let masks = Masks::from_json(&masks.into()).unwrap_or_default();
+        let is_missed = |(table, column): &&(&Table, &Column)| {
+            masks.find(Some(&table.name.qualified()), None, &column.name).is_none()
+        };
+        named.iter().find(is_missed).map(|(table, column)| self.missed(&full_name(table, column)))
+    }
+
+    fn unknown(&self, noun: &str, mut known: Vec<String>) -> Mismatch {
+        // Connectors ignore case.
+        let written = self.text.value.to_lowercase();
+        known.iter_mut().for_each(|name| *name = name.to_lowercase());
+        known.retain(|name| *name != written);
+        let suggestion = match nearest(&written, known.iter().map(String::as_str)) {
+            Some(near) => format!("did you mean {near}?"),
+            None => "correct the name, and check that the source captures its table".to_owned(),
+        };
+        Mismatch { cause: format!("the pipeline has no {noun} {}", self.text.value), suggestion }
+    }
+
+    fn missed(&self, name: &str) -> Mismatch {
+        Mismatch {
+            cause: format!("in a webhook or a stream, {} would not match {name}", self.text.value),
+            suggestion: "write * around the table's own name, and for each dot or quote in it"
+                .to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use highwater_connector::definitions::Name as TableName;
+    use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
+
+    use super::*;
+    use crate::source::plan::TABLES;
+
+    /// A source whose names may begin with a container, as Oracle's do.
+    struct Contained;
+
+    impl UrlForm for Contained {
+        fn schemes(&self) -> &'static [&'static str] {
+            &["contained"]
+        }
+
+        fn syntax(&self) -> &'static str {
+            ""
+        }
+
+        fn password_variable(&self) -> &'static str {
+            ""
+        }
+
+        fn database_key(&self) -> &'static str {
+            ""
+        }
+
+        fn retention_note(&self) -> &'static str {
+            ""
+        }
+
+        fn settings(
+            &self,
+            _: &str,
+            _: &dyn Fn(&str) -> Option<String>,
+        ) -> Result<UrlSettings, String> {
+            Err(String::new())
+        }
+
+        fn table_settings(&self, _: &str, tables: &[String]) -> BTreeMap<String, String> {
+            let pattern = format!(r"([^.]*\.)?{}", wildcard_pattern(&tables.concat()));
+            [(TABLES.to_owned(), pattern)].into()
+        }
+    }
+
+    #[test]
+    fn a_name_must_apply_to_everything_that_it_seems_to_name() {
+        let table = |container: Option<&str>, name: &str| {
+            let column = |name: &str| {
+                let mut column = Column::default();
+                column.name = name.to_owned();
+                column
+            };
+            let mut table = Table::default();
+            table.name = TableName::new(container.map(str::to_owned), "HR", name);
+            (table.columns, table.key) = (["ID", "PAY"].map(column).into(), vec!["ID".to_owned()]);
+            table
+        };
+        let tables = [table(Some("PDB"), "EMP"), table(None, "DEPT"), table(None, "A.B")];
+        let spelling = Spelling { form: &Contained, database: String::new(), endpoint: None };
+        for (list, written, is_rule, expected) in [
+            (List::ExcludedTables, "hr.emp", true, ""),
+            (List::ExcludedTables, "hr.dept", true, ""),
+            (List::ExcludedTables, "hr.empp", false, "did you mean hr.emp?"),
+            (List::ExcludedTables, "hr.a.b", false, ""),
+            (List::ExcludedTables, "hr.a.b", true, "would not match"),
+            (List::ExcludedTables, "hr.*a*b*", true, ""),
+            (List::ExcludedColumns, "hr.emp.pay", true, ""),
+            (List::ExcludedColumns, "pay", true, ""),
+            (List::ExcludedColumns, "hr.a.b.pay", true, "would not match"),
+            (List::ExcludedColumns, "hr.emp.id", false, "key"),
+            (List::ExcludedColumns, "pays", false, "has no column pays"),
+        ] {
+            let text = Text::from(written);
+            let found = Name { text: &text, list, is_rule }.mismatch(&spelling, &tables);
+            let found = found.map(|it| format!("{}; {}", it.cause, it.suggestion));
+            assert_eq!(found.is_none(), expected.is_empty(), "{written}: {found:?}");
+            assert!(found.unwrap_or_default().contains(expected), "{written}");
+        }
+    }
+}

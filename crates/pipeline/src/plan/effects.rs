@@ -1,0 +1,518 @@
+//! Says what a change reads, reveals and stops updating. No I/O.
+//!
+//! Where the catalog is not known, each changed entry of a list counts, so that an unknown case
+//! asks for consent rather than passing.
+
+use std::collections::BTreeSet;
+
+use highwater_api::build;
+use highwater_api::lifecycle::{Effect, PipelinePlan, PlanState, PlanStep};
+use highwater_connector::{name_pattern, patterns};
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Settings, origin, setting};
+use highwater_control::selection::selected;
+use highwater_control::text::safe;
+use highwater_verify::{Listed, TableName};
+use serde_json::json;
+
+use super::changes::{Change, Changes, DestinationChange};
+use super::names::{Catalog, Column, compiled};
+use super::wanted::{WEBHOOK_MODE, WEBHOOK_URL};
+use crate::model::pipeline::{Kind, Member};
+use crate::model::record::digest_of;
+use crate::model::selection::{Lists, is_opaque, missing_from, names_of};
+use crate::model::{listed, refused};
+
+/// The pattern of all tables.
+const ALL: &str = ".*";
+
+/// The starts of the settings that can hide values or leave out changes, apart from the three lists.
+pub(crate) const VALUE_FILTERS: [&str; 10] = [
+    "column.include.",
+    "column.mask.",
+    "column.truncate.",
+    "field.include.",
+    "field.exclude.",
+    "transforms",
+    "predicates",
+    "skipped.operations",
+    "snapshot.select.",
+    "publication.name",
+];
+
+/// The starts of the settings that filter, but whose change needs no second read.
+pub(crate) const TABLE_FILTERS: [&str; 8] = [
+    "schema.include.",
+    "schema.exclude.",
+    "database.exclude.",
+    "topics",
+    "snow.table",
+    "snow.sink.field.",
+    "cdc.users.",
+    "requireGrants",
+];
+
+/// The steps of a change, and the tables that it reads again.
+#[derive(Default)]
+pub(crate) struct Effects {
+    pub(crate) steps: Vec<PlanStep>,
+    /// Patterns of the tables that must be requested from the source.
+    pub(crate) reads: BTreeSet<String>,
+    /// Patterns of the columns that the source newly leaves out.
+    pub(crate) hidden: Vec<String>,
+}
+
+pub(crate) fn step(effect: Effect, part: &str, names: Vec<String>, sentence: String) -> PlanStep {
+    build!(PlanStep { effect, part: part.to_owned(), names, sentence: safe(sentence) })
+}
+
+/// Returns a plan that has not run.
+pub(crate) fn planned(name: &str, steps: Vec<PlanStep>) -> PipelinePlan {
+    let risky = steps.iter().filter(|step| step.effect.needs_consent());
+    let risky: Vec<_> = risky.map(|step| json!([step.effect, step.part, step.names])).collect();
+    build!(PipelinePlan {
+        name: name.to_owned(),
+        state: PlanState::Planned,
+        needs_consent: !risky.is_empty(),
+        hash: digest_of(&json!([name, risky])),
+        steps,
+    })
+}
+
+/// Returns the step that removes a destination.
+pub(crate) fn removal(Member { key, kind, stored }: &Member) -> PlanStep {
+    let rest = match kind {
+        Kind::Stream => "Its clients are disconnected",
+        Kind::Webhook => "Its receiver gets nothing more",
+        Kind::Copy | Kind::Sink => "Its data stays, and is no longer updated",
+    };
+    let noun = if *kind == Kind::Stream { "stream" } else { "connector" };
+    let sentence = format!("Remove destination {key}, the {noun} {}. {rest}.", stored.name);
+    step(Effect::Delete, &stored.name, Vec::new(), sentence)
+}
+
+/// The tables that one part gains and loses.
+#[derive(Default)]
+struct Moves {
+    gained: Vec<String>,
+    /// Patterns of the gained tables, with their partitions.
+    patterns: Vec<String>,
+    /// The gained tables that were excluded by name.
+    revealed: Vec<String>,
+    lost: Vec<String>,
+}
+
+impl Moves {
+    /// Compares the entries of two lists.
+    fn of_entries(before: &Lists, after: &Lists) -> Self {
+        let others = || vec!["all other tables".to_owned()];
+        let mut moves = Self::default();
+        match (before.tables.is_empty(), after.tables.is_empty()) {
+            (true, true) => {}
+            (true, false) => moves.lost = others(),
+            (false, true) => (moves.gained, moves.patterns) = (others(), vec![ALL.to_owned()]),
+            (false, false) => {
+                moves.patterns = missing_from(&before.tables, &after.tables);
+                moves.gained = names_of(&moves.patterns);
+                moves.lost = names_of(&missing_from(&after.tables, &before.tables));
+            }
+        }
+
+        let revealed = missing_from(&after.exclude_tables, &before.exclude_tables);
+        moves.revealed = names_of(&revealed);
+        moves.gained.extend(names_of(&revealed));
+        moves.patterns.extend(revealed);
+        moves.lost.extend(names_of(&missing_from(&before.exclude_tables, &after.exclude_tables)));
+        moves
+    }
+
+    /// Compares two sets of tables. A partitioned table stands for its partitions.
+    fn of_tables(
+        lists: &Lists,
+        [before, after]: [&BTreeSet<TableName>; 2],
+        all: &[Listed],
+    ) -> Self {
+        let gained = after - before;
+        let lost = before - after;
+        let shown = roots(&gained, all);
+        Self {
+            revealed: if lists.exclude_tables.is_empty() { Vec::new() } else { shown.clone() },
+            gained: shown,
+            patterns: gained.iter().map(|table| name_pattern(&table.to_string())).collect(),
+            lost: roots(&lost, all),
+        }
+    }
+}
+
+fn roots(tables: &BTreeSet<TableName>, all: &[Listed]) -> Vec<String> {
+    let is_root = |table: &&Listed| {
+        tables.contains(&table.name) && !table.ancestors.iter().any(|name| tables.contains(name))
+    };
+    all.iter().filter(is_root).map(|table| table.name.to_string()).collect()
+}
+
+/// Returns true if a destination keeps rows, so that it needs those of a table that it gains.
+fn keeps_rows(destination: &DestinationChange<'_>) -> bool {
+    setting(&destination.change.after, WEBHOOK_MODE) != "events"
+}
+
+impl Effects {
+    pub(crate) fn of(
+        name: &str,
+        changes: &Changes<'_>,
+        catalog: Option<&Catalog>,
+    ) -> Result<Self, CommandError> {
+        let captured = |config: &Settings| -> Result<BTreeSet<TableName>, CommandError> {
+            let all = catalog.map_or(&[][..], |catalog| &catalog.tables);
+            Ok(selected(&json!(config), all)?.into_iter().map(|table| table.name).collect())
+        };
+        let source = &changes.source;
+        let before = source.before.as_ref().map(captured).transpose()?.unwrap_or_default();
+        let after = captured(&source.after)?;
+        let mut planner =
+            Planner { name, changes, catalog, before, after, effects: Self::default() };
+        planner.source();
+        for destination in &changes.destinations {
+            planner.destination(destination)?;
+        }
+        planner.effects.steps.extend(changes.removed.iter().map(|member| removal(member)));
+        Ok(planner.effects)
+    }
+}
+
+struct Planner<'a> {
+    name: &'a str,
+    changes: &'a Changes<'a>,
+    catalog: Option<&'a Catalog>,
+    /// The captured tables before and after the change, if the catalog is known.
+    before: BTreeSet<TableName>,
+    after: BTreeSet<TableName>,
+    effects: Effects,
+}
+
+impl Planner<'_> {
+    /// Adds a step if it concerns any names. `sentence` gets their list.
+    fn say(
+        &mut self,
+        effect: Effect,
+        part: &str,
+        names: Vec<String>,
+        sentence: impl Fn(String) -> String,
+    ) {
+        if !names.is_empty() {
+            let sentence = sentence(listed(&names));
+            self.effects.steps.push(step(effect, part, names, sentence));
+        }
+    }
+
+    fn source(&mut self) {
+        let name = self.name;
+        let Changes { source, form, destinations, .. } = self.changes;
+        let after = Lists::of(&source.after, *form);
+        let Some(stored) = &source.before else {
+            let sentence = format!("Create the source connector {name}.");
+            self.effects.steps.push(step(Effect::Create, name, Vec::new(), sentence));
+            let tables = match (self.catalog, after.tables.is_empty()) {
+                (Some(catalog), _) => roots(&self.after, &catalog.tables),
+                (None, true) => vec!["all tables".to_owned()],
+                (None, false) => names_of(&after.tables),
+            };
+            self.say(Effect::Read, name, tables, |list| {
+                format!("Read {list}, and follow the changes.")
+            });
+            self.say(Effect::Hide, name, names_of(&after.columns), |list| {
+                format!("Leave out {list} everywhere.")
+            });
+            return;
+        };
+
+        let before = Lists::of(stored, *form);
+        let existing: Vec<_> =
+            destinations.iter().filter(|it| it.change.before.is_some()).collect();
+        let keys: Vec<_> = existing.iter().map(|it| it.wanted.spec.key.as_str()).collect();
+        let readers = match &keys[..] {
+            [] => "the trail".to_owned(),
+            keys => format!("the trail and its destinations ({})", listed(keys)),
+        };
+        self.say(Effect::Change, name, source.keys(), |list| {
+            format!("Change {list} of the source, which restarts.")
+        });
+        let moves = match self.catalog {
+            Some(catalog) => {
+                Moves::of_tables(&before, [&self.before, &self.after], &catalog.tables)
+            }
+            None => Moves::of_entries(&before, &after),
+        };
+        // The source reads a table that joins by itself.
+        self.say(Effect::Read, name, moves.gained, |list| {
+            format!("Read {list}, and follow the changes.")
+        });
+        self.say(Effect::Reveal, name, moves.revealed, |list| {
+            format!("Send the excluded {list} to {readers}.")
+        });
+        self.say(Effect::Stop, name, moves.lost, |list| {
+            format!("Stop updating {list} in {readers}. Copies keep their rows.")
+        });
+        let needs_rows = existing.iter().any(|it| keeps_rows(it));
+        self.columns(name, &readers, [&before, &after], needs_rows);
+        self.filters(name, &readers, source, needs_rows);
+        self.effects.hidden = missing_from(&before.columns, &after.columns);
+    }
+
+    fn columns(
+        &mut self,
+        part: &str,
+        readers: &str,
+        [before, after]: [&Lists; 2],
+        needs_rows: bool,
+    ) {
+        let hidden = names_of(&missing_from(&before.columns, &after.columns));
+        self.say(Effect::Hide, part, hidden, |list| {
+            format!("Stop sending {list} to {readers}. Values that were sent stay there.")
+        });
+        let revealed = missing_from(&after.columns, &before.columns);
+        self.say(Effect::Reveal, part, names_of(&revealed), |list| {
+            format!("Send the hidden {list} to {readers}.")
+        });
+        if needs_rows && !revealed.is_empty() {
+            self.read_columns(part, &revealed);
+        }
+    }
+
+    /// Reads the tables again that have these columns, so that existing rows get their values.
+    fn read_columns(&mut self, part: &str, columns: &[String]) {
+        let Some(catalog) = self.catalog else { return self.read_all(part) };
+        let mut tables = BTreeSet::new();
+        for pattern in columns.chunks(1) {
+            let pattern = compiled(pattern);
+            let matched = catalog.columns.iter().filter(|it| pattern.matches(&it.full_name()));
+            let matched: Vec<_> = matched.map(|column| column.table.clone()).collect();
+            if matched.is_empty() {
+                // The column may have been renamed while it was hidden.
+                return self.read_all(part);
+            }
+            tables.extend(matched);
+        }
+
+        let has_column = |table: &&Listed| {
+            table.ancestors.iter().chain([&table.name]).any(|it| tables.contains(&it.to_string()))
+        };
+        let all =
+            catalog.tables.iter().filter(has_column).filter(|it| self.before.contains(&it.name));
+        let all: BTreeSet<_> = all.map(|table| table.name.clone()).collect();
+        let patterns = all.iter().map(|table| name_pattern(&table.to_string())).collect();
+        self.read(part, roots(&all, &catalog.tables), patterns);
+    }
+
+    fn read_all(&mut self, part: &str) {
+        self.read(part, vec!["all tables".to_owned()], vec![ALL.to_owned()]);
+    }
+
+    fn read(&mut self, part: &str, names: Vec<String>, patterns: Vec<String>) {
+        if patterns.iter().all(|pattern| self.effects.reads.contains(pattern)) {
+            return;
+        }
+        self.effects.reads.extend(patterns);
+        self.say(Effect::Read, part, names, |list| {
+            format!("Read {list} again. Every reader that takes snapshots gets these rows.")
+        });
+    }
+
+    /// Reports the other settings that filter, whose effect cannot be computed from the catalog.
+    fn filters(&mut self, part: &str, readers: &str, change: &Change, needs_rows: bool) {
+        let Some(before) = &change.before else { return };
+        let is_filter = |key: &String| {
+            VALUE_FILTERS.iter().chain(&TABLE_FILTERS).any(|start| key.starts_with(start))
+                || is_opaque(before, key)
+                || is_opaque(&change.after, key)
+        };
+        let keys: Vec<_> = change.keys().into_iter().filter(is_filter).collect();
+        let is_mask =
+            |key: &&String| key.starts_with("column.mask.") || key.starts_with("column.truncate.");
+        let entries = |config: &Settings, key: &str| patterns(setting(config, key));
+        let unmasked = keys
+            .iter()
+            .filter(is_mask)
+            .flat_map(|key| missing_from(&entries(&change.after, key), &entries(before, key)));
+        let unmasked: Vec<_> = unmasked.collect();
+        self.say(Effect::Reveal, part, names_of(&unmasked), |list| {
+            format!("Change or lift the mask on {list} for {readers}.")
+        });
+        let others: Vec<_> = keys.iter().filter(|key| !is_mask(key)).cloned().collect();
+        // The source reads a table that joins by itself, and a new topic is read from its start.
+        let widens_rows =
+            others.iter().any(|key| !TABLE_FILTERS.iter().any(|start| key.starts_with(start)));
+        self.say(Effect::Reveal, part, others, |list| {
+            format!("Filter differently with {list}. This can reveal values to {readers}, or stop their updates.")
+        });
+        if needs_rows && widens_rows {
+            self.read_all(part);
+        } else if needs_rows && !unmasked.is_empty() {
+            self.read_columns(part, &unmasked);
+        }
+    }
+
+    fn destination(&mut self, destination: &DestinationChange<'_>) -> Result<(), CommandError> {
+        let DestinationChange { wanted, change, members, outdated } = destination;
+        let key = &wanted.spec.key;
+        let part = wanted.part.name.as_str();
+        let kind = wanted.kind;
+        let after = Lists::of(&change.after, None);
+        let Some(stored) = &change.before else { return self.creation(destination, &after) };
+        let before = Lists::of(stored, None);
+        let own = members.iter().chain(outdated).map(|member| (*member).to_owned());
+        let keys: Vec<_> = own.chain(change.keys()).collect();
+        self.say(Effect::Change, part, keys.clone(), |list| {
+            format!("Change {list} of destination {key}.")
+        });
+        self.refuse_moved_exclusion(key, &missing_from(&after.columns, &before.columns))?;
+        let moves = self.own_moves(kind, &before, &after)?;
+        self.say(Effect::Reveal, part, moves.revealed, |list| {
+            format!("Send {list} to {key}, which left that out.")
+        });
+        self.say(Effect::Stop, part, moves.lost, |list| {
+            format!("Stop updating {list} in {key}. A copy keeps its rows.")
+        });
+        // A stream's clients start again, and choose their own beginning.
+        let needs_rows = kind != Kind::Stream && keeps_rows(destination);
+        if needs_rows {
+            self.read(part, moves.gained, moves.patterns);
+        }
+
+        self.columns(part, key, [&before, &after], needs_rows);
+        self.filters(part, key, change, needs_rows);
+        let has = |key: &str| keys.iter().any(|own| own == key);
+        let stop = |sentence| step(Effect::Stop, part, Vec::new(), sentence);
+        if kind == Kind::Stream && keys.iter().any(|key| key != "description") {
+            let sentence = format!(
+                "Disconnect the clients of {key}. If its content changes, they must begin again."
+            );
+            self.effects.steps.push(stop(sentence));
+        } else if has(WEBHOOK_URL) {
+            let sentence = format!(
+                "Stop sending to the present URL of {key}. The new URL continues from its position."
+            );
+            self.effects.steps.push(stop(sentence));
+        } else if has("write.mode") || has(WEBHOOK_MODE) && !needs_rows {
+            self.effects.steps.push(stop(format!(
+                "Change the mode of {key}, so that it no longer keeps its rows as before."
+            )));
+        }
+
+        if setting(&change.after, WEBHOOK_MODE) == "copy" && (has(WEBHOOK_URL) || has(WEBHOOK_MODE))
+        {
+            self.read_all(part);
+        }
+        Ok(())
+    }
+
+    /// Fails if a destination stops hiding a column that the source only now begins to hide, because
+    /// it would get the values that it has not read yet.
+    fn refuse_moved_exclusion(&self, key: &str, lifted: &[String]) -> Result<(), CommandError> {
+        let moved = match self.catalog {
+            Some(catalog) => {
+                let lifted = compiled(lifted);
+                let hidden = compiled(&self.effects.hidden);
+                let mut columns = catalog.columns.iter().map(Column::full_name);
+                columns.find(|it| lifted.matches(it) && hidden.matches(it))
+            }
+            // Without a catalog, any two entries may stand for the same column.
+            None => names_of(lifted).pop().filter(|_| !self.effects.hidden.is_empty()),
+        };
+        moved.map_or(Ok(()), |column| {
+            Err(refused(
+                safe(format!("{key} would get the values of {column} that the trail still has")),
+                "keep the column in both lists, and remove it from the destination's when that has caught up",
+            ))
+        })
+    }
+
+    /// Returns the tables that a destination gains and loses by its own lists.
+    fn own_moves(&self, kind: Kind, before: &Lists, after: &Lists) -> Result<Moves, CommandError> {
+        let Some(Catalog { tables: all, .. }) = self.catalog else {
+            return Ok(Moves::of_entries(before, after));
+        };
+
+        let old = before.choose(all)?;
+        let new = after.choose(all)?;
+        let kept = &self.before & &self.after;
+        let mut moves = Moves::of_tables(before, [&(&old & &kept), &(&new & &kept)], all);
+        // The trail may still hold changes of a table that the source no longer captures.
+        let gained = &new - &old;
+        moves.revealed.extend(roots(&(&gained & &(&self.before - &self.after)), all));
+        if !before.exclude_tables.is_empty() {
+            moves.revealed.extend(roots(&(&gained & &(&self.after - &self.before)), all));
+        }
+
+        // An entry that matches no table can still stand for one that was renamed.
+        let names: Vec<_> = all.iter().map(|table| table.name.to_string()).collect();
+        let vanished = |entries: Vec<String>| -> Vec<String> {
+            let matches =
+                |entry: &String| compiled(std::slice::from_ref(entry)).unmatched(&names).is_empty();
+            names_of(&entries.into_iter().filter(|entry| !matches(entry)).collect::<Vec<_>>())
+        };
+        let lifted = missing_from(&after.exclude_tables, &before.exclude_tables);
+        // So can any other entry. A copy reports such a table itself, but a webhook does not.
+        let unhidden = if kind == Kind::Webhook { names_of(&lifted) } else { vanished(lifted) };
+        if !unhidden.is_empty() {
+            moves.gained.push("all tables".to_owned());
+            moves.patterns.push(ALL.to_owned());
+        }
+
+        moves.revealed.extend(missing_from(&moves.revealed, &unhidden));
+        if !after.tables.is_empty() {
+            moves.lost.extend(vanished(missing_from(&after.tables, &before.tables)));
+        }
+        Ok(moves)
+    }
+
+    fn creation(
+        &mut self,
+        destination: &DestinationChange<'_>,
+        lists: &Lists,
+    ) -> Result<(), CommandError> {
+        let wanted = destination.wanted;
+        let key = &wanted.spec.key;
+        let part = &wanted.part.name;
+        let tables = match self.catalog {
+            _ if lists.tables.is_empty() && lists.exclude_tables.is_empty() => Vec::new(),
+            Some(catalog) => {
+                roots(&(&lists.choose(&catalog.tables)? & &self.after), &catalog.tables)
+            }
+            None => names_of(&lists.tables),
+        };
+        let mut content =
+            if tables.is_empty() { "the pipeline's tables".to_owned() } else { listed(&tables) };
+        if !lists.columns.is_empty() {
+            content += &format!(" without {}", listed(&names_of(&lists.columns)));
+        }
+
+        let receiver = origin(&wanted.url).unwrap_or_default();
+        let sentence = match wanted.kind {
+            Kind::Copy => {
+                format!("Add destination {key}, which copies {content} to {}.", wanted.url)
+            }
+            Kind::Webhook if keeps_rows(destination) => {
+                format!(
+                    "Add destination {key}, which sends the rows and changes of {content} to {receiver}."
+                )
+            }
+            Kind::Webhook => format!(
+                "Add destination {key}, which sends the changes of {content} to {receiver}."
+            ),
+            Kind::Stream => format!("Add destination {key}, the stream {part} of {content}."),
+            Kind::Sink => format!("Add destination {key}, the connector {part}."),
+        };
+        self.effects.steps.push(step(Effect::Create, part, tables, sentence));
+        if wanted.spec.overwrite {
+            let source = Lists::of(&self.changes.source.after, self.changes.form);
+            let hidden = names_of(&[&source.columns[..], &lists.columns].concat());
+            self.say(Effect::Hide, part, hidden, |list| {
+                format!(
+                    "Rows that {key} already has keep their values of {list}. Clear them there."
+                )
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,312 @@
+//! Describes a stored pipeline as a file whose plan is empty. No I/O but for the resolution of paths.
+//!
+//! Only masked settings are read, so the file holds no secret. Whatever a file's own members cannot
+//! express exactly goes into `settings`.
+
+use highwater_cdc::defaults;
+use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
+use highwater_connector::{UrlForm, mask_url_passwords, patterns};
+use highwater_control::connector::PASSWORD;
+use highwater_control::endpoint::Endpoint;
+use highwater_control::kind::{SchemaLevel, Settings, literal_setting, setting};
+use highwater_control::text::segment;
+use serde_json::{Map, Value, json};
+
+use super::changes::{default_port, shown_url};
+use super::wanted::{AUDIT, CLASS, WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL, Wanted};
+use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
+use crate::model::pipeline::{Kind, Member, Pipeline, definition, form_of, prefix_of};
+use crate::model::selection::{
+    STREAM_KEYS, WEBHOOK_KEYS, list_keys, named_tables, removed_columns, to_rules,
+};
+use crate::model::{Context, StoredConnector};
+use crate::source::plan::{name_for, tables_of};
+use crate::source::spelling::Spelling;
+
+/// Returns the file of a pipeline that has its source connector.
+pub(crate) fn spec(
+    context: Context<'_>,
+    pipeline: &Pipeline,
+    source: &StoredConnector,
+) -> PipelineSpec {
+    let mut spec = PipelineSpec { name: (&*pipeline.name).into(), ..PipelineSpec::default() };
+    let (part, spelling) = with_url(context, &spec, source).unzip();
+    spec.source = part.unwrap_or_else(|| settings_only(source.shown.clone()));
+    let trail = prefix_of(context.kinds, &source.shown);
+    let exporter = Exporter { context, spelling: spelling.as_ref(), trail: trail.as_deref() };
+    for member in &pipeline.members {
+        let mut destination = exporter.destination(member);
+        destination.key.clone_from(&member.key);
+        if spec.part_name(&destination) != member.stored.name {
+            destination.name = Some((&*member.stored.name).into());
+        }
+        spec.destinations.push(destination);
+    }
+
+    let mut modes = spec.destinations.iter().filter_map(|it| it.mode.as_ref());
+    if spelling.is_some() && modes.any(|mode| mode.value == "events") {
+        spec.source.settings.retain(|key, text| key != NEED_EVENTS_KEY || text.value != "true");
+    }
+    spec
+}
+
+fn settings_only(mut rest: Settings) -> PartSpec {
+    rest.remove("name");
+    if let Some(url) = rest.get_mut(WEBHOOK_URL) {
+        *url = shown_url(url);
+    }
+    PartSpec {
+        settings: rest.into_iter().map(|(key, value)| (key, value.into())).collect(),
+        ..PartSpec::default()
+    }
+}
+
+/// Returns the URL that a source's settings stand for, without its password.
+pub(crate) fn source_url(
+    context: Context<'_>,
+    form: &dyn UrlForm,
+    source: &StoredConnector,
+) -> Option<String> {
+    let part = |common| literal_setting(&source.shown, form.key(common));
+    let database = literal_setting(&source.shown, form.database_key())?;
+    let user = part("database.user")?;
+    let host = part("database.hostname")?;
+    let port = part("database.port").or_else(|| default_port(form))?;
+    let is_list = form.database_key().ends_with(".list");
+    let database = if is_list { tables_of(patterns(&database).first()?) } else { database };
+    let url = match context.kinds.engine_of_class(&source.class) {
+        Some(engine) => {
+            let mut settings = source.shown.clone();
+            settings.insert("database.port".to_owned(), port);
+            Endpoint::of_source(engine, &settings, &database, None).ok()?.url(true)
+        }
+        None => format!(
+            "{}://{}@{host}:{port}/{}",
+            form.schemes().first()?,
+            segment(&user),
+            segment(&database)
+        ),
+    };
+    Some(mask_url_passwords(&url))
+}
+
+/// Describes a source by its URL, unless that would change a setting.
+fn with_url(
+    context: Context<'_>,
+    empty: &PipelineSpec,
+    source: &StoredConnector,
+) -> Option<(PartSpec, Spelling)> {
+    let form = form_of(context.kinds, &source.shown)?;
+    let is_adopted = name_for(empty.name()) != empty.name();
+    let mut spec = empty.clone();
+    spec.source.url = Some(source_url(context, form, source)?.into());
+    let spelling = Wanted::of(context, &spec, is_adopted).ok()?.spelling?;
+    let mut rest = source.shown.clone();
+    spec.source.password =
+        rest.remove(form.key(PASSWORD)).filter(|it| !it.is_empty()).map(Text::from);
+    spec.source.selection = take_lists(&mut rest, Some(form), &spelling, true);
+    let wanted = Wanted::of(context, &spec, is_adopted).ok()?.source;
+    let port = form.key("database.port");
+    if wanted.keys.keys().any(|key| key != port && !source.shown.contains_key(key)) {
+        return None;
+    }
+
+    let is_implied = |key: &String, value: &String| {
+        let own = wanted.keys.get(key).or_else(|| wanted.defaults.get(key));
+        // The destinations decide whether the source follows ids.
+        own == Some(value)
+            || key == highwater_cdc::direct::SINK_KEY && !value.is_empty()
+            || key == FOLLOW_IDS_KEY
+            || key == defaults::KEY && value == "true"
+    };
+    rest.retain(|key, value| !is_implied(key, value));
+    spec.source.settings = settings_only(rest).settings;
+    Some((spec.source, spelling))
+}
+
+/// Moves each list out of `rest` whose patterns are all plain names. Exclusions stay unless their
+/// names can be `confirmed`.
+fn take_lists(
+    rest: &mut Settings,
+    form: Option<&dyn UrlForm>,
+    spelling: &Spelling,
+    confirmed: bool,
+) -> Selection {
+    let mut take = |key: &str, pattern_of: &dyn Fn(&str) -> Option<String>| {
+        let name = |pattern: &String| {
+            let full = tables_of(pattern);
+            let short = full.split_once('.').map(|(_, rest)| rest.to_owned());
+            let is_exact = |name: &String| {
+                !name.contains(',')
+                    && name.trim() == name
+                    && pattern_of(name).as_ref() == Some(pattern)
+            };
+            short.into_iter().chain([full]).find(is_exact).map(Text::from)
+        };
+        let names: Option<Vec<_>> = patterns(setting(rest, key)).iter().map(name).collect();
+        let names = names.unwrap_or_default();
+        if !names.is_empty() {
+            rest.remove(key);
+        }
+        names
+    };
+    let [tables, exclude_tables, columns] = list_keys(form);
+    let table = |name: &str| Some(spelling.table(name));
+    let mut selection = Selection { tables: take(tables, &table), ..Selection::default() };
+    if confirmed && selection.tables.is_empty() {
+        selection.exclude_tables = take(exclude_tables, &table);
+    }
+    if confirmed {
+        selection.exclude_columns = take(columns, &|name| spelling.column(name));
+    }
+    selection
+}
+
+struct Exporter<'a> {
+    context: Context<'a>,
+    spelling: Option<&'a Spelling>,
+    trail: Option<&'a str>,
+}
+
+impl Exporter<'_> {
+    fn destination(&self, member: &Member) -> DestinationSpec {
+        let mut rest = member.stored.shown.clone();
+        if rest.get("topics").map(String::as_str) == self.trail {
+            rest.remove("topics");
+        }
+        let described = match member.kind {
+            Kind::Copy => self.copy(&member.stored, rest.clone()),
+            Kind::Webhook => self.webhook(rest.clone()),
+            Kind::Stream => Some(self.stream(rest.clone())),
+            Kind::Sink => None,
+        };
+        described.unwrap_or_else(|| DestinationSpec {
+            part: settings_only(rest),
+            ..DestinationSpec::default()
+        })
+    }
+
+    fn is_queryable(&self) -> bool {
+        self.spelling.is_some_and(|spelling| spelling.form.kind().is_queryable())
+    }
+
+    fn copy(&self, stored: &StoredConnector, mut rest: Settings) -> Option<DestinationSpec> {
+        let kind = self.context.kinds.target_of_class(&stored.class)?;
+        let described = kind.url_of(&stored.shown).filter(|_| !rest.contains_key("topics"))?;
+        let password_key = kind.target(&described.url, &()).ok()?.password_key();
+        let password = password_key.and_then(|key| rest.remove(key)).map(Text::from);
+        for key in described.implied_keys.iter().chain(&described.source_login_keys).chain(&[CLASS])
+        {
+            rest.remove(*key);
+        }
+
+        let selection = take_lists(&mut rest, None, self.spelling?, self.spelling?.can_confirm());
+        let is_audited = self.spelling?.form.kind().is_comparable()
+            && matches!(setting(&rest, AUDIT), "true" | "false");
+        let audit =
+            is_audited.then(|| rest.remove(AUDIT).is_some_and(|value| value.trim() == "true"));
+        Some(DestinationSpec {
+            part: PartSpec {
+                url: Some(described.url.into()),
+                password,
+                selection,
+                ..settings_only(rest)
+            },
+            schema: described
+                .schema
+                .filter(|it| *it != SchemaLevel::Tables || !self.is_queryable()),
+            audit,
+            ..DestinationSpec::default()
+        })
+    }
+
+    fn webhook(&self, mut rest: Settings) -> Option<DestinationSpec> {
+        let url = Some(shown_url(&rest.remove(WEBHOOK_URL)?).into());
+        rest.remove(CLASS);
+        let is_known =
+            matches!(rest.get(WEBHOOK_MODE).map(String::as_str), Some("events" | "copy"));
+        let mode = is_known.then(|| rest.remove(WEBHOOK_MODE)).flatten().map(Text::from);
+        // The start applies only to a new webhook, and its mode chooses one.
+        if mode.is_some() {
+            rest.remove("begin");
+        }
+        let secret = rest.remove(WEBHOOK_SECRET).map(Text::from);
+        let selection = self.take_rules(&mut rest, WEBHOOK_KEYS, &|list| Some(list));
+        let part = PartSpec { url, selection, ..settings_only(rest) };
+        Some(DestinationSpec { part, mode, secret, ..DestinationSpec::default() })
+    }
+
+    fn stream(&self, mut rest: Settings) -> DestinationSpec {
+        let complete = |definition: Value| self.context.platform.complete_stream(&definition).ok();
+        let plain = json!({ "source": { "trail": self.trail.unwrap_or("trail") } });
+        let selection = self.take_rules(&mut rest, STREAM_KEYS, &|list| {
+            let key = if list[0]["column"].is_null() { "rules" } else { "masks" };
+            let mut definition = plain.clone();
+            definition[key] = list;
+            Some(complete(definition)?[key].take())
+        });
+        let defaults = complete(plain).unwrap_or_default();
+        let mut attributes: Map<String, Value> =
+            serde_json::from_value(definition(&rest)).unwrap_or_default();
+        attributes.retain(|name, value| defaults[name] != *value);
+        let part = PartSpec { selection, ..PartSpec::default() };
+        DestinationSpec { part, stream: Some(attributes), ..DestinationSpec::default() }
+    }
+
+    /// Moves rules and masks out of `rest` if a file's lists stand for exactly them. `stored_form`
+    /// converts a list as storing it would.
+    fn take_rules(
+        &self,
+        rest: &mut Settings,
+        [rules, masks]: [&str; 2],
+        stored_form: &dyn Fn(Value) -> Option<Value>,
+    ) -> Selection {
+        let Some(spelling) = self.spelling.filter(|spelling| spelling.can_confirm()) else {
+            return Selection::default();
+        };
+
+        let short = |table: &str| {
+            let short = table.split_once('.').map(|(_, rest)| rest);
+            short
+                .filter(|it| spelling.table(it) == spelling.table(table))
+                .unwrap_or(table)
+                .to_owned()
+        };
+        // Other sources store each name after `*.`, and a qualified one also without that.
+        let written = |name: &str| match self.is_queryable() || name == "*" {
+            true => Some(name.to_owned()),
+            false => name.strip_prefix("*.").map(str::to_owned),
+        };
+        let texts = |names: Vec<String>| {
+            names.iter().filter_map(|name| written(name)).map(|name| short(&name).into()).collect()
+        };
+        let column = |[table, column]: [String; 2]| match table.as_str() {
+            "*" => Text::from(column),
+            table => format!("{}.{column}", short(table)).into(),
+        };
+        let [tables, exclude_tables] =
+            named_tables(setting(rest, rules)).unwrap_or_default().map(texts);
+        let removed = removed_columns(setting(rest, masks)).unwrap_or_default().into_iter();
+        let removed = removed.filter_map(|[table, column]| Some([written(&table)?, column]));
+        let mut selection =
+            Selection { tables, exclude_tables, exclude_columns: removed.map(column).collect() };
+        let is_writable = |list: &[Text]| list.iter().all(|name| !name.value.contains(','));
+        let is_plain = selection.lists().iter().all(|(_, list)| is_writable(list))
+            && (selection.tables.is_empty() || selection.exclude_tables.is_empty());
+        let mut take = |key: &str, list: Vec<Value>| {
+            let stored = serde_json::from_str::<Value>(setting(rest, key)).ok();
+            is_plain
+                && !list.is_empty()
+                && stored_form(list.into()) == stored
+                && rest.remove(key).is_some()
+        };
+        let [own_rules, own_masks] = to_rules(spelling, &selection);
+        if !take(rules, own_rules) {
+            (selection.tables, selection.exclude_tables) = (Vec::new(), Vec::new());
+        }
+        if !take(masks, own_masks) {
+            selection.exclude_columns.clear();
+        }
+        selection
+    }
+}

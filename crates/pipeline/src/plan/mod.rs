@@ -1,0 +1,20 @@
+//! Decides the steps from the observed to the wanted pipeline. No I/O.
+//!
+//! | Module | Decides |
+//! |---|---|
+//! | `wanted` | the settings that a file stands for |
+//! | `changes` | their difference from the stored settings |
+//! | `names`, `described` | whether the file's tables and columns exist |
+//! | `overlap` | whether two copies would write one table |
+//! | `effects` | what a change reads, reveals and stops |
+//! | `export` | the file that describes a stored pipeline |
+//! | `picker` | how a ticked or unticked name changes a file's lists |
+
+pub(crate) mod changes;
+pub(crate) mod described;
+pub(crate) mod effects;
+pub(crate) mod export;
+pub(crate) mod names;
+pub(crate) mod overlap;
+pub(crate) mod picker;
+pub(crate) mod wanted;

@@ -1,0 +1,185 @@
+//! Confirms a file's new table and column names against the source's catalog. No I/O.
+//!
+//! A name that a connector already has is not checked: it may have been renamed since, and still
+//! hides the renamed table or column.
+
+use std::collections::BTreeSet;
+
+use highwater_cdc::filter::Patterns;
+use highwater_connector::{nearest, patterns};
+use highwater_control::error::CommandError;
+use highwater_control::selection::{qualified, selected};
+use highwater_verify::{Listed, TableName};
+use serde_json::json;
+
+use super::changes::{Change, Changes};
+use super::wanted::Wanted;
+use crate::file::{PipelineSpec, Selection, Text};
+use crate::model::pipeline::Kind;
+use crate::model::selection::{Lists, missing_from};
+use crate::source::spelling::{Spelling, split_column};
+
+/// The tables of a source database, and the columns of those that are captured.
+#[derive(Default)]
+pub(crate) struct Catalog {
+    pub(crate) tables: Vec<Listed>,
+    /// It lacks those of partitions, and all of them in a very large database.
+    pub(crate) columns: Vec<Column>,
+}
+
+pub(crate) struct Column {
+    /// The table's name with its schema.
+    pub(crate) table: String,
+    pub(crate) name: String,
+    pub(crate) is_key: bool,
+}
+
+impl Column {
+    pub(crate) fn full_name(&self) -> String {
+        format!("{}.{}", self.table, self.name)
+    }
+}
+
+/// Compiles patterns that Highwater has built, or that a connector has accepted.
+pub(crate) fn compiled(list: &[String]) -> Patterns {
+    Patterns::new(list, false).unwrap_or_default()
+}
+
+/// Fails at the first name that selects nothing.
+pub(crate) fn confirm(
+    wanted: &Wanted<'_>,
+    changes: &Changes<'_>,
+    catalog: &Catalog,
+) -> Result<(), CommandError> {
+    let Some(spelling) = &wanted.spelling else { return Ok(()) };
+    let captured = selected(&json!(changes.source.after), &catalog.tables)?;
+    let before = |change: &Change, form| {
+        change.before.as_ref().map(|config| Lists::of(config, form)).unwrap_or_default()
+    };
+    let mut scope = Scope {
+        spec: wanted.spec,
+        spelling,
+        catalog,
+        tables: &catalog.tables,
+        owner: "the source",
+        has_rules: false,
+    };
+    let earlier = before(&changes.source, changes.form);
+    scope.confirm_tables(&wanted.spec.source.selection, &earlier)?;
+    (scope.tables, scope.owner) = (&captured, "the pipeline");
+    scope.confirm_columns(&wanted.spec.source.selection, &earlier)?;
+    for destination in &changes.destinations {
+        scope.has_rules = destination.wanted.kind != Kind::Copy;
+        let selection = &destination.wanted.spec.part.selection;
+        let earlier = before(&destination.change, None);
+        scope.confirm_tables(selection, &earlier)?;
+        scope.confirm_columns(selection, &earlier)?;
+    }
+    Ok(())
+}
+
+struct Scope<'a> {
+    spec: &'a PipelineSpec,
+    spelling: &'a Spelling,
+    catalog: &'a Catalog,
+    /// The tables that a name may select.
+    tables: &'a [Listed],
+    owner: &'static str,
+    /// Whether the names become rules, which no connector checks, and which see quoted names.
+    has_rules: bool,
+}
+
+impl Scope<'_> {
+    fn spelled(&self, table: &TableName) -> String {
+        if self.has_rules { qualified(table) } else { table.to_string() }
+    }
+
+    fn unknown(&self, entry: &Text, noun: &str, known: BTreeSet<String>) -> CommandError {
+        let suggestion = match nearest(&entry.value, known.iter().map(String::as_str)) {
+            Some(near) => format!("did you mean {near}?"),
+            None if self.owner == "the source" => {
+                "correct the name; add its schema if that is not the default".to_owned()
+            }
+            None => "correct the name, or add its table to those of the source".to_owned(),
+        };
+        self.spec.mistake(
+            entry.line,
+            format!("{} has no {noun} {}", self.owner, entry.value),
+            suggestion,
+        )
+    }
+
+    fn confirm_tables(&self, selection: &Selection, earlier: &Lists) -> Result<(), CommandError> {
+        let lists = [
+            (&selection.tables, &earlier.tables),
+            (&selection.exclude_tables, &earlier.exclude_tables),
+        ];
+        let names: Vec<_> = self.tables.iter().map(|table| self.spelled(&table.name)).collect();
+        for (entry, known) in
+            lists.into_iter().flat_map(|(list, known)| list.iter().map(move |it| (it, known)))
+        {
+            let own = patterns(&self.spelling.table(&entry.value));
+            if missing_from(known, &own).is_empty() {
+                continue;
+            }
+            let own = compiled(&own);
+            if !names.iter().any(|name| own.matches(name)) {
+                let is_qualified = entry.value.contains('.');
+                let spell = |it: &Listed| {
+                    if is_qualified { it.name.to_string() } else { it.name.table.clone() }
+                };
+                let others = self.tables.iter().map(spell).filter(|name| *name != entry.value);
+                return Err(self.unknown(entry, "table", others.collect()));
+            }
+        }
+        Ok(())
+    }
+
+    fn confirm_columns(&self, selection: &Selection, earlier: &Lists) -> Result<(), CommandError> {
+        let is_spelled = |table: &&Listed| self.spelled(&table.name) == table.name.to_string();
+        let tables: BTreeSet<_> =
+            self.tables.iter().filter(is_spelled).map(|it| it.name.to_string()).collect();
+        let columns: Vec<_> =
+            self.catalog.columns.iter().filter(|it| tables.contains(&it.table)).collect();
+        let listed: BTreeSet<_> = columns.iter().map(|column| &column.table).collect();
+        for entry in &selection.exclude_columns {
+            let own = Vec::from_iter(self.spelling.column(&entry.value));
+            if missing_from(&earlier.columns, &own).is_empty() {
+                continue;
+            }
+
+            let own = compiled(&own);
+            let matched: Vec<_> =
+                columns.iter().filter(|it| own.matches(&it.full_name())).collect();
+            if let Some(key) = matched.iter().find(|column| column.is_key) {
+                let cause = format!(
+                    "{} is part of its table's key, which identifies the rows",
+                    key.full_name()
+                );
+                return Err(self.spec.mistake(
+                    entry.line,
+                    cause,
+                    "keep the column, or leave out the table",
+                ));
+            }
+
+            let (table, _) = split_column(&entry.value);
+            let of_table = compiled(
+                &table.map_or(vec![".*".to_owned()], |it| patterns(&self.spelling.table(it))),
+            );
+            // The connector's own check covers a table whose columns are not listed.
+            let is_unlisted = tables.iter().any(|it| of_table.matches(it) && !listed.contains(it));
+            if matched.is_empty() && (self.has_rules || !is_unlisted) {
+                let spell = |column: &&Column| match table {
+                    Some(table) if of_table.matches(&column.table) => {
+                        format!("{table}.{}", column.name)
+                    }
+                    Some(_) => column.full_name().split_once('.').unwrap_or_default().1.to_owned(),
+                    None => column.name.clone(),
+                };
+                return Err(self.unknown(entry, "column", columns.iter().map(spell).collect()));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,73 @@
+//! Rejects two copies that would write the same table. No I/O.
+//!
+//! Each applies the trail at its own pace, so the slower one would overwrite newer rows.
+
+use std::collections::BTreeMap;
+
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Kinds, Naming, setting};
+use serde_json::json;
+
+use super::changes::Changes;
+use super::names::Catalog;
+use super::wanted::CLASS;
+use crate::file::PipelineSpec;
+use crate::model::pipeline::Kind;
+use crate::model::selection::{Lists, names_of};
+
+/// Stands for the tables that no list names, where the catalog is unknown.
+const ANY_TABLE: &str = "schema.table";
+
+/// Fails if a new or changed copy shares a table of its target with another one.
+pub(crate) fn refuse_overlap(
+    kinds: &Kinds,
+    spec: &PipelineSpec,
+    changes: &Changes<'_>,
+    catalog: Option<&Catalog>,
+) -> Result<(), CommandError> {
+    let copies = changes.destinations.iter().filter(|it| it.wanted.kind == Kind::Copy);
+    let copies: Vec<_> = copies.map(|it| (it, Lists::of(&it.change.after, None))).collect();
+    let named = copies.iter().flat_map(|(_, lists)| names_of(&lists.tables));
+    let named: Vec<_> = named.chain([ANY_TABLE.to_owned()]).collect();
+    let mut writers = BTreeMap::new();
+    for (index, (copy, lists)) in copies.iter().enumerate() {
+        let tables = match catalog {
+            Some(catalog) => {
+                let captured =
+                    Lists::of(&changes.source.after, changes.form).choose(&catalog.tables)?;
+                (&captured & &lists.choose(&catalog.tables)?)
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect()
+            }
+            None if lists.tables.is_empty() => named.clone(),
+            None => names_of(&lists.tables),
+        };
+        let kind = kinds.target(&copy.wanted.url)?;
+        let config = &copy.change.after;
+        let mut place = kind.place(config);
+        place.mode = None;
+        // An address that comes from a reference is not shown.
+        let place = if place.address.is_some() {
+            json!(place).to_string()
+        } else {
+            copy.wanted.url.clone()
+        };
+        let naming = Naming::new(setting(config, CLASS), config, config);
+        for table in tables {
+            let name = kind.copy_name(&naming, &table, setting(config, "topics")).unwrap_or(table);
+            let first = *writers.entry((place.clone(), name.clone())).or_insert(index);
+            let other = copies[first].0;
+            if first != index && !(copy.is_empty() && other.is_empty()) {
+                let key = &copy.wanted.spec.key;
+                let other = &other.wanted.spec.key;
+                return Err(spec.mistake(
+                    copy.wanted.part.line,
+                    format!("{key} and {other} would both write {name} in the same target"),
+                    "give them different targets or tables",
+                ));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,194 @@
+//! Shows a file's lists as ticked tables and columns, and changes the lists by ticks. No I/O.
+//!
+//! Only the entries of the changed names are touched. Another entry may hide a renamed column, or
+//! match tables that do not exist yet.
+
+use highwater_api::build;
+use highwater_api::pipeline_edits::{SelectableColumn, SelectableTable, SelectionEdit};
+use highwater_api::pipelines::{OfferedColumn, OfferedTable};
+use highwater_cdc::filter::Patterns;
+use highwater_connector::patterns;
+
+use super::names::compiled;
+use crate::file::{Selection, Text};
+use crate::source::spelling::{Spelling, split_column};
+
+pub(crate) struct Picker<'a> {
+    pub(crate) spelling: &'a Spelling,
+    pub(crate) tables: &'a [OfferedTable],
+}
+
+/// A table or a column.
+struct Item<'a> {
+    /// The name that patterns match.
+    name: String,
+    /// The entry of a list that selects it.
+    argument: &'a str,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    Table,
+    Column,
+}
+
+impl Picker<'_> {
+    fn matcher(&self, kind: Kind, entries: &[Text]) -> Patterns {
+        let own = |entry: &Text| match kind {
+            Kind::Table => patterns(&self.spelling.table(&entry.value)),
+            Kind::Column => Vec::from_iter(self.spelling.column(&entry.value)),
+        };
+        compiled(&entries.iter().flat_map(own).collect::<Vec<_>>())
+    }
+
+    pub(crate) fn ticks(&self, selection: &Selection) -> Vec<SelectableTable> {
+        let included = self.matcher(Kind::Table, &selection.tables);
+        let excluded = self.matcher(Kind::Table, &selection.exclude_tables);
+        let hidden = self.matcher(Kind::Column, &selection.exclude_columns);
+        let table = |OfferedTable { name, columns, .. }: &OfferedTable| {
+            let column = |column: &OfferedColumn| {
+                build!(SelectableColumn {
+                    name: column.name.clone(),
+                    type_name: column.type_name.clone(),
+                    is_key: column.is_key,
+                    is_selected: !hidden.matches(&format!("{name}.{}", column.name))
+                })
+            };
+            build!(SelectableTable {
+                name: name.clone(),
+                is_selected: (selection.tables.is_empty() || included.matches(name))
+                    && !excluded.matches(name),
+                columns: columns.iter().map(column).collect()
+            })
+        };
+        self.tables.iter().map(table).collect()
+    }
+
+    /// Changes the lists, or returns the reason why they cannot express the change.
+    pub(crate) fn apply(&self, lists: &mut Selection, edit: &SelectionEdit) -> Result<(), String> {
+        let added = &edit.add_tables;
+        let removed = &edit.remove_tables;
+        if lists.tables.is_empty() {
+            self.change(Kind::Table, &mut lists.exclude_tables, removed, added)?;
+        } else {
+            self.change(Kind::Table, &mut lists.tables, added, removed)?;
+            // An empty list would select every table.
+            if lists.tables.is_empty() {
+                return Err("at least one table must remain".to_owned());
+            }
+        }
+        let [revealed, hidden] = [&edit.add_columns, &edit.remove_columns]
+            .map(|columns| columns.iter().map(|parts| parts.join(".")).collect::<Vec<_>>());
+        self.change(Kind::Column, &mut lists.exclude_columns, &hidden, &revealed)
+    }
+
+    fn items(&self, kind: Kind) -> Vec<Item<'_>> {
+        let tables = self.tables.iter();
+        match kind {
+            Kind::Table => {
+                tables.map(|it| Item { name: it.name.clone(), argument: &it.argument }).collect()
+            }
+            Kind::Column => tables
+                .flat_map(|table| table.columns.iter().map(move |column| (table, column)))
+                .map(|(table, it)| Item {
+                    name: format!("{}.{}", table.name, it.name),
+                    argument: &it.argument,
+                })
+                .collect(),
+        }
+    }
+
+    /// Makes `list` match the names `joining`, and no longer those `leaving`.
+    fn change(
+        &self,
+        kind: Kind,
+        list: &mut Vec<Text>,
+        joining: &[String],
+        leaving: &[String],
+    ) -> Result<(), String> {
+        let items = self.items(kind);
+        let item = |name: &String| {
+            let item = items.iter().find(|item| item.name == *name);
+            item.ok_or_else(|| format!("the source no longer offers {name}"))
+        };
+        let mut kept = Vec::new();
+        for entry in list.drain(..) {
+            let own = self.matcher(kind, std::slice::from_ref(&entry));
+            let Some(name) = leaving.iter().find(|name| own.matches(name)) else {
+                kept.push(entry);
+                continue;
+            };
+            let is_general = entry.value.contains('*')
+                || kind == Kind::Column && split_column(&entry.value).0.is_none();
+            let is_other =
+                |item: &Item<'_>| own.matches(&item.name) && !leaving.contains(&item.name);
+            if is_general && item(name)?.argument != entry.value || items.iter().any(is_other) {
+                return Err(format!("the entry {} stands for more than {name}", entry.value));
+            }
+        }
+
+        let known = self.matcher(kind, &kept);
+        for name in joining.iter().filter(|name| !known.matches(name)) {
+            let entry = Text::from(item(name)?.argument);
+            let own = self.matcher(kind, std::slice::from_ref(&entry));
+            // A connector ignores case, and an entry has `*` for a character that it cannot express.
+            let is_other = |it: &&Item<'_>| own.matches(&it.name) && !joining.contains(&it.name);
+            if let Some(other) = items.iter().find(is_other) {
+                return Err(format!("the connector cannot tell {name} from {}", other.name));
+            }
+            kept.push(entry);
+        }
+        *list = kept;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn edited(lists: [&[&str]; 3], edit: &SelectionEdit) -> Result<[Vec<String>; 3], String> {
+        let url = "postgres://app@db/shop";
+        let form = crate::source::tests::kinds().source(url).unwrap();
+        let spelling = Spelling::new(form, "shop", url, &|_| None);
+        let table = |name: &str| {
+            let column = build!(OfferedColumn {
+                name: "card".to_owned(),
+                argument: format!("public.{name}.card")
+            });
+            let name = format!("public.{name}");
+            build!(OfferedTable { argument: name.clone(), name, columns: vec![column] })
+        };
+        let tables = ["a", "b", "c", "C"].map(table);
+        let [tables_list, exclude_tables, exclude_columns] =
+            lists.map(|list| list.iter().copied().map(Text::from).collect());
+        let mut selection = Selection { tables: tables_list, exclude_tables, exclude_columns };
+        Picker { spelling: &spelling, tables: &tables }.apply(&mut selection, edit)?;
+        Ok(selection.lists().map(|(_, list)| list.iter().map(|it| it.value.clone()).collect()))
+    }
+
+    fn without(table: &str) -> SelectionEdit {
+        build!(SelectionEdit { remove_tables: vec![format!("public.{table}")] })
+    }
+
+    #[test]
+    fn a_tick_changes_only_its_own_entry() {
+        let card = ["public.a".to_owned(), "card".to_owned()];
+        let reveal = build!(SelectionEdit { add_columns: vec![card] });
+        assert_eq!(
+            edited([&[], &[], &["a.card", "a.renamed"]], &reveal).unwrap()[2],
+            ["a.renamed"]
+        );
+        assert_eq!(edited([&[], &[], &[]], &without("a")).unwrap()[1], ["public.a"]);
+        assert_eq!(edited([&["a", "b"], &[], &[]], &without("a")).unwrap()[0], ["b"]);
+        for general in ["card", "a.c*", "*.card"] {
+            assert!(edited([&[], &[], &[general]], &reveal).is_err(), "{general}");
+        }
+    }
+
+    #[test]
+    fn a_tick_never_selects_everything_or_a_similar_name() {
+        assert!(edited([&["a"], &[], &[]], &without("a")).unwrap_err().contains("must remain"));
+        assert!(edited([&[], &[], &[]], &without("c")).unwrap_err().contains("cannot tell"));
+    }
+}

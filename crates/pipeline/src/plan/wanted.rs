@@ -1,0 +1,411 @@
+//! Derives the settings of a pipeline's parts from its file. No I/O but for the resolution of
+//! references and paths.
+
+use std::collections::BTreeMap;
+
+use highwater_api::build;
+use highwater_cdc::direct::SINK_KEY;
+use highwater_cdc::schema::NEED_EVENTS_KEY;
+use highwater_connector::RECOVERY_POLICY;
+use highwater_control::connector::PASSWORD;
+use highwater_control::endpoint::TARGET_PASSWORD;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{DestinationRequest, Settings};
+use highwater_control::login::Login;
+use highwater_control::text::plain;
+use serde_json::{Map, Value, json};
+
+use crate::capture::webhook::Address;
+use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Text};
+use crate::model::Context;
+use crate::model::pipeline::Kind;
+use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS, list_keys, to_lists, to_rules};
+use crate::replicate::direct;
+use crate::source::DEFAULT_POLICY;
+use crate::source::plan::{MAX_NAME, Plan, SourceRequest, name_for};
+use crate::source::spelling::Spelling;
+
+pub(crate) const CLASS: &str = "connector.class";
+pub(crate) const AUDIT: &str = crate::audit::ENABLED;
+pub(crate) const WEBHOOK_URL: &str = "http.url";
+pub(crate) const WEBHOOK_MODE: &str = "http.mode";
+pub(crate) const WEBHOOK_SECRET: &str = "http.signing.secrets";
+
+/// The settings that a file gives one connector or stream.
+#[derive(Clone, Default)]
+pub(crate) struct WantedPart {
+    pub(crate) name: String,
+    pub(crate) line: usize,
+    pub(crate) keys: Settings,
+    /// The line of each key that has its own.
+    pub(crate) lines: BTreeMap<String, usize>,
+    /// The lists that the file leaves empty. Unlike other omitted settings, they are always removed.
+    pub(crate) cleared: Vec<&'static str>,
+    /// The settings that only a new connector gets.
+    pub(crate) defaults: Settings,
+}
+
+pub(crate) struct WantedDestination<'a> {
+    pub(crate) spec: &'a DestinationSpec,
+    pub(crate) kind: Kind,
+    /// A copy's URL, without its password.
+    pub(crate) url: String,
+    pub(crate) part: WantedPart,
+    /// A stream's attributes.
+    pub(crate) stream: Map<String, Value>,
+}
+
+/// A file's pipeline in the terms of connectors.
+pub(crate) struct Wanted<'a> {
+    pub(crate) spec: &'a PipelineSpec,
+    pub(crate) source: WantedPart,
+    /// `None` for a source without a URL.
+    pub(crate) spelling: Option<Spelling>,
+    pub(crate) destinations: Vec<WantedDestination<'a>>,
+}
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+impl WantedPart {
+    fn new(name: String, spec: &PartSpec) -> Self {
+        let mut part = Self { name, line: spec.line, ..Self::default() };
+        for (key, text) in &spec.settings {
+            part.keys.insert(key.clone(), text.value.clone());
+            part.lines.insert(key.clone(), text.line);
+        }
+        part.defaults.insert("name".to_owned(), part.name.clone());
+        part
+    }
+
+    /// Returns the line of the setting that caused an error, or else that of the part.
+    pub(crate) fn line_of(&self, error: &CommandError) -> usize {
+        self.lines.iter().find(|(key, _)| error.is_about(key)).map_or(self.line, |(_, line)| *line)
+    }
+}
+
+impl<'a> Wanted<'a> {
+    /// Reads a file. `exists` tells whether the pipeline has a source connector, whose name need
+    /// not follow the rule for new ones.
+    pub(crate) fn of(context: Context<'_>, spec: &'a PipelineSpec, exists: bool) -> Result<Self> {
+        let name = spec.name();
+        if !exists && name != name_for(name) {
+            let cause = format!(
+                "the name must be 2 to {MAX_NAME} letters, digits, - or _, and start with a letter"
+            );
+            return Err(spec.mistake(
+                spec.name.line,
+                cause,
+                format!("write name: {}", name_for(name)),
+            ));
+        }
+
+        let mut reader = Reader { context, spec, spelling: None };
+        let mut source = reader.source(exists)?;
+        let mut destinations: Vec<WantedDestination<'a>> = Vec::new();
+        for destination in &spec.destinations {
+            let wanted = reader.destination(destination)?;
+            let is_stream = wanted.kind == Kind::Stream;
+            let is_same = |other: &WantedDestination<'_>| {
+                other.part.name == wanted.part.name && (other.kind == Kind::Stream) == is_stream
+            };
+            if destinations.iter().any(is_same) || !is_stream && wanted.part.name == name {
+                let cause = format!("two parts of the pipeline are named {}", wanted.part.name);
+                return Err(spec.mistake(wanted.part.line, cause, "change name:"));
+            }
+            destinations.push(wanted);
+        }
+
+        let endpoint = reader.spelling.as_ref().and_then(|it| it.endpoint.as_ref());
+        // Any other destination would receive the rows of an interrupted table twice.
+        if destinations.iter().all(|it| it.kind == Kind::Copy) {
+            let sink_keys = destinations.iter().flat_map(|it| it.part.keys.keys());
+            source.defaults.extend(direct::read_order(endpoint.map(|it| it.engine), sink_keys));
+        }
+
+        // The other sources deliver every change during a snapshot anyway.
+        let mut modes = destinations.iter().filter_map(|it| it.part.keys.get(WEBHOOK_MODE));
+        if endpoint.is_some() && modes.any(|mode| mode == "events") {
+            source.defaults.insert(NEED_EVENTS_KEY.to_owned(), "true".to_owned());
+        }
+
+        if let [only] = &destinations[..]
+            && only.kind == Kind::Copy
+            && direct::is_possible(endpoint.map(|it| it.engine), &only.url)
+        {
+            source.defaults.insert(SINK_KEY.to_owned(), only.part.name.clone());
+        }
+        Ok(Self { spec, source, spelling: reader.spelling, destinations })
+    }
+}
+
+struct Reader<'a, 'b> {
+    context: Context<'b>,
+    spec: &'a PipelineSpec,
+    spelling: Option<Spelling>,
+}
+
+impl<'a> Reader<'a, '_> {
+    /// Sets a key that one of the file's own members stands for.
+    fn set(&self, part: &mut WantedPart, key: &str, value: &str, line: usize) -> Result<()> {
+        if part.keys.insert(key.to_owned(), value.to_owned()).is_some() {
+            let cause = format!("this line and the setting {key} say the same");
+            return Err(self.spec.mistake(line, cause, "keep one of them"));
+        }
+        part.lines.insert(key.to_owned(), line);
+        Ok(())
+    }
+
+    /// Resolves a URL's references. One that stands for the password is returned unresolved, so that
+    /// the connector stores only the reference.
+    fn url(&self, url: &Text) -> Result<(String, Option<Text>)> {
+        let (address, password) = split_password(&url.value);
+        let resolved =
+            self.context.platform.resolve(&Settings::from([("url".to_owned(), address)]));
+        let mut resolved = resolved.map_err(|problems| {
+            let cause = highwater_control::error::listed(&problems);
+            self.spec.mistake(url.line, cause, "correct the reference, or let the server read it")
+        })?;
+        let password = password.map(|value| Text { value, line: url.line });
+        Ok((resolved.remove("url").unwrap_or_default().trim().to_owned(), password))
+    }
+
+    /// Fails if the file gives a member that does not apply.
+    fn forbid(&self, subject: &str, members: &[(&str, Option<usize>)]) -> Result<()> {
+        match members.iter().find_map(|(key, line)| Some((key, (*line)?))) {
+            Some((key, line)) => {
+                let cause = format!("{key} does not apply to {subject}");
+                Err(self.spec.mistake(line, cause, format!("remove {key}")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn source(&mut self, exists: bool) -> Result<WantedPart> {
+        let Self { context, spec, .. } = *self;
+        let given = &spec.source;
+        let mut part = WantedPart::new(spec.name().to_owned(), given);
+        let Some(text) = &given.url else {
+            let password = ("password", given.password.as_ref().map(|it| it.line));
+            let lists =
+                given.selection.lists().map(|(key, list)| (key, list.first().map(|it| it.line)));
+            self.forbid("a source without url", &[&[password], &lists[..]].concat())?;
+            return Ok(part);
+        };
+
+        let located = |error| spec.locate(text.line, error);
+        let (url, referenced) = self.url(text)?;
+        let form = context.kinds.source(&url).map_err(located)?;
+        let login = Login::source(form, &url, "", context.allowed_paths).map_err(located)?;
+        login.report_warnings(context.api.operator());
+        let names = |list: &[Text]| list.iter().map(|name| name.value.clone()).collect();
+        let keys = list_keys(Some(form));
+        for ((_, list), key) in given.selection.lists().into_iter().zip(keys) {
+            if let Some(first) = list.first() {
+                self.set(&mut part, key, "", first.line)?;
+            }
+        }
+
+        let request = SourceRequest {
+            url: login.url.clone(),
+            tables: names(&given.selection.tables),
+            exclude_tables: names(&given.selection.exclude_tables),
+            exclude_columns: names(&given.selection.exclude_columns),
+            name: (!exists).then(|| part.name.clone()),
+            settings: given
+                .settings
+                .iter()
+                .map(|(key, it)| (key.clone(), json!(it.value)))
+                .collect(),
+            allows_table_topics: true,
+            ..SourceRequest::default()
+        };
+        let line = given.selection.exclude_columns.first().map_or(text.line, |it| it.line);
+        let plan = Plan::new(&request, context.kinds, &|_| None);
+        let plan = plan.map_err(|error| spec.locate(line, error))?;
+        for (key, value) in plan.config(None)? {
+            let is_list = keys.contains(&key.as_str()) || key == "schema.include.list";
+            let is_own = is_list || plan.given.contains_key(&key);
+            if is_own { &mut part.keys } else { &mut part.defaults }.insert(key, plain(&value));
+        }
+
+        part.defaults.insert(RECOVERY_POLICY.to_owned(), DEFAULT_POLICY.to_owned());
+        part.cleared = keys.into_iter().filter(|key| !part.keys.contains_key(*key)).collect();
+        let in_url = login.variables.get(form.password_variable()).filter(|it| !it.is_empty());
+        let password_key = form.key(PASSWORD);
+        if let Some(password) = given.password.as_ref().or(referenced.as_ref()) {
+            if !given.settings.contains_key(password_key) {
+                part.keys.remove(password_key);
+            }
+            self.set(&mut part, password_key, &password.value, password.line)?;
+        } else if let Some(password) = in_url {
+            part.keys.entry(password_key.to_owned()).or_insert_with(|| password.clone());
+        }
+        self.spelling = Some(Spelling::new(form, &plan.database, &login.url, &|_| None));
+        Ok(part)
+    }
+
+    fn destination(&self, spec: &'a DestinationSpec) -> Result<WantedDestination<'a>> {
+        let part = WantedPart::new(self.spec.part_name(spec), &spec.part);
+        let (url, referenced) = spec.part.url.as_ref().map(|it| self.url(it)).transpose()?.unzip();
+        let scheme = url.as_ref().and_then(|url| url.split_once("://")).map(|(scheme, _)| scheme);
+        let kind = match (&url, scheme.map(str::to_lowercase).as_deref()) {
+            _ if spec.stream.is_some() => Kind::Stream,
+            (None, _) => Kind::Sink,
+            (_, Some("http" | "https")) => Kind::Webhook,
+            _ => Kind::Copy,
+        };
+        self.check_members(spec, kind)?;
+        let url = url.unwrap_or_default();
+        let stream = spec.stream.clone().unwrap_or_default();
+        let mut wanted = WantedDestination { spec, kind, url, part, stream };
+        match kind {
+            Kind::Copy => self.copy(&mut wanted, referenced.flatten())?,
+            Kind::Webhook => self.webhook(&mut wanted)?,
+            Kind::Stream => {
+                for (key, list) in STREAM_KEYS.into_iter().zip(self.rules(spec)) {
+                    if !list.is_empty()
+                        && wanted.stream.insert(key.to_owned(), list.into()).is_some()
+                    {
+                        let cause =
+                            format!("the stream has {key}, and also a list of tables or columns");
+                        return Err(self.spec.mistake(spec.part.line, cause, "keep one of them"));
+                    }
+                }
+            }
+            Kind::Sink => {}
+        }
+        Ok(wanted)
+    }
+
+    fn check_members(&self, spec: &DestinationSpec, kind: Kind) -> Result<()> {
+        let DestinationSpec { part, .. } = spec;
+        let line = |text: &Option<Text>| text.as_ref().map(|text| text.line);
+        let mut foreign = Vec::new();
+        if kind != Kind::Copy {
+            foreign.push(("password", line(&part.password)));
+            foreign.push(("schema", spec.schema.map(|_| part.line)));
+            foreign.push(("overwrite", spec.overwrite.then_some(part.line)));
+            foreign.push(("audit", spec.audit.map(|_| part.line)));
+        }
+
+        if kind != Kind::Webhook {
+            foreign.extend([("mode", line(&spec.mode)), ("secret", line(&spec.secret))]);
+        }
+
+        let lists = part.selection.lists().map(|(key, list)| (key, list.first().map(|it| it.line)));
+        match kind {
+            Kind::Stream => {
+                foreign.push(("settings", part.settings.values().next().map(|it| it.line)))
+            }
+            Kind::Sink => foreign.extend(lists),
+            Kind::Copy | Kind::Webhook => {}
+        }
+
+        self.forbid(&format!("a {}", kind.name()), &foreign)?;
+        let Some(spelling) = &self.spelling else {
+            let url = ("url", line(&part.url).filter(|_| kind == Kind::Copy));
+            return self
+                .forbid("a destination whose source has no url", &[&[url], &lists[..]].concat());
+        };
+
+        let source = spelling.form.kind();
+        // A mistyped name would send what it was meant to hide.
+        let unconfirmed = if spelling.can_confirm() { &[][..] } else { &lists[1..] };
+        self.forbid(
+            &format!("a destination of {}, whose names cannot be confirmed", source.product()),
+            unconfirmed,
+        )?;
+        match part.selection.exclude_columns.iter().find(|it| spelling.column(&it.value).is_none())
+        {
+            Some(entry) => Err(self.spec.mistake(
+                entry.line,
+                "a column has an empty name",
+                "write TABLE.COLUMN",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn rules(&self, spec: &DestinationSpec) -> [Vec<Value>; 2] {
+        self.spelling.as_ref().map(|it| to_rules(it, &spec.part.selection)).unwrap_or_default()
+    }
+
+    fn copy(&self, wanted: &mut WantedDestination<'_>, referenced: Option<Text>) -> Result<()> {
+        let WantedDestination { spec, url, part, .. } = wanted;
+        let line = spec.part.url.as_ref().map_or(part.line, |url| url.line);
+        let located = |error| self.spec.locate(line, error);
+        let kind = self.context.kinds.target(url).map_err(located)?;
+        let request = build!(DestinationRequest { url: url.clone() });
+        let login = kind.admit(&request, self.context.allowed_paths).map_err(located)?;
+        login.report_warnings(self.context.api.operator());
+        *url = login.url;
+        let in_url = login.variables.get(TARGET_PASSWORD).filter(|it| !it.is_empty());
+        let in_url = in_url.map(|value| Text { value: value.clone(), line });
+        if let Some(password) = spec.part.password.clone().or(referenced).or(in_url) {
+            match kind.target(url, &()).map_err(located)?.password_key() {
+                Some(key) => self.set(part, key, &password.value, password.line)?,
+                None => self.forbid("this target", &[("password", Some(password.line))])?,
+            }
+        }
+
+        let selection = &spec.part.selection;
+        let lists = self.spelling.as_ref().map(|it| to_lists(it, selection)).unwrap_or_default();
+        for ((key, list), (_, names)) in
+            list_keys(None).into_iter().zip(lists).zip(selection.lists())
+        {
+            match names.first() {
+                Some(first) => self.set(part, key, &list, first.line)?,
+                None => part.cleared.extend((!part.keys.contains_key(key)).then_some(key)),
+            }
+        }
+
+        let is_comparable = self.spelling.as_ref().is_some_and(|it| it.form.kind().is_comparable());
+        match (spec.audit, kind.form().is_database && is_comparable) {
+            (Some(is_on), true) => self.set(part, AUDIT, &is_on.to_string(), part.line)?,
+            (None, true) => drop(part.defaults.insert(AUDIT.to_owned(), "true".to_owned())),
+            (audit, false) => {
+                let line = (audit == Some(true)).then_some(part.line);
+                self.forbid("this source and target", &[("audit", line)])?;
+            }
+        }
+        Ok(())
+    }
+
+    fn webhook(&self, wanted: &mut WantedDestination<'_>) -> Result<()> {
+        let WantedDestination { spec, url, part, .. } = wanted;
+        let given = spec.part.url.clone().unwrap_or_default();
+        if Address::parse(url).is_err() {
+            let suggestion = "correct it; put placeholders into the setting http.url.path";
+            return Err(self.spec.mistake(given.line, "the webhook's URL is invalid", suggestion));
+        }
+
+        // The sink resolves the references itself, so that it stores no token.
+        self.set(part, WEBHOOK_URL, &given.value, given.line)?;
+        for (key, text) in [(WEBHOOK_MODE, &spec.mode), (WEBHOOK_SECRET, &spec.secret)] {
+            if let Some(text) = text {
+                self.set(part, key, &text.value, text.line)?;
+            }
+        }
+
+        let line = spec.part.selection.first().map_or(part.line, |first| first.line);
+        for (key, list) in WEBHOOK_KEYS.into_iter().zip(self.rules(spec)) {
+            match list.is_empty() {
+                true => part.cleared.extend((!part.keys.contains_key(key)).then_some(key)),
+                false => self.set(part, key, &Value::from(list).to_string(), line)?,
+            }
+        }
+        part.defaults.insert(CLASS.to_owned(), "HttpSink".to_owned());
+        Ok(())
+    }
+}
+
+/// Splits `SCHEME://USER:${…}@HOST` into the URL without a password, and the reference.
+fn split_password(url: &str) -> (String, Option<String>) {
+    let split = || {
+        let (login, host) = url.split_once("}@")?;
+        let (user, reference) =
+            login.rsplit_once(":${").filter(|(user, _)| user.contains("://"))?;
+        (!reference.contains('}')).then(|| (format!("{user}@{host}"), format!("${{{reference}}}")))
+    };
+    split().map_or((url.to_owned(), None), |(url, reference)| (url, Some(reference)))
+}

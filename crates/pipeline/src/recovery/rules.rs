@@ -1,0 +1,412 @@
+//! The record of what a pipeline hides, and its comparison with the pipeline that replaces it. No I/O.
+//!
+//! The record is stored in the copies, so it has only names and patterns (rule R10). Patterns are
+//! compared as text, so an equivalent one in another spelling counts as forgotten.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_cdc::filter::Patterns;
+use highwater_connector::{TableDescription, UrlForm, name_pattern, patterns, wildcard_pattern};
+use highwater_control::kind::{Settings, setting};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::model::record::digest_of;
+use crate::model::selection::{Lists, STREAM_KEYS, WEBHOOK_KEYS, is_opaque, list_keys};
+use crate::plan::effects::{TABLE_FILTERS, VALUE_FILTERS};
+use crate::plan::names::compiled;
+use crate::source::plan::tables_of;
+
+const VERSION: u32 = 1;
+
+/// The hexadecimal digits of a checksum. They show a change, and are too few to confirm a guess at
+/// a literal in the setting.
+const CHECKSUM_DIGITS: usize = 4;
+
+/// The exclusions, masks and filters of one pipeline.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Rules {
+    v: u32,
+    pipeline: String,
+    source: Part,
+    /// The rules of each sink and stream, by its name.
+    destinations: BTreeMap<String, Part>,
+}
+
+/// The rules of one connector or stream.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Part {
+    /// Empty means all.
+    tables: Vec<String>,
+    exclude_tables: Vec<String>,
+    exclude_columns: Vec<String>,
+    /// The columns of each kind of mask.
+    masks: BTreeMap<String, Vec<String>>,
+    /// The checksums of the other settings that filter.
+    filters: BTreeMap<String, String>,
+    /// The columns that are hidden because a pattern has one of their earlier names.
+    followed: Vec<String>,
+}
+
+/// The differences between an earlier pipeline's rules and a new one's.
+#[derive(Default, PartialEq, Debug)]
+pub(crate) struct Forgotten {
+    /// Whether a record of the earlier pipeline was found.
+    pub(crate) is_known: bool,
+    /// The rules that the new pipeline lacks.
+    pub(crate) rules: Vec<String>,
+    /// The rules of the earlier destinations that nothing replaces.
+    pub(crate) unused: Vec<String>,
+}
+
+/// The names that one table or column has had.
+#[derive(Default)]
+struct Lineage {
+    newest: String,
+    all: BTreeSet<String>,
+}
+
+/// The qualified names in the descriptions of a source's tables.
+struct Names {
+    tables: Vec<Lineage>,
+    columns: Vec<Lineage>,
+    /// The columns of the tables' newest descriptions.
+    present: BTreeSet<String>,
+}
+
+impl Names {
+    fn of(versions: &[TableDescription]) -> Self {
+        let mut versions = Vec::from_iter(versions);
+        versions.sort_by_key(|it| (&it.from_position, it.from_index, it.version));
+        let mut tables = BTreeMap::new();
+        let mut columns = BTreeMap::new();
+        let mut newest = BTreeMap::new();
+        let mut present = BTreeSet::new();
+        let note = |lineage: &mut Lineage, name: &String| {
+            lineage.all.insert(name.clone());
+            lineage.newest.clone_from(name);
+        };
+        for TableDescription { table, columns: listed, identity, .. } in versions {
+            let id = identity.id.as_ref().unwrap_or(table);
+            note(tables.entry(id).or_default(), table);
+            let hidden = identity.hidden.iter().map(|it| (&it.id, &it.name));
+            let mut names = Vec::new();
+            for (own, name) in listed.iter().map(|it| (&it.id, &it.name)).chain(hidden) {
+                let qualified = format!("{table}.{name}");
+                note(columns.entry((id, own.as_ref().unwrap_or(name))).or_default(), &qualified);
+                names.extend((!identity.is_dropped).then_some(qualified));
+            }
+            newest.insert(id, names);
+        }
+
+        present.extend(newest.into_values().flatten());
+        let tables = tables.into_values().collect();
+        let columns = columns.into_values().collect();
+        Self { tables, columns, present }
+    }
+}
+
+impl Lineage {
+    /// Returns the newest name if `list` matches only an earlier one.
+    fn escaped(&self, list: &Patterns) -> Option<&String> {
+        let was_matched = self.all.iter().any(|name| list.matches(name));
+        (was_matched && !list.matches(&self.newest)).then_some(&self.newest)
+    }
+}
+
+impl Rules {
+    pub(crate) fn new<'a>(
+        pipeline: &str,
+        (source, form): (&Settings, Option<&dyn UrlForm>),
+        destinations: impl Iterator<Item = (&'a str, &'a Settings)>,
+    ) -> Self {
+        let mut parts = BTreeMap::new();
+        for (name, config) in destinations {
+            // A stream and a sink can have the same name.
+            let is_stream = !config.contains_key("connector.class");
+            let name = if is_stream { format!("stream {name}") } else { name.to_owned() };
+            parts.insert(name, Part::of(config, None));
+        }
+        let pipeline = pipeline.to_owned();
+        let source = Part::of(source, form);
+        Self { v: VERSION, pipeline, source, destinations: parts }
+    }
+
+    /// Adds what is hidden under a name that the settings do not have, given all `versions` of the
+    /// source's tables.
+    pub(super) fn follow(&mut self, versions: &[TableDescription]) {
+        let names = Names::of(versions);
+        for part in self.destinations.values_mut().chain([&mut self.source]) {
+            part.follow(&names);
+        }
+        // A new pipeline could not repeat the rule for a column that no longer exists.
+        let is_gone = |pattern: &String| {
+            let pattern = compiled(std::slice::from_ref(pattern));
+            names.columns.iter().flat_map(|it| &it.all).any(|name| pattern.matches(name))
+                && !names.present.iter().any(|name| pattern.matches(name))
+        };
+        let source = &mut self.source;
+        for list in source.masks.values_mut().chain([&mut source.exclude_columns]) {
+            list.retain(|pattern| !is_literal(pattern) || !is_gone(pattern));
+        }
+    }
+
+    /// Compares these rules with the `records` that the copies have. Every record of this pipeline
+    /// counts, because one that could not be updated may be the stricter one.
+    pub(crate) fn compare(&self, records: &[String]) -> Forgotten {
+        let mut found = Forgotten::default();
+        let records = records.iter().filter_map(|text| serde_json::from_str::<Self>(text).ok());
+        for earlier in records.filter(|it| it.v == VERSION && it.pipeline == self.pipeline) {
+            found.is_known = true;
+            let lost = earlier.source.lost_in(&self.source, &Part::default());
+            found.rules.extend(lost.iter().map(|rule| format!("{rule} in the source")));
+            let is_new = |name: &&String| !earlier.destinations.contains_key(*name);
+            for (name, part) in &earlier.destinations {
+                // A destination may have been given another name.
+                let heirs: Vec<_> = match self.destinations.get_key_value(name) {
+                    Some(same) => vec![same],
+                    None => self.destinations.iter().filter(|(name, _)| is_new(name)).collect(),
+                };
+                for (heir, new) in &heirs {
+                    let lost = part.lost_in(new, &self.source);
+                    found.rules.extend(lost.iter().map(|rule| format!("{rule} in {heir}")));
+                }
+                if heirs.is_empty() {
+                    let lost = part.lost_in(&Part::default(), &self.source);
+                    found.unused.extend(lost.iter().map(|rule| format!("{rule} in {name}")));
+                }
+            }
+        }
+
+        for list in [&mut found.rules, &mut found.unused] {
+            list.sort();
+            list.dedup();
+        }
+        found
+    }
+}
+
+impl Part {
+    fn of(config: &Settings, form: Option<&dyn UrlForm>) -> Self {
+        let Lists { tables, exclude_tables, columns } = Lists::of(config, form);
+        let mut part = Self { tables, exclude_tables, exclude_columns: columns, ..Self::default() };
+        for (key, value) in config {
+            if matches!(value.trim(), "" | "[]" | "false" | "null") {
+                continue;
+            }
+
+            let common = key.strip_prefix("cdc.").unwrap_or(key);
+            if common.starts_with("column.mask.") || common.starts_with("column.truncate.") {
+                // The rest of a hash's key is its salt.
+                let kind = key.split_once(".with.salt").map_or(key.as_str(), |(kind, _)| kind);
+                part.masks.entry(kind.to_owned()).or_default().extend(patterns(value));
+            } else if [WEBHOOK_KEYS[1], STREAM_KEYS[1]].contains(&key.as_str())
+                && let Ok(masks) = serde_json::from_str::<Vec<Value>>(value)
+            {
+                masks.iter().for_each(|mask| part.add_mask(mask));
+            } else if is_filter(config, key, common) && !list_keys(form).contains(&key.as_str()) {
+                // Neither the layout of JSON nor that of a list changes a filter.
+                let plain = || json!(value.split(',').map(str::trim).collect::<Vec<_>>());
+                let mut value = serde_json::from_str(value).unwrap_or_else(|_| plain());
+                value.sort_all_objects();
+                let checksum = digest_of(&value).chars().take(CHECKSUM_DIGITS).collect();
+                part.filters.insert(key.clone(), checksum);
+            }
+        }
+        part
+    }
+
+    /// Adds the present names of the renamed tables and columns, which stay hidden (rule R10).
+    fn follow(&mut self, names: &Names) {
+        let tables = compiled(&self.exclude_tables);
+        let columns = compiled(&self.hidden_columns());
+        let renamed = names.tables.iter().filter_map(|it| it.escaped(&tables));
+        self.exclude_tables.extend(renamed.map(|name| name_pattern(name)));
+        let renamed = names.columns.iter().filter_map(|it| it.escaped(&columns));
+        self.followed.extend(renamed.filter(|name| names.present.contains(*name)).cloned());
+    }
+
+    /// Adds a mask of a webhook or a stream.
+    fn add_mask(&mut self, mask: &Value) {
+        let [table, column] = ["table", "column"].map(|key| mask[key].as_str().unwrap_or("*"));
+        let pattern = wildcard_pattern(&format!("{table}.{column}"));
+        let list = match (mask["remove"] == true, mask["keepLast"].as_u64().unwrap_or(0)) {
+            (true, _) => &mut self.exclude_columns,
+            (false, kept) => self.masks.entry(format!("keepLast={kept}")).or_default(),
+        };
+        if !list.contains(&pattern) {
+            list.push(pattern);
+        }
+    }
+
+    fn hidden_columns(&self) -> Vec<String> {
+        self.exclude_columns.iter().chain(self.masks.values().flatten()).cloned().collect()
+    }
+
+    /// Names the rules of this part that neither `new` nor the `source` before it has.
+    fn lost_in(&self, new: &Self, source: &Self) -> Vec<String> {
+        let both = |list: fn(&Self) -> &Vec<String>| [&list(new)[..], list(source)].concat();
+        let mut lost = Vec::new();
+        let is_narrow = |part: &Self| {
+            !part.tables.is_empty() && part.tables.iter().all(|it| covers(&self.tables, it))
+        };
+        if !self.tables.is_empty() && !is_narrow(new) && !is_narrow(source) {
+            lost.push(format!("the limit to {}", tables_of(&self.tables.join(","))));
+        }
+
+        let tables = both(|it| &it.exclude_tables);
+        let columns = both(|it| &it.exclude_columns);
+        let mut require = |noun: &str, earlier: &[String], present: &[String]| {
+            let missing = earlier.iter().filter(|pattern| !covers(present, pattern));
+            lost.extend(missing.map(|pattern| format!("{noun} {}", tables_of(pattern))));
+        };
+        require("the exclusion of table", &self.exclude_tables, &tables);
+        require("the exclusion of column", &self.exclude_columns, &columns);
+        for (kind, earlier) in &self.masks {
+            let same = new.masks.get(kind).into_iter().flatten().chain(&columns);
+            require(&format!("the mask {kind} on"), earlier, &Vec::from_iter(same.cloned()));
+        }
+
+        let followed: Vec<_> = self.followed.iter().map(|name| name_pattern(name)).collect();
+        require(
+            "the hiding of column",
+            &followed,
+            &[new.hidden_columns(), source.hidden_columns()].concat(),
+        );
+        let changed = self.filters.iter().filter(|(key, sum)| new.filters.get(*key) != Some(sum));
+        lost.extend(changed.map(|(key, _)| format!("the setting {key}")));
+        lost
+    }
+}
+
+/// Returns true for a setting that leaves out data in a way that no list of names describes. `common`
+/// is the key without its source's prefix.
+fn is_filter(config: &Settings, key: &str, common: &str) -> bool {
+    let mut starts = VALUE_FILTERS.iter().chain(&TABLE_FILTERS).chain(&["database.include."]);
+    // Every sink of a pipeline reads its trail, whose name hides nothing.
+    let is_listed = starts.any(|start| key.starts_with(start) || common.starts_with(start));
+    is_listed && key != "topics" || is_opaque(config, key) && !setting(config, key).is_empty()
+}
+
+/// Returns true if a pattern stands for one name.
+fn is_literal(pattern: &str) -> bool {
+    name_pattern(&tables_of(pattern)) == pattern
+}
+
+/// Returns true if `list` has `pattern`, or matches the one name that `pattern` stands for.
+fn covers(list: &[String], pattern: &str) -> bool {
+    list.iter().any(|own| own.eq_ignore_ascii_case(pattern))
+        || is_literal(pattern) && compiled(list).matches(&tables_of(pattern))
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::{Column, TableIdentity};
+
+    use super::*;
+
+    const SALTED: &str = "column.mask.hash.SHA-256.with.salt.s3cret";
+
+    type Pairs<'a> = &'a [(&'a str, &'a str)];
+
+    fn rules(source: Pairs<'_>, sinks: &[(&str, Pairs<'_>)]) -> Rules {
+        let config = |pairs: Pairs<'_>| -> Settings {
+            let pairs = pairs.iter().chain(&[("connector.class", "Any")]);
+            pairs.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+        };
+        let sinks: Vec<_> = sinks.iter().map(|(name, pairs)| (*name, config(pairs))).collect();
+        Rules::new("shop", (&config(source), None), sinks.iter().map(|(name, it)| (*name, it)))
+    }
+
+    fn compare(earlier: &Rules, new: &Rules) -> Forgotten {
+        new.compare(&[json!(earlier).to_string()])
+    }
+
+    #[test]
+    fn a_rule_of_the_source_is_forgotten_unless_it_is_repeated_or_stricter() {
+        let card = r"s\.t\.card";
+        let any_card = r".*\.card";
+        let excluded = "column.exclude.list";
+        let tables = "table.include.list";
+        for (earlier, new, is_kept) in [
+            ((excluded, card), (excluded, any_card), true),
+            ((excluded, any_card), (excluded, card), false),
+            ((excluded, card), (SALTED, card), false),
+            ((SALTED, card), (excluded, card), true),
+            ((SALTED, card), ("column.mask.hash.SHA-256.with.salt.other", card), true),
+            ((SALTED, card), ("column.truncate.to.90.chars", card), false),
+            ((tables, r"s\..*"), (tables, r"s\.t"), true),
+            ((tables, r"s\.t"), (tables, r"s\.t,s\.u"), false),
+            (("table.exclude.list", r"s\.u"), ("table.exclude.list", r"s\.t"), false),
+            (("transforms.a.exclude", "a, b"), ("transforms.a.exclude", "a,b"), true),
+            (("transforms.a.exclude", "a,b"), ("transforms.a.exclude", "a"), false),
+        ] {
+            let stored = rules(&[earlier], &[]);
+            assert_eq!(
+                compare(&stored, &stored),
+                Forgotten { is_known: true, ..Default::default() }
+            );
+            assert_eq!(compare(&stored, &rules(&[], &[])).rules.len(), 1, "{earlier:?}");
+            assert_eq!(compare(&stored, &rules(&[new], &[])).rules.is_empty(), is_kept, "{new:?}");
+        }
+    }
+
+    #[test]
+    fn a_destination_keeps_its_rules_under_another_name() {
+        let masks =
+            r#"[{"table":"s.t","column":"card","keepLast":4},{"column":"pin","remove":true}]"#;
+        let own = [("http.masks", masks)];
+        let earlier = rules(&[], &[("hook", &own), ("copy", &[])]);
+        let expected =
+            ["the exclusion of column *.pin in new", "the mask keepLast=4 on s.t.card in new"];
+        assert_eq!(compare(&earlier, &rules(&[], &[("new", &[]), ("copy", &[])])).rules, expected);
+        assert!(compare(&earlier, &rules(&[], &[("new", &own), ("copy", &[])])).rules.is_empty());
+        let without = compare(&earlier, &rules(&[], &[("copy", &[])]));
+        assert_eq!((without.rules.len(), without.unused.len()), (0, 2));
+    }
+
+    #[test]
+    fn a_renamed_table_or_column_needs_a_rule_for_its_new_name() {
+        let version = |(at, (table, column)): (usize, (&str, &str))| TableDescription {
+            table: table.to_owned(),
+            from_position: at.to_string(),
+            columns: vec![Column {
+                id: Some("c".into()),
+                name: column.into(),
+                ..Column::default()
+            }],
+            identity: TableIdentity { id: Some("t".into()), ..TableIdentity::default() },
+            ..TableDescription::default()
+        };
+        let lost = |earlier: &Rules, renamed, new: &Rules| {
+            let versions = [("s.t", "card"), renamed].into_iter().enumerate().map(version);
+            let mut earlier = earlier.clone();
+            earlier.follow(&Vec::from_iter(versions));
+            compare(&earlier, new).rules.join("; ")
+        };
+        let masked = rules(&[(SALTED, r"s\.t\.card")], &[]);
+        assert_eq!(lost(&masked, ("s.t", "card"), &masked), "");
+        assert!(lost(&masked, ("s.t", "old"), &masked).contains("s.t.old in the source"));
+        assert!(lost(&masked, ("s.u", "card"), &masked).contains("s.u.card in the source"));
+        assert_eq!(lost(&masked, ("s.t", "old"), &rules(&[(SALTED, r"s\.t\.old")], &[])), "");
+        let hook = rules(&[], &[("hook", &[("http.masks", r#"[{"column":"card"}]"#)])]);
+        assert!(lost(&hook, ("s.t", "old"), &hook).contains("s.t.old in hook"));
+        let copy = rules(&[], &[("copy", &[("table.exclude.list", r"s\.t")])]);
+        assert!(lost(&copy, ("s.u", "card"), &copy).contains("table s.u in copy"));
+    }
+
+    #[test]
+    fn the_record_is_stable_and_has_neither_a_salt_nor_a_literal() {
+        let filter = r#"[{"action":"include","filter":{"where":{"ssn":{"eq":"s3cret"}}}}]"#;
+        let earlier = rules(&[(SALTED, "a")], &[("hook", &[("http.rules", filter)])]);
+        let stored = json!(earlier);
+        assert!(!stored.to_string().contains("s3cret"));
+        assert_eq!(stored["source"]["masks"], json!({ "column.mask.hash.SHA-256": ["a"] }));
+        let forgotten = compare(&earlier, &rules(&[(SALTED, "a")], &[("hook", &[])]));
+        assert_eq!(forgotten.rules, ["the setting http.rules in hook"]);
+        for other in ["", r#"{"v":2}"#, &stored.to_string().replace("shop", "other")] {
+            assert!(!earlier.compare(&[other.to_owned()]).is_known);
+        }
+    }
+}

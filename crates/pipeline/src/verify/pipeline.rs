@@ -1,0 +1,256 @@
+//! Compares each copy of a pipeline with its source, through the server's logins, and repairs it.
+
+use std::time::Duration;
+
+use highwater_api::build;
+use highwater_api::lifecycle::{PartStatus, PipelineStatus};
+use highwater_api::repair::{RepairPlan, RepairRequest};
+use highwater_api::verify::{
+    ComparedTable, FinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
+};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::INCOMPLETE;
+use highwater_control::server::{Server, fetch, own_path, post};
+use highwater_control::text::{columns, safe};
+use highwater_control::units::grouped;
+use serde_json::{Value, json};
+
+use crate::model::{listed, route};
+use crate::verify::report::UNCHECKED;
+use crate::verify::verdict::DIFFERENT;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The most keys that are printed for one table.
+const MAX_KEYS: usize = 10;
+
+/// The comparison of each copy.
+pub struct Verified(Vec<Compared>);
+
+struct Compared {
+    /// The destination's name in the pipeline.
+    name: String,
+    sink: String,
+    status: VerifyStatus,
+    /// Whether a repair has begun to change the copy.
+    is_repaired: bool,
+}
+
+/// Runs one pass over every copy of a pipeline, or over the destination `only`. A difference must
+/// last for `recheck`, whose default suits the target.
+pub async fn verify(
+    api: &dyn Server,
+    name: &str,
+    only: Option<&str>,
+    recheck: Option<Duration>,
+) -> Result<Verified, CommandError> {
+    let pipeline: PipelineStatus = fetch(api, &route(name, "status")).await?;
+    let copies = pipeline.destinations.iter().filter(|destination| destination.kind == "copy");
+    if let Some(only) = only.filter(|only| copies.clone().all(|copy| copy.name != *only)) {
+        let names: Vec<_> = copies.map(|copy| &copy.name).collect();
+        let what = format!("pipeline {} has no copy named {}", safe(name), safe(only));
+        let remedy = format!("name one of its copies: {}", safe(listed(&names)));
+        return Err(CommandError::usage(what).remedy(remedy));
+    }
+    let request = build!(VerifyRequest { recheck_seconds: recheck.map(|it| it.as_secs()) });
+    compare(api, copies.filter(|copy| only.is_none_or(|only| copy.name == only)), &request).await
+}
+
+/// Compares the copies of these sinks at once, although their connectors may have failed.
+pub(crate) async fn verify_as_is(
+    api: &dyn Server,
+    name: &str,
+    sinks: &[&str],
+) -> Result<Verified, CommandError> {
+    let pipeline: PipelineStatus = fetch(api, &route(name, "status")).await?;
+    let copies = pipeline.destinations.iter().filter(|it| it.kind == "copy");
+    let request = build!(VerifyRequest { recheck_seconds: Some(0), as_is: true });
+    compare(api, copies.filter(|copy| sinks.contains(&copy.part.as_str())), &request).await
+}
+
+async fn compare(
+    api: &dyn Server,
+    copies: impl Iterator<Item = &PartStatus>,
+    request: &VerifyRequest,
+) -> Result<Verified, CommandError> {
+    let mut results = Vec::new();
+    for copy in copies {
+        let path = own_path(&copy.part, "/verify");
+        let name = copy.name.clone();
+        let sink = copy.part.clone();
+        let status = fetch(api, &path).await?;
+        let mut compared = Compared { name, sink, status, is_repaired: false };
+        // The server finishes the comparison or repair of a command that was killed.
+        compared.wait(api).await?;
+        if compared.status.obstacle.clone().flatten().is_none() {
+            compared.status = post(api, &path, request).await?;
+            compared.wait(api).await?;
+        }
+        results.push(compared);
+    }
+    Ok(Verified(results))
+}
+
+impl Compared {
+    async fn wait(&mut self, api: &dyn Server) -> Result<(), CommandError> {
+        let mut progress = api.operator().progress();
+        while let VerifyStage::Unfinished(stage) = &self.status.stage
+            && matches!(stage.state, VerifyState::Running | VerifyState::Cancelling)
+        {
+            progress.say(&format!("{}: {}", self.name, stage.step.as_deref().unwrap_or_default()));
+            tokio::time::sleep(POLL_INTERVAL).await;
+            self.status = fetch(api, &own_path(&self.sink, "/verify")).await?;
+        }
+        Ok(())
+    }
+
+    /// Under constant writes, a damaged row can stay unsettled for ever.
+    fn needs_repair(&self) -> bool {
+        matches!(&self.status.stage, VerifyStage::Finished(it) if it.state == VerifyState::Different
+            || it.report.tables.iter().any(|table| table.unsettled != "0"))
+    }
+}
+
+impl Verified {
+    /// Returns the plan for each copy that differs, with the destination's name.
+    pub async fn repair_plans(
+        &self,
+        api: &dyn Server,
+    ) -> Result<Vec<(String, RepairPlan)>, CommandError> {
+        let mut plans = Vec::new();
+        for copy in self.0.iter().filter(|copy| copy.needs_repair()) {
+            let plan = fetch(api, &own_path(&copy.sink, "/repair")).await;
+            let named =
+                |error: CommandError| error.after(&format!("destination {}: ", safe(&copy.name)));
+            plans.push((copy.name.clone(), plan.map_err(named)?));
+        }
+        Ok(plans)
+    }
+
+    /// Runs a destination's plan, and replaces its result with that of the comparison afterwards.
+    pub async fn repair(
+        &mut self,
+        api: &dyn Server,
+        destination: &str,
+        plan: &RepairPlan,
+    ) -> Result<(), CommandError> {
+        let Some(copy) = self.0.iter_mut().find(|copy| copy.name == destination) else {
+            return Ok(());
+        };
+        let request = build!(RepairRequest { comparison: plan.comparison.clone() });
+        copy.status = post(api, &own_path(&copy.sink, "/repair"), &request).await?;
+        copy.is_repaired = true;
+        copy.wait(api).await
+    }
+
+    /// Returns true if a comparison that is possible did not run to its end.
+    pub(crate) fn was_interrupted(&self) -> bool {
+        self.0.iter().any(|Compared { status, .. }| {
+            !matches!(status.stage, VerifyStage::Finished(_))
+                && status.obstacle.clone().flatten().is_none()
+        })
+    }
+
+    /// Returns the results as one object.
+    pub fn json(&self) -> Value {
+        let all: Value =
+            self.0.iter().map(|copy| (copy.name.clone(), json!(copy.status))).collect();
+        json!({ "equal": self.outcome().is_ok(), "destinations": all })
+    }
+
+    /// Returns the results for a terminal.
+    pub fn text(&self) -> String {
+        let section = |Compared { name, status, .. }: &Compared| match &status.stage {
+            VerifyStage::Finished(result) => {
+                format!("{}: {}\n{}", safe(name), result.state, tables(result))
+            }
+            _ => format!("{}: not compared, because {}", safe(name), safe(cause(status))),
+        };
+        self.0.iter().map(section).collect::<Vec<_>>().join("\n\n")
+    }
+
+    /// Fails unless every copy was compared, and is equal (rule U7).
+    pub fn outcome(&self) -> Result<(), CommandError> {
+        let kept = match self.0.iter().any(|copy| copy.is_repaired) {
+            true => "the source, which was only read, and the rows that were repaired",
+            false => "both sides; they were only read",
+        };
+        let failed = |code, what: String| CommandError::new(Exit::Failed, code, what).kept(kept);
+        let unequal = |Compared { name, status, .. }: &Compared| match &status.stage {
+            VerifyStage::Finished(result) if result.state == VerifyState::Equal => None,
+            VerifyStage::Finished(result) => {
+                let details =
+                    result.error.as_ref().map(|error| error.details()).unwrap_or_default();
+                let code =
+                    if result.state == VerifyState::Different { DIFFERENT } else { INCOMPLETE };
+                let error = failed(code, safe(format!("destination {name}: {}", details.what)));
+                Some(error.remedy(details.remedy.unwrap_or_default()))
+            }
+            stage => {
+                let what = safe(format!("destination {name} was not compared: {}", cause(status)));
+                let remedy = match stage {
+                    VerifyStage::Unfinished(it) => {
+                        it.error.as_ref().and_then(|it| it.details().remedy)
+                    }
+                    _ => None,
+                };
+                Some(failed(INCOMPLETE, what).remedy(remedy.unwrap_or_default()))
+            }
+        };
+        if self.0.is_empty() {
+            return Err(failed(
+                INCOMPLETE,
+                "the pipeline has no copy of tables to compare".to_owned(),
+            ));
+        }
+
+        self.0
+            .iter()
+            .filter_map(unequal)
+            .min_by_key(|error| error.code != DIFFERENT)
+            .map_or(Ok(()), Err)
+    }
+}
+
+fn cause(status: &VerifyStatus) -> String {
+    match (&status.stage, status.obstacle.clone().flatten()) {
+        (_, Some(obstacle)) => obstacle,
+        (VerifyStage::Unfinished(stage), None) => match &stage.error {
+            Some(error) => error.details().what,
+            None => "the comparison was cancelled, or the server restarted".to_owned(),
+        },
+        _ => String::new(),
+    }
+}
+
+fn tables(result: &FinishedComparison) -> String {
+    let row = |table: &ComparedTable| {
+        let counts = [
+            ("missing", &table.missing),
+            ("extra", &table.extra),
+            ("different", &table.different),
+            ("unsettled", &table.unsettled),
+        ];
+        let counts = counts.into_iter().filter(|(_, count)| *count != "0");
+        let mut found: Vec<_> =
+            counts.map(|(kind, count)| format!("{} {kind}", grouped(count))).collect();
+        found.extend(table.missing_table.then(|| "the table is missing".to_owned()));
+        found.extend(
+            table.missing_columns.iter().map(|column| format!("column {column} is missing")),
+        );
+        found.extend(table.keys.iter().take(MAX_KEYS).map(|row| json!(row.key).to_string()));
+        vec![
+            safe(&table.source),
+            grouped(&table.rows),
+            table.result.to_string(),
+            safe(found.join(", ")),
+        ]
+    };
+    let rows: Vec<_> = result.report.tables.iter().map(row).collect();
+    let unchecked = result.report.notes.iter().filter(|note| note.kind == UNCHECKED);
+    let unchecked = unchecked.map(|note| format!("\n{UNCHECKED}  {}", safe(&note.what)));
+    [columns(&["TABLE", "ROWS", "RESULT", "DIFFERENCES"], &rows)]
+        .into_iter()
+        .chain(unchecked)
+        .collect()
+}
