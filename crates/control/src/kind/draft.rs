@@ -122,6 +122,9 @@ pub struct Draft {
     /// The selected tables and columns that an earlier pipeline's copy lacks, if a new sink
     /// overwrites that copy. Known after [`Target::examine`](super::Target::examine).
     pub missing_from_copy: Vec<String>,
+    /// The qualified names of the source tables whose copies obey a changed setting only after a
+    /// rebuild. Known after [`Target::examine`](super::Target::examine).
+    pub tables_to_rebuild: Vec<String>,
     /// The trail's name.
     pub trail: String,
     /// The sink's name.

@@ -18,8 +18,8 @@ use highwater_control::text::{items, plain, shell_word};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::delete::{remove_member, require_unmanaged};
 use crate::execute::overwrite;
+use crate::execute::removal::{remove_member, require_unmanaged};
 use crate::execute::reservation::reserve;
 use crate::file::PipelineSpec;
 use crate::model::pipeline::{Kind, Observed, Pipeline, definition};

@@ -7,6 +7,7 @@ pub(crate) mod pipeline;
 pub(crate) mod platform;
 pub(crate) mod record;
 pub(crate) mod recovery;
+pub(crate) mod removal;
 pub(crate) mod selection;
 
 use highwater_control::error::{CommandError, Exit};

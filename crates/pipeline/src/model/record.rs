@@ -39,6 +39,12 @@ pub(crate) struct Record {
     /// The sinks whose targets have recorded that the file's `overwrite: true` is used.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) overwrites: BTreeSet<String>,
+    /// The sinks whose schemas the leader finishes when their targets have caught up.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) finishing: BTreeSet<String>,
+    /// The tables that an unfinished change has yet to rebuild, by sink.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) rebuilds: BTreeMap<String, BTreeSet<String>>,
     /// Whether an unfinished change has reconfigured the source, so that its trail has a history.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_source_changed: bool,
@@ -85,6 +91,8 @@ impl Default for Record {
             known_keys: Keys::new(),
             starting: BTreeSet::new(),
             overwrites: BTreeSet::new(),
+            finishing: BTreeSet::new(),
+            rebuilds: BTreeMap::new(),
             is_source_changed: false,
             reads: BTreeSet::new(),
             approved: Vec::new(),

@@ -17,8 +17,9 @@ use serde_json::json;
 
 use super::changes::{Change, Changes, DestinationChange};
 use super::names::{Catalog, Column, compiled};
+use super::removal::removal;
 use super::wanted::{WEBHOOK_MODE, WEBHOOK_URL};
-use crate::model::pipeline::{Kind, Member};
+use crate::model::pipeline::Kind;
 use crate::model::record::digest_of;
 use crate::model::selection::{Lists, is_opaque, missing_from, names_of};
 use crate::model::{listed, refused};
@@ -77,18 +78,6 @@ pub(crate) fn planned(name: &str, steps: Vec<PlanStep>) -> PipelinePlan {
         hash: digest_of(&json!([name, risky])),
         steps,
     })
-}
-
-/// Returns the step that removes a destination.
-pub(crate) fn removal(Member { key, kind, stored }: &Member) -> PlanStep {
-    let rest = match kind {
-        Kind::Stream => "Its clients are disconnected",
-        Kind::Webhook => "Its receiver gets nothing more",
-        Kind::Copy | Kind::Sink => "Its data stays, and is no longer updated",
-    };
-    let noun = if *kind == Kind::Stream { "stream" } else { "connector" };
-    let sentence = format!("Remove destination {key}, the {noun} {}. {rest}.", stored.name);
-    step(Effect::Delete, &stored.name, Vec::new(), sentence)
 }
 
 /// The tables that one part gains and loses.

@@ -17,4 +17,5 @@ pub(crate) mod export;
 pub(crate) mod names;
 pub(crate) mod overlap;
 pub(crate) mod picker;
+pub(crate) mod removal;
 pub(crate) mod wanted;
