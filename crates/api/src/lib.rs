@@ -19,6 +19,7 @@
 
 pub mod audit;
 pub mod backup;
+mod connect;
 pub mod delivery;
 pub mod edits;
 pub mod health;
@@ -44,6 +45,15 @@ pub mod topics;
 pub mod verify;
 
 pub use received::Received;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::connect::{
+        ConnectorDirection, ConnectorOffset, ConnectorOffsets, ConnectorState, ConnectorStatus,
+        InstanceStatus, TaskStatus, connect_schemas,
+    };
+}
 
 /// Builds a `#[non_exhaustive]` struct, whose literal other crates cannot write. The fields that are
 /// not named have their defaults.

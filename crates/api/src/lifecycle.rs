@@ -36,6 +36,9 @@ pub struct DeleteRequest {
     pub yes: bool,
     /// Whether to continue if the source cannot be cleaned up. The notes then have the SQL.
     pub force: bool,
+    /// Whether to remove only the record of a pipeline whose connectors and streams are gone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub only_record: bool,
 }
 
 /// A request to recover a pipeline. Without consent, the answer has only the plan.

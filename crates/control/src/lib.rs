@@ -3,6 +3,7 @@
 //!
 //! - [`kind`]: the traits that a destination implements to take part in pipelines.
 //! - [`operator`], [`server`]: the user of an operation, and the REST API with that user's rights.
+//! - `client`: typed calls of that API for connectors and streams.
 //! - [`endpoint`], [`login`], [`cluster`]: direct access to databases and to the log.
 //! - [`connector`], [`selection`], [`host`]: stored configurations, their tables, and allow-lists.
 //! - `topology`, `ownership`: the readers and writers of a topic, and the proof that allows its deletion.
@@ -17,6 +18,7 @@
 //! assert_eq!(error.details.remedy.form, "choose another name");
 //! ```
 
+mod client;
 pub mod cluster;
 pub mod connector;
 pub mod endpoint;
@@ -37,8 +39,10 @@ pub mod units;
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use highwater_api::internal::{ConnectorState, ConnectorStatus};
     pub use highwater_api::snapshots::SnapshotCause;
 
+    pub use crate::client::{Client, ListedStream, if_found};
     pub use crate::ownership::claims::{TopicClaims, TopicRole, table_topics};
     pub use crate::ownership::inspection::{
         ClusterInspector, GroupReads, LogInspector, delete_topics, judge_topics, refusal_of,

@@ -76,10 +76,7 @@ pub fn own_path(connector: &str, rest: &str) -> String {
 
 /// Converts the error for a missing resource into `None`.
 pub fn existing(answer: Result<Value, CommandError>) -> Result<Option<Value>, CommandError> {
-    match answer {
-        Err(error) if error.exit == Exit::NotFound => Ok(None),
-        answer => answer.map(Some),
-    }
+    crate::client::if_found(answer)
 }
 
 /// Returns the `--url` flag to append to a command that is suggested to the user. Returns an empty
