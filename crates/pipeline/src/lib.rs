@@ -4,7 +4,10 @@
 //! `Operator`, and its destination through `TargetKind`. So it names no database product, and its
 //! tests need no server. A file whose first comment says "No I/O" holds only decisions.
 //!
-//! - [`source`]: plans, checks and starts a source connector.
+//! Every change passes through four private modules, each of which uses only earlier ones: `model`,
+//! `plan`, `observe` and `execute`. The public modules translate requests for them.
+//!
+//! - [`source`]: plans and checks a source connector.
 //! - [`capture`], [`replicate`], [`verify`], [`cutover`]: the commands of those names.
 //! - [`mod@file`]: reads and writes pipeline files.
 //! - [`lifecycle`]: lists, plans, applies, exports and deletes whole pipelines.

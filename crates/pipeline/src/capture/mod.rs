@@ -1,8 +1,10 @@
 //! Creates a source connector, a stream of its trail and optionally a webhook.
 
-pub(crate) mod webhook;
+mod webhook;
 
-pub use webhook::{SECRET_VARIABLE, WebhookRequest, test_failure, test_webhook};
+pub use webhook::{SECRET_VARIABLE, WebhookRequest};
+
+pub use crate::execute::webhooks::{test_failure, test_webhook};
 
 use std::time::Duration;
 
@@ -14,18 +16,27 @@ use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::host::Permission;
-use highwater_control::kind::Kinds;
+use highwater_control::internal::Client;
+use highwater_control::kind::{Kinds, Settings};
 use highwater_control::operator::Operator;
 use highwater_control::remedy::RENAME;
-use highwater_control::server::{Server, existing, fetch, path, stream_path, url_flag};
+use highwater_control::server::{Server, fetch, stream_path, url_flag};
 use highwater_control::text::{facts, or_dash, plain, safe, segment};
 use highwater_http_sink::AllowedUrls;
-use http::Method;
 use serde_json::{Value, json};
 
-use self::webhook::{Address, Webhook};
+use self::webhook::Webhook;
+use crate::execute::executor::StepExecutor;
+use crate::model::intent::{DestinationIntent, PartIntent, PipelineIntent};
+use crate::model::pipeline::Kind;
+use crate::model::policy::EntryPolicy;
+use crate::model::webhook::Address;
+use crate::observe::checks::topic_exists;
+use crate::observe::command::keep_valid_login;
+use crate::plan::defaults::{TrailReader, of_new_source};
+use crate::plan::steps::plan_steps;
 use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, Plan, SourceRequest, TABLES, TRAIL};
-use crate::source::{checked_config, sharing, start_connector};
+use crate::source::{checked_config, sharing};
 
 const PRINT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -69,11 +80,25 @@ impl Capture {
         webhook: Option<WebhookRequest>,
     ) -> Result<Self, CommandError> {
         let variable = |name: &str| operator.variable(name);
-        let plan = Plan::new(source, kinds, &variable)?;
+        let mut plan = Plan::new(source, kinds, &variable)?;
+        let mut engine = None;
         if let Ok(source) = Endpoint::new("source", &source.url, &variable) {
             source.report_warnings(operator);
             source.warn_of_pooler(operator);
+            engine = Some(source.engine);
         }
+
+        let name = &plan.name;
+        let no_settings = Settings::new();
+        let settings = webhook.as_ref().map(WebhookRequest::parsed_settings).transpose()?;
+        let mut readers =
+            vec![TrailReader { kind: Kind::Stream, name, url: "", settings: &no_settings }];
+        if let Some((webhook, settings)) = webhook.as_ref().zip(settings.as_ref()) {
+            readers.push(TrailReader { kind: Kind::Webhook, name, url: &webhook.url, settings });
+        }
+
+        let defaults = of_new_source(EntryPolicy::COMMAND, engine, &readers);
+        plan.add_defaults(defaults);
         Ok(Self { plan, webhook })
     }
 
@@ -102,11 +127,10 @@ impl Capture {
     /// of that name hides tables and values. Applying the file would otherwise reveal them.
     pub async fn connector_file_on(&self, api: &dyn Server) -> Result<Value, CommandError> {
         let mut file = self.connector_file(api.operator())?;
-        let path = path(&self.plan.name, "/config");
+        let request = Client::new(api).config_now(&self.plan.name);
         // Printing needs no server, so one that is absent or slow is not waited for.
-        let stored = tokio::time::timeout(PRINT_TIMEOUT, api.send(Method::GET, &path, None)).await;
-        let is_unknown =
-            |error: &CommandError| !matches!(error.exit, Exit::NotFound | Exit::Unreachable);
+        let stored = tokio::time::timeout(PRINT_TIMEOUT, request).await;
+        let is_unknown = |error: &CommandError| error.exit != Exit::Unreachable;
         if stored.as_ref().map_or(true, |answer| answer.as_ref().is_err_and(is_unknown)) {
             api.operator().warn(&format!(
                 "the server did not show connector {}, so the file lacks anything that it hides",
@@ -114,8 +138,11 @@ impl Capture {
             ));
         }
 
-        let merged =
-            stored.ok().and_then(Result::ok).and_then(|it| self.plan.config(Some(&it)).ok());
+        let merged = stored
+            .ok()
+            .and_then(Result::ok)
+            .flatten()
+            .and_then(|it| self.plan.config(Some(&it)).ok());
         let lists = [TABLES, "schema.include.list", EXCLUDED_TABLES, EXCLUDED_COLUMNS];
         let hides = |key: &str| {
             key.starts_with("column.") || lists.iter().any(|own| key == self.plan.key(own))
@@ -141,7 +168,7 @@ impl Capture {
     /// Checks the source, the stream's name and the webhook's settings. Creates nothing.
     pub async fn check(self, api: &dyn Server) -> Result<CheckedCapture, CommandError> {
         let mut plan = self.plan;
-        let stored = existing(api.get(&path(&plan.name, "/config")).await)?;
+        let stored = Client::new(api).config(&plan.name).await?;
         let sink =
             self.webhook.as_ref().map(|webhook| webhook.sink_name(&plan.name)).transpose()?;
         let printed = match &stored {
@@ -149,15 +176,19 @@ impl Capture {
             None => None,
         };
         let config = checked_config(api, &mut plan, stored.as_ref()).await?;
-        let stream = existing(api.get(&stream_path(&plan.name)).await)?;
-        let stream_trail = stream.as_ref().map(|stream| &stream["response"]["source"]["trail"]);
+        let stream = Client::new(api).stream(&plan.name).await?;
+        let stream_trail = stream.as_ref().map(|stream| &stream["source"]["trail"]);
         if let Some(warning) = stream_warning(&plan, &config, stream_trail, stored.is_none())? {
             api.operator().warn(&warning);
         }
 
         let webhook = match &self.webhook {
             Some(request) => {
-                Some(Webhook::plan(api, request, &plan.name, &config[plan.key(TRAIL)]).await?)
+                let trail = &config[plan.key(TRAIL)];
+                // A trail that cannot be seen may hold an earlier connector's changes.
+                let is_trail_new =
+                    stored.is_none() && matches!(topic_exists(api, &plain(trail)).await, Ok(false));
+                Some(Webhook::plan(api, request, &plan.name, trail, is_trail_new).await?)
             }
             None => None,
         };
@@ -250,27 +281,26 @@ impl CheckedCapture {
         attachment: Attachment,
     ) -> Result<String, CommandError> {
         let Self { plan, config, stored, .. } = self;
-        start_connector(
-            api,
-            plan.form.kind(),
-            &plan.name,
-            (config, plan.key(PASSWORD)),
-            stored.as_ref(),
-        )
-        .await?;
-        if stored.is_none() && !self.is_stream_new {
-            crate::source::plan::note_retention(api.operator(), config);
-        }
+        let source = PartIntent::new(&plan.name, stored.clone(), config.clone());
+        let source = keep_valid_login(api, plan.form.kind(), source, plan.key(PASSWORD)).await;
+
+        let mut destinations = Vec::new();
         if self.is_stream_new {
-            let stream = json!({ "source": { "trail": config[plan.key(TRAIL)] } });
-            api.call(Method::POST, &stream_path(&plan.name), Some(&stream)).await?;
+            let definition = json!({ "source": { "trail": config[plan.key(TRAIL)] } });
+            let stream = PartIntent::new(&plan.name, None, definition);
+            destinations.push(DestinationIntent::new(Kind::Stream, stream));
         }
+        destinations.extend(self.webhook.as_ref().map(Webhook::intent));
+
+        let intent = PipelineIntent::of_command(source, destinations);
+        let mut executor = StepExecutor::for_command(api, &mut []);
+        executor.run(&plan_steps(&intent)).await?;
 
         let text =
             summary(api, plan, config, stored.is_some(), &attachment.note(plan.form, "capture"))
                 .await;
         Ok(match &self.webhook {
-            Some(webhook) => format!("{}\n{text}", webhook.start(api).await?),
+            Some(webhook) => format!("{}\n{text}", webhook.summary(api, executor.webhook_test)),
             None => text,
         })
     }
@@ -293,7 +323,7 @@ async fn summary(
         ("Status", format!("highwater connector show {name}{at}")),
         ("Remove", format!("highwater connector delete {name}{release}{at}")),
     ];
-    if api.get("/console/assets/icon.svg").await.is_ok() {
+    if Client::new(api).has_console().await {
         lines.push(("Console", format!("{}/console/connectors/{}", api.url(), segment(name))));
     }
 

@@ -1,39 +1,32 @@
 //! The HTTP sink that `highwater capture --webhook` adds to its source.
 
-use std::time::Duration;
-
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use highwater_api::delivery::Attempt;
-use highwater_cdc::rules::Rules;
-use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_connector::{SinkConnector as _, mask_url_passwords};
 use highwater_control::error::{CommandError, Exit, listed};
+use highwater_control::internal::Client;
+use highwater_control::kind::Settings;
 use highwater_control::operator::{Event, Operator};
 use highwater_control::remedy;
 use highwater_control::remedy::{RENAME, RETRY, Remedy};
-use highwater_control::server::status::failure;
-use highwater_control::server::tables::described_tables;
-use highwater_control::server::watch::resume;
-use highwater_control::server::{Server, configs, decode, existing, own_path, url_flag};
-use highwater_control::text::{facts, plain, safe, segment, shell_word};
+use highwater_control::server::{Server, configs, url_flag};
+use highwater_control::text::{facts, plain, safe, shell_word};
 use highwater_http_sink::{ALLOWED_URLS, AllowedUrls, HttpSink};
-use http::{Method, Uri};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::{Value, json};
 
+use crate::execute::webhooks::{is_unauthorized, test_failure};
 use crate::membership::webhook_name;
+use crate::model::intent::{DestinationIntent, PartIntent};
+use crate::model::pipeline::Kind;
+use crate::model::webhook::{
+    Address, WEBHOOK_MODE as MODE, WEBHOOK_RULES as RULES, WEBHOOK_SECRET as SECRETS,
+    WEBHOOK_URL as URL, has_mode,
+};
+use crate::plan::defaults::webhook_begin;
 
-const URL: &str = "http.url";
-const MODE: &str = "http.mode";
-const RULES: &str = "http.rules";
-const SECRETS: &str = "http.signing.secrets";
 /// The variable with a webhook's signing secret.
 pub const SECRET_VARIABLE: &str = "WEBHOOK_SECRET";
-
-/// The number of times that a new source is asked for its tables, and the pause after each.
-const DESCRIPTION_POLLS: u32 = 20;
-const DESCRIPTION_PAUSE: Duration = Duration::from_millis(500);
 
 /// The operator's description of a webhook.
 #[derive(Default)]
@@ -51,6 +44,14 @@ pub struct WebhookRequest {
 }
 
 impl WebhookRequest {
+    pub(super) fn parsed_settings(&self) -> Result<Settings, CommandError> {
+        let parse = |pair: &String| match pair.split_once('=') {
+            Some((key, value)) => Ok((key.trim().to_owned(), value.to_owned())),
+            None => Err(CommandError::usage("--webhook-set takes KEY=VALUE")),
+        };
+        self.settings.iter().map(parse).collect()
+    }
+
     /// Returns the name of the webhook's sink.
     pub(crate) fn sink_name(&self, source: &str) -> Result<String, CommandError> {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
@@ -67,34 +68,9 @@ impl WebhookRequest {
     }
 }
 
-/// The parts of a webhook's URL that an allow-list compares.
-pub(crate) struct Address {
-    pub(crate) origin: String,
-    /// It may contain a token, so it is never printed.
-    pub(crate) path: String,
-}
-
-impl Address {
-    pub(crate) fn parse(url: &str) -> Result<Self, CommandError> {
-        let parsed = url.trim().parse::<Uri>().ok().and_then(|uri| {
-            let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
-            let host = uri.authority()?.as_str().rsplit('@').next()?;
-            // An entry of the list can have neither a comma nor an asterisk.
-            let segments = uri.path().split_inclusive('/');
-            let path = segments.take_while(|segment| !segment.contains([',', '*'])).collect();
-            Some(Self { origin: format!("{scheme}://{host}"), path })
-        });
-        parsed.filter(|address| !address.path.contains('{')).ok_or_else(|| {
-            CommandError::usage("--webhook must be a URL that begins with https:// or http://, without placeholders")
-                .remedy("correct the URL; give placeholders as --webhook-set 'http.url.path=/{table}/{key}'")
-        })
-    }
-}
-
 /// A sink whose configuration the server has checked.
 pub(crate) struct Webhook {
     pub(crate) name: String,
-    source: String,
     origin: String,
     config: Value,
     stored: Option<Value>,
@@ -113,14 +89,6 @@ fn generate_secret() -> Result<String, CommandError> {
 fn is_not_allowed(error: &CommandError, config: &Value) -> bool {
     let is_valid = |address: Address| AllowedUrls::parse([address.origin.as_str()]).is_ok();
     error.is_about(URL) && Address::parse(&plain(&config[URL])).is_ok_and(is_valid)
-}
-
-fn is_unauthorized(attempt: &Value) -> bool {
-    attempt["status"] == 401 || attempt["status"] == 403
-}
-
-fn has_mode(config: &Value, mode: &str) -> bool {
-    config[MODE].as_str().is_some_and(|own| own.trim().eq_ignore_ascii_case(mode))
 }
 
 fn is_webhook_of(config: &Value, trail: &Value) -> bool {
@@ -184,11 +152,12 @@ impl Webhook {
         request: &WebhookRequest,
         source: &str,
         trail: &Value,
+        is_trail_new: bool,
     ) -> Result<Self, CommandError> {
         let url = &request.url;
         let name = request.sink_name(source)?;
         let Address { origin, .. } = Address::parse(url)?;
-        let stored = existing(api.get(&format!("/connectors/{}/config", segment(&name))).await)?;
+        let stored = Client::new(api).config(&name).await?;
         if stored.as_ref().is_some_and(|stored| !is_webhook_of(stored, trail)) {
             let what =
                 format!("connector {name} already exists, and is not a webhook of this database");
@@ -207,16 +176,13 @@ impl Webhook {
             config[SECRETS] = secret.into();
         }
 
-        for pair in &request.settings {
-            let (key, value) = pair
-                .split_once('=')
-                .ok_or_else(|| CommandError::usage("--webhook-set takes KEY=VALUE"))?;
-            config[key.trim()] = value.into();
+        for (key, value) in request.parsed_settings()? {
+            config[key] = value.into();
         }
 
         if stored.is_none() && config["begin"].is_null() {
             let begin = request.begin.as_deref().filter(|it| matches!(*it, "earliest" | "now"));
-            let default = if has_mode(&config, "events") { "now" } else { "snapshot" };
+            let default = webhook_begin(config[MODE].as_str().unwrap_or_default(), is_trail_new);
             config["begin"] = begin.unwrap_or(default).into();
         }
 
@@ -241,7 +207,7 @@ impl Webhook {
         if let Some(stored) = &stored {
             announce_changes(api.operator(), request, &name, (stored, &config))?;
         }
-        Ok(Self { name, source: source.to_owned(), origin, config, stored, generated_secret })
+        Ok(Self { name, origin, config, stored, generated_secret })
     }
 
     /// Sends the test request without storing the sink. Only the server does so, because only it has
@@ -271,92 +237,24 @@ impl Webhook {
         }
     }
 
-    /// Checks a new copy against the tables. A new source did not exist during the plan.
-    async fn check_tables(&self, api: &dyn Server) -> Result<(), CommandError> {
-        let rules = serde_json::from_str(&plain(&self.config[RULES])).unwrap_or_default();
-        let tests_values = Rules::from_json(&rules).is_ok_and(|rules| rules.filters_values());
-        let replacing = ReplacingWebhook::of(|key| self.config[key].as_str().unwrap_or_default());
-        let needs_old_rows = tests_values || replacing.is_some();
-        if self.stored.is_some() || !has_mode(&self.config, "copy") || !needs_old_rows {
-            return Ok(());
-        }
-
-        // The wait only improves the check: the sink's status warns of tables that appear later.
-        let mut known = 0;
-        for _ in 0..DESCRIPTION_POLLS {
-            let count = described_tables(api, &self.source).await.map_or(0, |all| all.len());
-            if count > 0 && count == known {
-                break;
-            }
-            known = count;
-            tokio::time::sleep(DESCRIPTION_PAUSE).await;
-        }
-
-        configs::check(api, &self.name, &self.config, false).await.map(drop).map_err(|error| {
-            error.kept("the source connector").remedy(remedy!["run the SQL, then ", RETRY])
-        })
+    /// Returns the planner's input.
+    pub(super) fn intent(&self) -> DestinationIntent {
+        let part = PartIntent::new(&self.name, self.stored.clone(), self.config.clone());
+        let generated_secret = self.generated_secret.clone();
+        DestinationIntent { generated_secret, ..DestinationIntent::new(Kind::Webhook, part) }
     }
 
-    /// Stores the sink, sends the test request, and starts the sink. Returns a summary.
-    pub(crate) async fn start(&self, api: &dyn Server) -> Result<String, CommandError> {
-        let Self { name, origin, config, .. } = self;
-        self.check_tables(api).await?;
-        if self.stored.is_some() {
-            // This also restarts a task that has failed.
-            configs::reconfigure(api, Method::PUT, name, config, true).await?.1.settled().await?;
-        } else {
-            let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
-            api.call(Method::POST, "/connectors", Some(&request)).await?;
-        }
-
-        if let Some(secret) = &self.generated_secret {
-            api.operator().report(Event::SigningSecret(secret));
-        }
-
-        let attempt = test_webhook(api, name).await?;
-        api.operator().report(Event::WebhookTested { origin: &self.origin, attempt: &attempt });
-        let tested = match test_failure(&attempt) {
-            Some(error) if is_unauthorized(&attempt) => {
-                return Err(error
-                    .kept(format!("the source connector, and connector {name} with its secret"))
-                    .remedy(remedy!["give the receiver the signing secret, then ", RETRY]));
-            }
-            // The receiver may only dislike a request without a row, or may not run yet.
-            Some(error) => format!("warning: {}", error.what),
-            None => format!(
-                "HTTP {} in {} ms",
-                plain(&attempt["status"]),
-                plain(&attempt["duration_ms"])
-            ),
-        };
-        let status = resume(api, name, true).await?.settled().await?;
-        status.and_then(|status| failure(name, &status, RETRY)).map_or(Ok(()), Err)?;
+    /// Describes the running sink. `tested` is the outcome of its test request.
+    pub(super) fn summary(&self, api: &dyn Server, tested: String) -> String {
+        let Self { name, origin, .. } = self;
         let target = format!("{}{}", shell_word(name), url_flag(api));
         let lines = [
             ("Test", tested),
             ("Requests", format!("highwater webhook attempts {target}")),
             ("Remove", format!("highwater connector delete {target}")),
         ];
-        Ok(format!("Sending to {origin} as connector {name}\n{}\n", facts(&lines)))
+        format!("Sending to {origin} as connector {name}\n{}\n", facts(&lines))
     }
-}
-
-/// Has the server send a test request, and returns the attempt.
-pub async fn test_webhook(api: &dyn Server, name: &str) -> Result<Value, CommandError> {
-    api.call(Method::POST, &own_path(name, "/test"), None).await
-}
-
-/// Returns the error of a test request that has failed.
-pub fn test_failure(attempt: &Value) -> Option<CommandError> {
-    let attempt: Attempt = match decode(attempt) {
-        Ok(attempt) => attempt,
-        Err(error) => return Some(error),
-    };
-    attempt.error.map(|cause| {
-        let what = format!("the test request failed: {}", safe(cause));
-        CommandError::unchanged(Exit::Failed, "WEBHOOK_TEST_FAILED", what)
-            .remedy(remedy!["make the receiver accept the request, then ", RETRY])
-    })
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use highwater_control::selection::name_filter;
 use highwater_control::text::shell_word;
 use serde_json::{Map, json};
 
-use super::apply::run;
+use super::apply::{apply_spec, plan_spec};
 use super::status::stored_spec;
 use crate::execute::reservation::reserve;
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
@@ -79,8 +79,11 @@ pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Re
         let selection = selection_of(&mut spec, change.destination.as_deref())?;
         offer.picker().apply(selection, change).map_err(|what| refused(what, with_a_file(name)))?;
     }
+    if !request.apply {
+        return Box::pin(plan_spec(context, &spec)).await;
+    }
     let consent = build!(FileRequest { approve: request.approve.clone() });
-    Box::pin(run(context, &consent, &spec, request.apply)).await
+    Box::pin(apply_spec(context, &consent, &spec)).await
 }
 
 fn with_a_file(name: &str) -> String {

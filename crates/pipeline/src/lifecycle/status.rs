@@ -6,10 +6,10 @@ use highwater_api::lifecycle::{
 };
 use highwater_api::overview::{Condition, ServerOverview, StepKind};
 use highwater_control::error::CommandError;
+use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::{origin, setting};
-use highwater_control::server::{fetch, path, stream_path, url_flag};
+use highwater_control::server::{fetch, stream_path, url_flag};
 use highwater_control::text::shell_word;
-use http::Method;
 
 use crate::file::PipelineSpec;
 use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
@@ -59,28 +59,29 @@ pub(super) fn stored_spec(context: Context<'_>, pipeline: &Pipeline) -> Result<P
 pub async fn pause(context: Context<'_>, name: &str) -> Result<Steered> {
     let observed = Observed::read(context).await?;
     let pipeline = observed.named(name)?;
-    steer(context, pipeline, "/pause", &recovery::interrupt(context, pipeline).await?).await
+    steer(context, pipeline, Client::pause, &recovery::interrupt(context, pipeline).await?).await
 }
 
 /// Resumes the source and the sinks.
 pub async fn resume(context: Context<'_>, name: &str) -> Result<Steered> {
-    steer(context, Observed::read(context).await?.named(name)?, "/resume", &[]).await
+    steer(context, Observed::read(context).await?.named(name)?, Client::resume, &[]).await
 }
 
 /// `recovering` are the connectors that a recovery, and not an operator, may have stopped.
-async fn steer(
-    context: Context<'_>,
+async fn steer<'a>(
+    context: Context<'a>,
     pipeline: &Pipeline,
-    action: &str,
+    action: impl AsyncFn(Client<'a>, &str) -> Result<()>,
     recovering: &[String],
 ) -> Result<Steered> {
     let mut steered = Steered::default();
     for connector in pipeline.connectors() {
+        let is_stopped = ConnectorState::from(connector.state.as_str()) == ConnectorState::Stopped;
         // Pausing a stopped connector would let the next resume start it.
-        if connector.state == "STOPPED" && !recovering.contains(&connector.name) {
+        if is_stopped && !recovering.contains(&connector.name) {
             steered.stopped.push(connector.name.clone());
         } else {
-            context.api.call(Method::PUT, &path(&connector.name, action), None).await?;
+            action(Client::new(context.api), &connector.name).await?;
             steered.connectors.push(connector.name.clone());
         }
     }

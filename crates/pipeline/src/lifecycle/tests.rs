@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use highwater_api::lifecycle::Effect;
 use highwater_connector::{AllowedPaths, Problem, SinkConnector};
 use highwater_control::endpoint::Endpoint;
+use highwater_control::error::CommandError;
 use highwater_control::host::{Host, Permission};
 use highwater_control::kind::{
     Draft, Field, Form, Kinds, Place, Settings, SinkMatch, SinkUrl, Target, TargetKind, Verifier,
@@ -239,7 +240,7 @@ impl Fake {
         let observed = self.observe(kinds);
         let pipeline = observed.pipelines.values().next().unwrap();
         let context = Context::new(self, self, kinds, &allowed);
-        export::spec(context, pipeline, pipeline.source.as_ref().unwrap()).to_yaml()
+        crate::plan::export::spec(context, pipeline, pipeline.source.as_ref().unwrap()).to_yaml()
     }
 
     /// Returns the columns that the stored settings send to a destination.

@@ -1,18 +1,25 @@
 //! The values that planning and execution share. No I/O.
 //!
 //! `pipeline` is what exists, and `record` the stored progress of its last change or `recovery`.
+//! `intent` is what should exist under an entry point's `policy`, and `step` the way there.
 //! `selection` converts the lists of tables and columns. `platform` declares the server's part.
 
+pub(crate) mod intent;
 pub(crate) mod pipeline;
 pub(crate) mod platform;
+pub(crate) mod policy;
 pub(crate) mod record;
 pub(crate) mod recovery;
 pub(crate) mod removal;
 pub(crate) mod selection;
+pub(crate) mod step;
+pub(crate) mod webhook;
 
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::Settings;
 use highwater_control::remedy::Remedy;
-use highwater_control::text::{safe, segment};
+use highwater_control::text::{plain, safe, segment};
+use serde_json::Value;
 
 pub use platform::{Context, Notes, Platform, StoredConnector};
 
@@ -45,4 +52,10 @@ pub(crate) fn listed<T: AsRef<str>>(names: &[T]) -> String {
         0 => shown.join(", "),
         more => format!("{} and {more} more", shown.join(", ")),
     }
+}
+
+/// Converts a configuration from JSON, without its null values.
+pub(crate) fn settings_of(config: &Value) -> Settings {
+    let members = config.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+    members.map(|(key, value)| (key.clone(), plain(value))).collect()
 }

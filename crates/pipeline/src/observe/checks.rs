@@ -1,33 +1,29 @@
 //! Checks a change against the server and the databases, before anything is changed.
 
-use async_trait::async_trait;
 use highwater_api::topics::TopicList;
-use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::definitions::Detail;
-use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT, TARGET_PASSWORD};
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit, listed};
-use highwater_control::kind::{DefinitionReader, REJECTED, ReplicateOptions, Settings, setting};
-use highwater_control::operator::{Event, Operator};
+use highwater_control::kind::{DefinitionReader, REJECTED, Settings, setting};
 use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::Narrowing;
 use highwater_control::server::findings::prerequisites;
 use highwater_control::server::{Server, configs, fetch, url_flag};
-use highwater_control::text::{plain, shell_word};
-use http::Method;
-use serde_json::{Map, Value, json};
+use highwater_control::text::shell_word;
+use serde_json::json;
 
 use super::catalog::Catalog as Offered;
-use crate::execute::overwrite;
+use super::copy::CheckedCopy;
 use crate::model::pipeline::{Kind, Pipeline};
 use crate::model::selection::Lists;
-use crate::model::{Context, refused};
+use crate::model::{Context, refused, settings_of};
 use crate::plan::changes::{Change, Changes, DestinationChange};
+use crate::plan::defaults;
 use crate::plan::described;
 use crate::plan::names::{Catalog, Column, confirm};
 use crate::plan::overlap::refuse_overlap;
 use crate::plan::wanted::{CLASS, WEBHOOK_SECRET, WEBHOOK_URL, Wanted, WantedPart};
-use crate::replicate::{Member, SharedSource};
 use crate::source::check_connector;
 use crate::source::plan::{EXCLUDED_TABLES, Plan};
 
@@ -37,8 +33,7 @@ type Result<T> = std::result::Result<T, CommandError>;
 #[derive(Default)]
 pub(crate) struct Checked {
     pub(crate) catalog: Option<Catalog>,
-    /// The checked copies, each with its index among the destinations.
-    pub(crate) copies: Vec<(usize, Member)>,
+    pub(crate) copies: Vec<CheckedCopy>,
 }
 
 pub(crate) struct Checks<'a> {
@@ -98,7 +93,7 @@ impl Checks<'_> {
         // This follows the source's check, so that a wrong password fails only one login.
         Box::pin(self.confirm_described(changes)).await?;
         Box::pin(self.confirm_rules(changes)).await?;
-        for (index, destination) in changes.destinations.iter().enumerate() {
+        for destination in &changes.destinations {
             let part = &destination.wanted.part;
             let is_copy = destination.wanted.kind == Kind::Copy;
             // A table that joins must not overwrite rows that somebody else has put into a target.
@@ -112,10 +107,15 @@ impl Checks<'_> {
                 endpoint = self.endpoint(&changes.source.after)?;
             }
             let copy = Box::pin(self.copy(destination, changes, endpoint.clone())).await;
-            checked.copies.push((index, copy.map_err(|error| self.located(part, error))?));
+            checked.copies.push(copy.map_err(|error| self.located(part, error))?);
         }
 
-        adopt_settings(changes, &mut checked.copies);
+        let needs: Vec<_> = checked.copies.iter().map(|copy| &copy.source_settings).collect();
+        changes.source.after.extend(defaults::for_copies(&needs, changes.destinations.len()));
+        for CheckedCopy { draft, .. } in &checked.copies {
+            changes.set_sink_config(&draft.sink, settings_of(&draft.sink_config));
+        }
+
         if !checked.copies.is_empty() {
             refuse_overlap(
                 self.context.kinds,
@@ -150,19 +150,17 @@ impl Checks<'_> {
     async fn require_unused_trail(&self, changes: &Changes<'_>) -> Result<()> {
         let api = self.context.api;
         let name = shell_word(&self.pipeline.name);
-        let list: TopicList = fetch(api, "/highwater/v1/topics").await?;
-        let Some(topic) = list.topics.iter().find(|it| Some(&it.name) == changes.trail.as_ref())
-        else {
+        let Some(trail) = &changes.trail else { return Ok(()) };
+        if !topic_exists(api, trail).await? {
             return Ok(());
-        };
+        }
 
         let removal = match self.pipeline.record.trail {
             Some(_) => format!("highwater pipeline delete {name}"),
-            None => format!("highwater topic delete {} --yes", shell_word(&topic.name)),
+            None => format!("highwater topic delete {} --yes", shell_word(trail)),
         };
         let what = format!(
-            "topic {} remains from an earlier connector, and its changes would reach the destinations",
-            topic.name
+            "topic {trail} remains from an earlier connector, and its changes would reach the destinations"
         );
         let remedy = format!(
             "give the pipeline another name; or, to start over: {removal}{}",
@@ -319,103 +317,6 @@ impl Checks<'_> {
         }
         Ok(())
     }
-
-    async fn copy(
-        &self,
-        destination: &DestinationChange<'_>,
-        changes: &Changes<'_>,
-        endpoint: Option<Endpoint>,
-    ) -> Result<Member> {
-        let DestinationChange { wanted, change, members, outdated } = destination;
-        let kind = self.context.kinds.target(&wanted.url)?;
-        let is_new = change.before.is_none();
-        // The checks log in with the secrets, and the sink stores the references to them.
-        let resolved = self.resolve(&change.after)?;
-        let password_key = kind.target(&wanted.url, &())?.password_key();
-        let login = WithPassword {
-            api: self.context.api,
-            password: password_key.and_then(|key| resolved.get(key)),
-        };
-        let is_own = |key: &String| {
-            let is_changed =
-                change.before.as_ref().is_none_or(|it| it.get(key) != change.after.get(key));
-            (wanted.part.keys.contains_key(key) || is_changed) && key != "name" && key != "topics"
-        };
-        let mut options = ReplicateOptions::default();
-        options.sink_settings = resolved
-            .iter()
-            .filter(|(key, _)| is_own(key))
-            .map(|(key, it)| (key.clone(), json!(it)))
-            .collect();
-        options.schema = wanted.spec.schema.filter(|_| is_new || members.contains(&"schema"));
-        options.overwrite = wanted.spec.overwrite;
-        options.is_from_file = overwrite::is_from_file(self.wanted.spec, changes);
-        options.was_applied = overwrite::was_applied(self.pipeline, &wanted.part.name);
-        options.detach = true;
-        let removed = change.keys().into_iter().filter(|key| !change.after.contains_key(key));
-        // The target compares the stored lists with the new ones, so those are emptied instead.
-        let (lists, mut dropped): (Vec<_>, Vec<_>) =
-            removed.partition(|key| wanted.part.cleared.contains(&key.as_str()));
-        options.sink_settings.extend(lists.iter().map(|key| (key.clone(), json!(""))));
-        dropped.extend(outdated.iter().map(|key| (*key).to_owned()));
-        let given = self
-            .wanted
-            .source
-            .keys
-            .keys()
-            .filter_map(|key| Some((key.clone(), json!(changes.source.after.get(key)?))));
-        let mut given = Map::from_iter(given);
-        let form = changes.form.ok_or_else(|| {
-            refused("the source has no tables to copy".to_owned(), "remove the destination")
-        })?;
-        let password = form.key(highwater_control::connector::PASSWORD);
-        given.extend(changes.source.after.get(password).map(|it| (password.to_owned(), json!(it))));
-        let has_definitions = form.kind().has_definitions();
-        let source = SharedSource {
-            name: self.pipeline.name.clone(),
-            form,
-            endpoint,
-            definitions: self.listing(&changes.source.after)?.filter(|_| has_definitions),
-            config: json!(changes.source.after),
-            given,
-            stored: changes.source.before.as_ref().map(|it| json!(it)),
-            named_tables: self
-                .wanted
-                .spec
-                .source
-                .selection
-                .tables
-                .iter()
-                .map(|it| it.value.clone())
-                .collect(),
-        };
-        let checked = Member::check(
-            &login,
-            source,
-            (kind, &wanted.url),
-            &wanted.part.name,
-            options,
-            &dropped,
-        )
-        .await;
-        let mut member = checked.map_err(with_login_remedy)?;
-        if let Value::Object(config) = member.sink_config() {
-            config.retain(|key, _| !lists.contains(key));
-            for (key, value) in &change.after {
-                let is_kept = config.get(key).is_some_and(|own| {
-                    let shown = self
-                        .pipeline
-                        .member(&wanted.part.name, false)
-                        .and_then(|it| it.stored.shown.get(key));
-                    [resolved.get(key), shown].into_iter().flatten().any(|same| own == same)
-                });
-                if is_kept && !dropped.contains(key) {
-                    config.insert(key.clone(), json!(value));
-                }
-            }
-        }
-        Ok(member)
-    }
 }
 
 pub(crate) fn resolve(context: Context<'_>, settings: &Settings) -> Result<Settings> {
@@ -427,7 +328,7 @@ pub(crate) fn resolve(context: Context<'_>, settings: &Settings) -> Result<Setti
 }
 
 /// Replaces the remedy of a refused login, which names a command's variables.
-fn with_login_remedy(error: CommandError) -> CommandError {
+pub(super) fn with_login_remedy(error: CommandError) -> CommandError {
     match error.exit == Exit::Denied && error.code != REJECTED {
         true => error
             .remedy(remedy!["check the url's user, its privileges and password:, then ", RETRY]),
@@ -435,55 +336,8 @@ fn with_login_remedy(error: CommandError) -> CommandError {
     }
 }
 
-/// Adds the settings that the checked targets have derived, for the source and for themselves.
-fn adopt_settings(changes: &mut Changes<'_>, copies: &mut [(usize, Member)]) {
-    // A renamed table is read again unless every destination follows ids.
-    let follows_ids = |(_, copy): &&(usize, Member)| {
-        copy.source_settings.get(FOLLOW_IDS_KEY).is_some_and(|it| it == "true")
-    };
-    let is_unanimous = copies.iter().filter(follows_ids).count() == changes.destinations.len();
-    for (index, copy) in copies {
-        for (key, value) in &copy.source_settings {
-            if key != FOLLOW_IDS_KEY || value != "true" || is_unanimous {
-                changes.source.after.insert(key.clone(), plain(value));
-            }
-        }
-        let destination = &mut changes.destinations[*index];
-        if !destination.is_empty() {
-            let config = copy.sink_config().as_object().into_iter().flatten();
-            destination.change.after =
-                config.map(|(key, value)| (key.clone(), plain(value))).collect();
-        }
-    }
-}
-
-/// The server's API for an operator who has one target's password.
-struct WithPassword<'a> {
-    api: &'a dyn Server,
-    password: Option<&'a String>,
-}
-
-impl Operator for WithPassword<'_> {
-    fn report(&self, event: Event<'_>) {
-        self.api.operator().report(event);
-    }
-
-    fn variable(&self, name: &str) -> Option<String> {
-        self.password.filter(|it| name == TARGET_PASSWORD && !it.is_empty()).cloned()
-    }
-}
-
-#[async_trait(?Send)]
-impl Server for WithPassword<'_> {
-    fn url(&self) -> &str {
-        self.api.url()
-    }
-
-    fn operator(&self) -> &dyn Operator {
-        self
-    }
-
-    async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        self.api.send(method, path, body).await
-    }
+/// Returns true if the log has a topic of this name that the caller may see.
+pub(crate) async fn topic_exists(api: &dyn Server, name: &str) -> Result<bool> {
+    let list: TopicList = fetch(api, "/highwater/v1/topics").await?;
+    Ok(list.topics.iter().any(|topic| topic.name == name))
 }

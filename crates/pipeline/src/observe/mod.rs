@@ -2,6 +2,9 @@
 
 pub(crate) mod catalog;
 pub(crate) mod checks;
+pub(crate) mod command;
+pub(crate) mod copy;
+pub(crate) mod replication;
 pub(crate) mod row_rules;
 mod state;
 pub(crate) mod topics;

@@ -13,6 +13,7 @@ use highwater_control::kind::{Settings, SinkMatch, setting};
 use highwater_control::text::shell_word;
 use serde_json::{Map, Value, json};
 
+use super::defaults::webhook_begin;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
 use crate::file::MASK;
 use crate::model::pipeline::{Kind, Member, Observed, Pipeline, attributes, form_of, prefix_of};
@@ -105,6 +106,14 @@ impl<'a> Changes<'a> {
                 .and_modify(|it| *it = "false".to_owned());
         }
         Ok(changes)
+    }
+
+    /// Gives a new or changed copy the configuration that its target has derived.
+    pub(crate) fn set_sink_config(&mut self, sink: &str, config: Settings) {
+        let mut copies = self.destinations.iter_mut().filter(|it| it.wanted.kind == Kind::Copy);
+        if let Some(copy) = copies.find(|it| it.wanted.part.name == sink && !it.is_empty()) {
+            copy.change.after = config;
+        }
     }
 }
 
@@ -290,22 +299,15 @@ impl<'a> Comparison<'a, '_> {
         let is_resumed = record.starting.contains(name) && !record.is_source_changed;
         let is_new_trail =
             changes.source.before.is_none() || is_resumed && changes.source.is_empty();
-        let begin = match (setting(after, WEBHOOK_MODE), is_new_trail) {
-            // A new trail has no history, and the first changes may precede the webhook's start.
-            ("events", true) => "earliest",
-            ("events", false) => "now",
-            ("", _) if after.contains_key("begin") => return Ok(()),
-            ("", _) => {
-                let suggestion =
-                    "add mode: events for the application's changes, or mode: copy for all rows";
-                return Err(self.wanted.spec.mistake(
-                    part.line,
-                    "the webhook has no mode",
-                    suggestion,
-                ));
-            }
-            _ => "snapshot",
-        };
+
+        let mode = setting(after, WEBHOOK_MODE);
+        if mode.is_empty() && !after.contains_key("begin") {
+            let suggestion =
+                "add mode: events for the application's changes, or mode: copy for all rows";
+            return Err(self.wanted.spec.mistake(part.line, "the webhook has no mode", suggestion));
+        }
+
+        let begin = webhook_begin(mode, is_new_trail);
         after.entry("begin".to_owned()).or_insert_with(|| begin.to_owned());
         Ok(())
     }

@@ -13,6 +13,7 @@ use highwater_control::text::segment;
 use serde_json::{Map, Value, json};
 
 use super::changes::{default_port, shown_url};
+use super::defaults::{CODEC, COMPRESSION};
 use super::wanted::{AUDIT, CLASS, WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL, Wanted};
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
 use crate::model::pipeline::{Kind, Member, Pipeline, definition, form_of, prefix_of};
@@ -41,6 +42,11 @@ pub(crate) fn spec(
             destination.name = Some((&*member.stored.name).into());
         }
         spec.destinations.push(destination);
+    }
+
+    let members = &pipeline.members;
+    if spelling.is_some() && !members.is_empty() && members.iter().all(|it| it.kind == Kind::Copy) {
+        spec.source.settings.retain(|key, text| key != COMPRESSION || text.value != CODEC);
     }
 
     let mut modes = spec.destinations.iter().filter_map(|it| it.mode.as_ref());

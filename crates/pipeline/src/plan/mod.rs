@@ -7,15 +7,25 @@
 //! | `names`, `described` | whether the file's tables and columns exist |
 //! | `overlap` | whether two copies would write one table |
 //! | `effects` | what a change reads, reveals and stops |
+//! | `defaults`, `direct`, `table_changes` | the settings that a source gets for its destinations |
+//! | `options`, `overwrite` | which choices apply to a copy |
+//! | `intent`, `steps` | the steps of a change, and their order |
 //! | `export` | the file that describes a stored pipeline |
 //! | `picker` | how a ticked or unticked name changes a file's lists |
 
 pub(crate) mod changes;
+pub(crate) mod defaults;
 pub(crate) mod described;
+pub(crate) mod direct;
 pub(crate) mod effects;
 pub(crate) mod export;
+pub(crate) mod intent;
 pub(crate) mod names;
+pub(crate) mod options;
 pub(crate) mod overlap;
+pub(crate) mod overwrite;
 pub(crate) mod picker;
 pub(crate) mod removal;
+pub(crate) mod steps;
+pub(crate) mod table_changes;
 pub(crate) mod wanted;

@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 
 use highwater_api::build;
-use highwater_cdc::direct::SINK_KEY;
-use highwater_cdc::schema::NEED_EVENTS_KEY;
 use highwater_connector::RECOVERY_POLICY;
 use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::TARGET_PASSWORD;
@@ -15,21 +13,20 @@ use highwater_control::login::Login;
 use highwater_control::text::plain;
 use serde_json::{Map, Value, json};
 
-use crate::capture::webhook::Address;
+use super::defaults::{TrailReader, of_new_source};
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Text};
 use crate::model::Context;
 use crate::model::pipeline::Kind;
+use crate::model::policy::EntryPolicy;
 use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS, list_keys, to_lists, to_rules};
-use crate::replicate::direct;
+use crate::model::webhook::Address;
+pub(crate) use crate::model::webhook::{WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL};
 use crate::source::DEFAULT_POLICY;
 use crate::source::plan::{MAX_NAME, Plan, SourceRequest, name_for};
 use crate::source::spelling::Spelling;
 
 pub(crate) const CLASS: &str = "connector.class";
 pub(crate) const AUDIT: &str = crate::audit::ENABLED;
-pub(crate) const WEBHOOK_URL: &str = "http.url";
-pub(crate) const WEBHOOK_MODE: &str = "http.mode";
-pub(crate) const WEBHOOK_SECRET: &str = "http.signing.secrets";
 
 /// The settings that a file gives one connector or stream.
 #[derive(Clone, Default)]
@@ -116,24 +113,14 @@ impl<'a> Wanted<'a> {
         }
 
         let endpoint = reader.spelling.as_ref().and_then(|it| it.endpoint.as_ref());
-        // Any other destination would receive the rows of an interrupted table twice.
-        if destinations.iter().all(|it| it.kind == Kind::Copy) {
-            let sink_keys = destinations.iter().flat_map(|it| it.part.keys.keys());
-            source.defaults.extend(direct::read_order(endpoint.map(|it| it.engine), sink_keys));
-        }
-
-        // The other sources deliver every change during a snapshot anyway.
-        let mut modes = destinations.iter().filter_map(|it| it.part.keys.get(WEBHOOK_MODE));
-        if endpoint.is_some() && modes.any(|mode| mode == "events") {
-            source.defaults.insert(NEED_EVENTS_KEY.to_owned(), "true".to_owned());
-        }
-
-        if let [only] = &destinations[..]
-            && only.kind == Kind::Copy
-            && direct::is_possible(endpoint.map(|it| it.engine), &only.url)
-        {
-            source.defaults.insert(SINK_KEY.to_owned(), only.part.name.clone());
-        }
+        let engine = endpoint.map(|it| it.engine);
+        let readers = destinations.iter().map(|it| TrailReader {
+            kind: it.kind,
+            name: &it.part.name,
+            url: &it.url,
+            settings: &it.part.keys,
+        });
+        source.defaults.extend(of_new_source(EntryPolicy::FILE, engine, &Vec::from_iter(readers)));
         Ok(Self { spec, source, spelling: reader.spelling, destinations })
     }
 }

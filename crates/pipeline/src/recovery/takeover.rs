@@ -7,10 +7,10 @@
 use highwater_api::lifecycle::{Effect, FileRequest, PipelinePlan, PlanStep};
 use highwater_connector::LostPosition;
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Kinds, Settings, rejected, setting};
+use highwater_control::kind::{Kinds, rejected, setting};
 use highwater_control::server::{Server, path, post};
-use highwater_control::text::{plain, safe};
-use serde_json::{Value, json};
+use highwater_control::text::safe;
+use serde_json::json;
 
 use super::Result;
 use super::client::require_consent;
@@ -19,7 +19,7 @@ use super::rules::{Forgotten, Rules};
 use super::steps::{patch, source_reached};
 use crate::file::{DestinationSpec, PipelineSpec};
 use crate::model::pipeline::Kind;
-use crate::model::{Context, PIPELINES, listed};
+use crate::model::{Context, PIPELINES, listed, settings_of};
 use crate::observe::checks::Checked;
 use crate::plan::changes::Changes;
 use crate::plan::effects::step;
@@ -140,11 +140,6 @@ pub async fn compare_rules(
     }
 }
 
-fn settings_of(config: &Value) -> Settings {
-    let members = config.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-    members.map(|(key, value)| (key.clone(), plain(value))).collect()
-}
-
 fn warn_of_unused(api: &dyn Server, Forgotten { unused, .. }: &Forgotten) {
     if !unused.is_empty() {
         api.operator().warn(&safe(format!(
@@ -161,7 +156,7 @@ pub(crate) fn forgotten_steps(
     changes: &Changes<'_>,
     checked: &Checked,
 ) -> Vec<PlanStep> {
-    let records = checked.copies.iter().flat_map(|(_, copy)| copy.earlier_rules.clone());
+    let records = checked.copies.iter().flat_map(|copy| copy.earlier_rules.clone());
     let parts = changes.destinations.iter().map(|it| (&*it.wanted.part.name, &it.change.after));
     let rules = Rules::new(name, (&changes.source.after, changes.form), parts);
     let forgotten = rules.compare(&Vec::from_iter(records));

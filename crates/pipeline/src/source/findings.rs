@@ -110,7 +110,7 @@ fn is_busy(finding: &Value) -> bool {
 }
 
 /// Returns true if another password may help.
-pub(super) fn is_login_refused(
+pub(crate) fn is_login_refused(
     kind: &dyn SourceKind,
     findings: &[Value],
     password_key: &str,

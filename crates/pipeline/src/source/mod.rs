@@ -1,4 +1,4 @@
-//! Checks and starts the source connector of a pipeline.
+//! Checks the source connector of a pipeline.
 //!
 //! `plan` derives its configuration from a request, and `findings` judges the server's checks of it.
 //! `lists` keeps what an earlier run has hidden, and `sharing` what other readers need.
@@ -15,23 +15,24 @@ pub(crate) mod tests;
 
 use std::collections::HashSet;
 
-use highwater_connector::{FindingCause, RECOVERY_POLICY, SourceKind};
+use highwater_connector::{FindingCause, RECOVERY_POLICY};
 use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
+use highwater_control::internal::Client;
 use highwater_control::operator::Event;
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::server::Server;
-use highwater_control::server::configs::{self, changed_keys};
+use highwater_control::server::configs;
 use highwater_control::server::findings::prerequisites;
-use highwater_control::server::status::{doing, failure, warnings};
-use highwater_control::server::watch::{Watch, resume};
-use highwater_control::text::{items, plain, segment};
-use http::Method;
-use serde_json::{Value, json};
+use highwater_control::server::status::warnings;
+use highwater_control::server::watch::Watch;
+use highwater_control::text::plain;
+use serde_json::Value;
 
-use self::findings::{Review, is_login_refused};
+use self::findings::Review;
 use self::plan::{EXCLUDED_COLUMNS, Plan};
 
+pub(crate) use findings::is_login_refused;
 pub use plan::SourceRequest;
 
 /// The value of `recovery.policy` that a new pipeline gets.
@@ -104,8 +105,7 @@ pub(crate) async fn checked_config(
 /// Lets a new source recover by itself, unless the operator has decided or the server cannot.
 async fn enable_recovery(api: &dyn Server, plan: &mut Plan) -> Result<(), CommandError> {
     let class = plan.config(None)?.get("connector.class").map(plain).unwrap_or_default();
-    let keys = api.get(&format!("/connector-plugins/{}/config", segment(&class))).await;
-    if items(&keys.unwrap_or_default()).iter().any(|key| key["name"] == RECOVERY_POLICY) {
+    if Client::new(api).plugin_has_key(&class, RECOVERY_POLICY).await {
         plan.given.entry(RECOVERY_POLICY).or_insert_with(|| DEFAULT_POLICY.into());
     }
     Ok(())
@@ -156,50 +156,6 @@ pub(crate) async fn check_connector(
     prerequisites(&review.findings, RETRY)?;
     review.report_left_out(api.operator());
     Ok(())
-}
-
-/// Creates the connector, or updates and resumes an existing one, and waits until it runs.
-/// `password` is the configuration key of the connector's password.
-pub(crate) async fn start_connector(
-    api: &dyn Server,
-    kind: &dyn SourceKind,
-    name: &str,
-    (config, password): (&Value, &str),
-    stored: Option<&Value>,
-) -> Result<(), CommandError> {
-    let mut watch = Watch::new(api, name);
-    if let Some(stored) = stored {
-        let status = watch.status().await?;
-        let mut changed = changed_keys(config, stored, password);
-        // Only a login tells whether the stored password is outdated.
-        if stored[password] != config[password] {
-            let findings = configs::check(api, name, stored, true).await.ok().flatten();
-            changed.extend(
-                findings.is_none_or(|it| is_login_refused(kind, &it, password)).then_some(password),
-            );
-        }
-
-        if !changed.is_empty() {
-            api.operator().note(&format!("connector {name}: replacing {}", changed.join(", ")));
-        }
-        if !changed.is_empty() || failure(name, &status, RETRY).is_some() {
-            watch = configs::reconfigure(api, Method::PUT, name, config, true).await?.1;
-        }
-        if matches!(status["connector"]["state"].as_str(), Some("PAUSED" | "STOPPED")) {
-            watch = resume(api, name, true).await?;
-        }
-    } else {
-        api.call(Method::POST, "/connectors", Some(&json!({ "name": name, "config": config })))
-            .await?;
-    }
-
-    // A new slot waits for open transactions, and the stream needs the trail.
-    loop {
-        if let Some(status) = watch.settled().await? {
-            return failure(name, &status, RETRY).map_or(Ok(()), Err);
-        }
-        api.operator().note(&format!("connector {name}: {}", doing(&watch.status().await?)));
-    }
 }
 
 /// Reports a connector's current warnings, except those in `seen`.

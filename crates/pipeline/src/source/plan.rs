@@ -192,10 +192,9 @@ impl Plan {
         }
     }
 
-    /// Makes a new connector compress its records, which suits a trail that only Highwater reads.
-    pub(crate) fn compressed(mut self) -> Self {
-        self.defaults.insert("producer.override.compression.type".to_owned(), "zstd".to_owned());
-        self
+    /// Adds settings that only a new connector gets.
+    pub(crate) fn add_defaults(&mut self, defaults: BTreeMap<String, String>) {
+        self.defaults.extend(defaults);
     }
 
     /// Translates a common configuration key, such as [`PASSWORD`], into the name that this type of

@@ -4,7 +4,7 @@ use highwater_connector::SourceKind;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Form, ReplicateOptions, SchemaLevel};
 
-pub(super) fn check(
+pub(crate) fn check(
     options: &ReplicateOptions,
     source: &dyn SourceKind,
     target: &Form,

@@ -12,7 +12,7 @@ const MODE: &str = "table.change.handling.mode";
 
 /// Tells the operator of a new PostgreSQL pipeline how to migrate a key. The connector withdraws a
 /// table without one from its publication, but only at its next check.
-pub(super) fn advise_on_keys(operator: &dyn Operator, draft: &Draft) {
+pub(crate) fn advise_on_keys(operator: &dyn Operator, draft: &Draft) {
     let is_postgres = draft.source.as_ref().is_some_and(|it| it.engine == Engine::Postgres);
     if is_postgres && draft.stored_source.is_none() {
         operator.note(
@@ -23,7 +23,7 @@ pub(super) fn advise_on_keys(operator: &dyn Operator, draft: &Draft) {
 }
 
 /// Returns the source setting that a new pipeline gets, if any, and announces it.
-pub(super) fn setting(
+pub(crate) fn setting(
     operator: &dyn Operator,
     form: &dyn UrlForm,
     draft: &Draft,
@@ -33,7 +33,10 @@ pub(super) fn setting(
     // An operator who has turned snapshots off does not get one by default (rule R7).
     let omits_snapshots =
         config.iter().any(|(key, mode)| key.ends_with(".snapshot.mode") && mode != "initial");
-    if key == MODE || draft.stored_source.is_some() || config.contains_key(key) || omits_snapshots {
+    // A command leaves a source alone that it shares with other destinations (rule U8).
+    let may_change_source =
+        draft.stored_source.is_none() || draft.options.is_from_file && draft.stored_sink.is_none();
+    if key == MODE || !may_change_source || config.contains_key(key) || omits_snapshots {
         return None;
     }
     operator.note(&format!(

@@ -1,0 +1,134 @@
+//! The steps on one connector or stream.
+
+use highwater_cdc::filter::NameFilter;
+use highwater_control::error::CommandError;
+use highwater_control::internal::{
+    Client, ConnectorState, SnapshotCause, request_automatic_snapshots,
+};
+use highwater_control::remedy::RETRY;
+use highwater_control::server::status::{doing, failure};
+use highwater_control::server::tables::described_tables;
+use highwater_control::server::watch::{Watch, resume};
+use highwater_control::server::{Server, configs};
+use http::Method;
+use serde_json::Value;
+
+use crate::model::intent::{PartDifference, PartIntent, PipelineIntent};
+use crate::model::pipeline::Kind;
+use crate::source::plan::note_retention;
+use crate::source::sharing::selects;
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// Creates a connector as stopped, so that the offset of a deleted one of its name can be read first.
+pub(super) async fn create(
+    api: &dyn Server,
+    intent: &PipelineIntent,
+    part: &PartIntent,
+) -> Result<()> {
+    Client::new(api).create_stopped(&part.name, &part.config).await?;
+
+    // A stream keeps the trail anyway.
+    if !intent.destinations.iter().any(|it| it.kind == Kind::Stream && it.part.is_new()) {
+        note_retention(api.operator(), &part.config);
+    }
+    Ok(())
+}
+
+/// Replaces a configuration, and waits until no task runs with the old one. Returns the connector's
+/// error if it has failed.
+pub(super) async fn reconfigure(
+    api: &dyn Server,
+    part: &PartIntent,
+) -> Result<Option<CommandError>> {
+    let (_, watch) = configs::reconfigure(api, Method::PUT, &part.name, &part.config, true).await?;
+    settle(api, &watch).await
+}
+
+/// Starts a connector, also if it is paused or an earlier start has failed.
+pub(super) async fn start(api: &dyn Server, part: &PartIntent) -> Result<()> {
+    let name = &part.name;
+    let state = Client::new(api).status(name).await?.connector.state;
+    let watch =
+        if matches!(state, ConnectorState::Running | ConnectorState::Failed) && !part.is_new() {
+            restart_if_failed(api, part).await?;
+            Watch::new(api, name)
+        } else {
+            resume(api, name, true).await?
+        };
+    settle(api, &watch).await?.map_or(Ok(()), Err)
+}
+
+pub(super) async fn restart_if_failed(api: &dyn Server, part: &PartIntent) -> Result<()> {
+    // A changed connector has just restarted, and another failed login could lock its account.
+    if part.is_changed() {
+        return Ok(());
+    }
+
+    if Client::new(api).failure(&part.name).await?.is_none() {
+        return Ok(());
+    }
+    reconfigure(api, part).await?.map_or(Ok(()), Err)
+}
+
+/// Waits until a connector runs, is at rest or has failed. Returns its error in the last case.
+async fn settle(api: &dyn Server, watch: &Watch<'_>) -> Result<Option<CommandError>> {
+    // A new slot waits for open transactions, so only the request's own limit ends the wait.
+    loop {
+        if let Some(status) = watch.settled().await? {
+            return Ok(failure(watch.name, &status, RETRY));
+        }
+        api.operator().note(&format!(
+            "connector {}: {}",
+            watch.name,
+            doing(&watch.status().await?)
+        ));
+    }
+}
+
+/// Creates a stream, or changes the `stored` one.
+pub(super) async fn write_stream(
+    api: &dyn Server,
+    intent: &PipelineIntent,
+    stream: &PartIntent,
+    stored: Option<&Value>,
+) -> Result<()> {
+    let client = Client::new(api);
+    let name = &stream.name;
+    let warnings = match stored {
+        Some(stored) => client.patch_stream(name, &merge_patch(stored, &stream.config)).await?,
+        None => client.create_stream(name, &stream.config).await?,
+    };
+
+    // The warnings rely on the described tables, which a new or changed source has yet to write.
+    if intent.source.difference == PartDifference::Same {
+        for warning in warnings {
+            api.operator().warn(&format!("stream {name}: {warning}"));
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn read_again(api: &dyn Server, intent: &PipelineIntent) -> Result<()> {
+    let source = &intent.source.name;
+    let patterns = Vec::from_iter(intent.reads.iter().cloned());
+    let filter = NameFilter::new(&patterns, &[], false).unwrap_or_default();
+
+    let mut tables = described_tables(api, source).await?;
+    tables.retain(|table| selects(&filter, table));
+    if tables.is_empty() {
+        return Ok(());
+    }
+    request_automatic_snapshots(api, source, &tables, SnapshotCause::Change).await
+}
+
+/// Returns the JSON merge patch that turns `before` into `after` (RFC 7396).
+fn merge_patch(before: &Value, after: &Value) -> Value {
+    let (Value::Object(old), Value::Object(new)) = (before, after) else { return after.clone() };
+    let removed =
+        old.keys().filter(|key| !new.contains_key(*key)).map(|key| (key.clone(), Value::Null));
+    let changed = new.iter().filter(|(key, value)| before[key] != **value);
+    removed
+        .chain(changed.map(|(key, value)| (key.clone(), merge_patch(&before[key], value))))
+        .collect()
+}

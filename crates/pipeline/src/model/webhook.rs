@@ -1,0 +1,38 @@
+//! The settings and the address of a webhook.
+
+use highwater_control::error::CommandError;
+use http::Uri;
+use serde_json::Value;
+
+pub(crate) const WEBHOOK_URL: &str = "http.url";
+pub(crate) const WEBHOOK_MODE: &str = "http.mode";
+pub(crate) const WEBHOOK_SECRET: &str = "http.signing.secrets";
+pub(crate) const WEBHOOK_RULES: &str = "http.rules";
+
+/// The parts of a webhook's URL that an allow-list compares.
+pub(crate) struct Address {
+    pub(crate) origin: String,
+    /// It may contain a token, so it is never printed.
+    pub(crate) path: String,
+}
+
+impl Address {
+    pub(crate) fn parse(url: &str) -> Result<Self, CommandError> {
+        let parsed = url.trim().parse::<Uri>().ok().and_then(|uri| {
+            let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
+            let host = uri.authority()?.as_str().rsplit('@').next()?;
+            // An entry of the list can have neither a comma nor an asterisk.
+            let segments = uri.path().split_inclusive('/');
+            let path = segments.take_while(|segment| !segment.contains([',', '*'])).collect();
+            Some(Self { origin: format!("{scheme}://{host}"), path })
+        });
+        parsed.filter(|address| !address.path.contains('{')).ok_or_else(|| {
+            CommandError::usage("--webhook must be a URL that begins with https:// or http://, without placeholders")
+                .remedy("correct the URL; give placeholders as --webhook-set 'http.url.path=/{table}/{key}'")
+        })
+    }
+}
+
+pub(crate) fn has_mode(config: &Value, mode: &str) -> bool {
+    config[WEBHOOK_MODE].as_str().is_some_and(|own| own.trim().eq_ignore_ascii_case(mode))
+}

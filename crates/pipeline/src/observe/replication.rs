@@ -1,0 +1,237 @@
+//! Checks the source and the one copy that a command names. Unlike the leader, a command can prompt
+//! for passwords, and may face an older server.
+
+use highwater_connector::FindingCause;
+use highwater_control::connector::PASSWORD;
+use highwater_control::error::CommandError;
+use highwater_control::internal::{Client, ConnectorState};
+use highwater_control::kind::{Draft, Kinds, REJECTED, ReplicateOptions, name_taken};
+use highwater_control::operator::{Event, Operator};
+use highwater_control::remedy::Remedy;
+use highwater_control::server::Server;
+use highwater_control::server::configs::changed_keys;
+use highwater_control::text::plain;
+use serde_json::{Value, json};
+
+use super::command::keep_valid_login;
+use super::copy::CheckedCopy;
+use crate::audit::ENABLED as AUDIT;
+use crate::membership::sink_name;
+use crate::model::intent::{DestinationIntent, PartIntent, PipelineIntent};
+use crate::model::pipeline::Kind;
+use crate::model::policy::EntryPolicy;
+use crate::model::settings_of;
+use crate::plan::defaults::{TrailReader, of_new_source};
+use crate::plan::direct;
+use crate::source::plan::{Plan, SourceRequest, TABLES};
+use crate::source::{checked_config, sharing};
+
+/// A source and one copy, as a command describes them.
+pub(crate) struct RequestedCopy {
+    pub(crate) request: SourceRequest,
+    pub(crate) plan: Plan,
+    pub(crate) copy: CheckedCopy,
+    /// Whether both databases are PostgreSQL.
+    can_copy_directly: bool,
+}
+
+impl RequestedCopy {
+    /// Translates the arguments, without contacting anything.
+    pub(crate) fn new(
+        kinds: &Kinds,
+        operator: &dyn Operator,
+        request: SourceRequest,
+        target_url: &str,
+        options: ReplicateOptions,
+    ) -> Result<Self, CommandError> {
+        let mut source = None;
+        if !kinds.source(&request.url).is_ok_and(|form| !form.kind().is_queryable()) {
+            source.insert(kinds.source_database(&request.url, operator)?).warn_of_pooler(operator);
+        }
+        let engine = source.as_ref().map(|source| source.engine);
+
+        let mut plan = Plan::new(&request, kinds, &|name| operator.variable(name))?;
+        let kind = kinds.target(target_url)?;
+        let mut copy =
+            CheckedCopy::new(plan.form, kind, kind.target(target_url, operator)?, options)?;
+
+        let url = copy.target.url();
+        let draft = &mut copy.draft;
+        let can_copy_directly = direct::is_possible(engine, &url);
+        if draft.options.copies_directly == Some(true) && !can_copy_directly {
+            return Err(CommandError::usage("--copy direct needs PostgreSQL as source and target")
+                .remedy("omit --copy"));
+        }
+
+        draft.source = source;
+        draft.definitions = kinds.definitions(plan.form);
+        draft.name.clone_from(&plan.name);
+        draft.sink = sink_name(&plan.name);
+        if !request.settings.contains_key(plan.key(TABLES)) {
+            draft.named_tables.clone_from(&request.tables);
+        }
+
+        let settings = settings_of(&json!(draft.options.sink_settings));
+        let reader =
+            TrailReader { kind: Kind::Copy, name: &draft.sink, url: &url, settings: &settings };
+        plan.add_defaults(of_new_source(EntryPolicy::COMMAND, engine, &[reader]));
+        Ok(Self { request, plan, copy, can_copy_directly })
+    }
+
+    /// Checks both databases. `is_foreground` tells whether the server runs in this process.
+    pub(crate) async fn check(
+        &mut self,
+        api: &dyn Server,
+        is_foreground: bool,
+    ) -> Result<(), CommandError> {
+        let client = Client::new(api);
+        let draft = &mut self.copy.draft;
+        draft.is_foreground = is_foreground;
+        draft.stored_source = client.config(&draft.name).await?;
+        draft.stored_sink = client.config(&draft.sink).await?;
+        self.update_draft()?;
+
+        self.copy.derive_source_settings(api, self.plan.form).await?;
+        self.plan.given.extend(self.copy.source_settings.clone());
+        self.plan.given.extend(direct::setting(&self.copy.draft)?);
+        self.update_draft()?;
+
+        let is_unchanged = self.runs_unchanged(api).await?;
+        if !is_unchanged {
+            self.examine(api).await?;
+        } else if self.copy.draft.options.until_caught_up {
+            self.copy.draft.connect_source(api.operator()).await?;
+        }
+
+        self.check_source(api).await?;
+        self.copy.draft.sink_config = match &self.copy.draft.stored_sink {
+            // Only a password that has just logged in may replace the stored one.
+            Some(stored) if is_unchanged => stored.clone(),
+            _ => self.copy.target.sink_config(api.operator(), &self.copy.draft)?,
+        };
+        if self.copy.draft.stored_sink.is_none() && self.plan.form.kind().is_comparable() {
+            self.enable_audit(api).await;
+        }
+
+        self.copy.target.check_sink(api, &self.copy.draft).await?;
+        let is_open = self.copy.draft.stored_source.is_none()
+            && self.copy.draft.options.copies_directly.is_none();
+        if is_open
+            && self.copy.draft.options.reverses.is_none()
+            && self.can_copy_directly
+            && api.operator().is_local()
+        {
+            api.operator().note(direct::SUGGESTION);
+        }
+        Ok(())
+    }
+
+    /// Returns the planner's input, after [`Self::check`].
+    pub(crate) async fn intent(&self, api: &dyn Server) -> PipelineIntent {
+        let CheckedCopy { draft, target, .. } = &self.copy;
+        let kind = self.plan.form.kind();
+
+        let source =
+            PartIntent::new(&draft.name, draft.stored_source.clone(), draft.source_config.clone());
+        let source = keep_valid_login(api, kind, source, self.plan.key(PASSWORD)).await;
+
+        let sink =
+            PartIntent::new(&draft.sink, draft.stored_sink.clone(), draft.sink_config.clone());
+        let sink =
+            keep_valid_login(api, kind, sink, target.password_key().unwrap_or_default()).await;
+
+        let copy =
+            DestinationIntent { is_examined: true, ..DestinationIntent::new(Kind::Copy, sink) };
+        PipelineIntent::of_command(source, vec![copy])
+    }
+
+    /// Turns the audit on, unless the operator has decided, or the sink or the server lacks it.
+    async fn enable_audit(&mut self, api: &dyn Server) {
+        let config = &mut self.copy.draft.sink_config;
+        let class = plain(&config["connector.class"]);
+        if config[AUDIT].is_null() && Client::new(api).plugin_has_key(&class, AUDIT).await {
+            config[AUDIT] = "true".into();
+        }
+    }
+
+    /// Derives the source's configuration again, after the plan or the login has changed.
+    pub(crate) fn update_draft(&mut self) -> Result<(), CommandError> {
+        let Self { plan, copy, request, .. } = self;
+        let draft = &mut copy.draft;
+
+        // A password that was typed replaces the one from the environment, but not one from --set.
+        let password = draft.source.as_ref().map_or("", |source| source.part("password"));
+        if draft.has_source_login
+            && !password.is_empty()
+            && !request.settings.contains_key(PASSWORD)
+        {
+            plan.given.insert(PASSWORD.to_owned(), password.into());
+        }
+        draft.definitions =
+            draft.definitions.take().map(|it| it.with_secrets(plan.given_secret(PASSWORD)));
+
+        let config = plan.config(draft.stored_source.as_ref())?;
+        copy.set_source(plan.form, config.into(), plan.given.clone());
+        Ok(())
+    }
+
+    /// Returns true if both connectors exist with the requested settings, and the sink is neither
+    /// failed nor stopped.
+    async fn runs_unchanged(&self, api: &dyn Server) -> Result<bool, CommandError> {
+        let Draft { source_config, stored_source, sink, .. } = &self.copy.draft;
+        let is_same = |stored: &Value| {
+            changed_keys(source_config, stored, self.plan.key(PASSWORD)).is_empty()
+        };
+        if !self.copy.target.is_sink_current(&self.copy.draft)?
+            || !stored_source.as_ref().is_some_and(is_same)
+        {
+            return Ok(false);
+        }
+        let state = Client::new(api).status(sink).await?.connector.state;
+
+        Ok(state != ConnectorState::Stopped && Client::new(api).failure(sink).await?.is_none())
+    }
+
+    async fn examine(&mut self, api: &dyn Server) -> Result<(), CommandError> {
+        if self.copy.draft.has_other_tables && self.copy.draft.stored_sink.is_none() {
+            let what = format!(
+                "connector {} already exists, and captures other tables",
+                self.copy.draft.name
+            );
+            return Err(name_taken(what, "omit --tables to replicate those tables"));
+        }
+        if self.copy.draft.has_other_tables {
+            sharing::warn_other_readers(api, &self.copy.draft.name, &self.copy.draft.sink).await;
+        }
+
+        let examined = self.copy.target.examine(api, &mut self.copy.draft).await;
+        // One run reports the obstacles in both databases.
+        if examined.as_ref().is_err_and(|error| error.code == REJECTED)
+            && let Err(error) = self.check_source(api).await
+        {
+            api.operator().report(Event::SourceNotReady(&error));
+            let cause = self.plan.form.kind().cause_of(&error.code);
+            if matches!(cause, Some(FindingCause::ForeignPosition(_))) {
+                return examined.map_err(with_takeover);
+            }
+        }
+        examined
+    }
+
+    async fn check_source(&mut self, api: &dyn Server) -> Result<(), CommandError> {
+        self.update_draft()?;
+        Box::pin(checked_config(api, &mut self.plan, self.copy.draft.stored_source.as_ref()))
+            .await?;
+        // The check may have asked for a password.
+        self.update_draft()
+    }
+}
+
+/// Puts `--recover` first in the remedy for a target, because the source has an earlier pipeline's
+/// position.
+fn with_takeover(error: CommandError) -> CommandError {
+    let advice = "if this pipeline's data folder was lost, run this command again with --recover \
+                  and the earlier exclusions and masks; otherwise ";
+    let remedy = Remedy::either(advice, "").then(error.details.remedy.clone());
+    error.remedy(remedy)
+}

@@ -1,0 +1,101 @@
+//! The settings that a pipeline's parts get because of each other, for every entry point. No I/O.
+
+use highwater_cdc::direct::SINK_KEY;
+use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
+use highwater_control::kind::{Settings, setting};
+use highwater_control::text::plain;
+use highwater_verify::Engine;
+use serde_json::{Map, Value};
+
+use super::direct;
+use crate::model::pipeline::Kind;
+use crate::model::policy::EntryPolicy;
+use crate::model::webhook::WEBHOOK_MODE;
+
+pub(crate) const COMPRESSION: &str = "producer.override.compression.type";
+pub(crate) const CODEC: &str = "zstd";
+pub(crate) const READ_ORDER: &str = "snapshot.read.order";
+
+/// The settings with which a copy may keep the rows of a table whose read starts again.
+const KEEPS_ROWS: [&str; 4] =
+    ["write.mode", "insert.mode", "snapshot.delete.enabled", "connector.class"];
+
+/// A destination, as far as it affects its source.
+pub(crate) struct TrailReader<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) name: &'a str,
+    pub(crate) url: &'a str,
+    /// The settings that the operator has given.
+    pub(crate) settings: &'a Settings,
+}
+
+/// Returns the defaults of a new source with these `readers`. `engine` is `None` for a source that
+/// cannot be queried.
+pub(crate) fn of_new_source(
+    policy: EntryPolicy,
+    engine: Option<Engine>,
+    readers: &[TrailReader<'_>],
+) -> Settings {
+    let mut defaults = Settings::new();
+    let mut set = |key: &str, value: &str| defaults.insert(key.to_owned(), value.to_owned());
+    let has_only_copies = readers.iter().all(|it| it.kind == Kind::Copy);
+
+    // Some Kafka clients lack the codec, and a trail without destinations is for such clients.
+    if has_only_copies && !readers.is_empty() {
+        set(COMPRESSION, CODEC);
+    }
+
+    // In page order, any other destination would receive the rows of an interrupted table twice.
+    let keeps_rows =
+        |it: &TrailReader<'_>| KEEPS_ROWS.iter().any(|key| it.settings.contains_key(*key));
+    if engine == Some(Engine::Postgres) && has_only_copies && !readers.iter().any(keeps_rows) {
+        set(READ_ORDER, "auto");
+    }
+
+    // The other sources deliver every change during a snapshot anyway.
+    if engine.is_some()
+        && readers.iter().any(|it| is_for_events(setting(it.settings, WEBHOOK_MODE)))
+    {
+        set(NEED_EVENTS_KEY, "true");
+    }
+
+    if let [only] = readers
+        && has_only_copies
+        && policy.copies_directly
+        && direct::is_possible(engine, only.url)
+    {
+        set(SINK_KEY, only.name);
+    }
+    defaults
+}
+
+/// Combines the source settings that the checked copies need. The pipeline has `destinations` in all.
+pub(crate) fn for_copies(needs: &[&Map<String, Value>], destinations: usize) -> Settings {
+    // A renamed table is read again unless every destination follows ids.
+    let followers = needs.iter().filter(|it| it.get(FOLLOW_IDS_KEY).is_some_and(|it| it == "true"));
+    let all_follow_ids = followers.count() == destinations;
+
+    let mut settings = Settings::new();
+    for (key, value) in needs.iter().copied().flatten() {
+        if key != FOLLOW_IDS_KEY || value != "true" || all_follow_ids {
+            settings.insert(key.clone(), plain(value));
+        }
+    }
+    settings
+}
+
+/// Returns the place in the trail at which a new webhook of this `mode` begins.
+pub(crate) fn webhook_begin(mode: &str, is_trail_new: bool) -> &'static str {
+    if !is_for_events(mode) {
+        "snapshot"
+    } else if is_trail_new {
+        // A new trail has no history, and the first changes may precede the webhook's start.
+        "earliest"
+    } else {
+        "now"
+    }
+}
+
+fn is_for_events(mode: &str) -> bool {
+    mode.trim().eq_ignore_ascii_case("events")
+}

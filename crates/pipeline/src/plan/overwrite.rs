@@ -1,0 +1,21 @@
+//! Decides how far a file's `overwrite: true` reaches (rule R15). No I/O.
+
+use highwater_control::kind::setting;
+
+use super::changes::Changes;
+use crate::file::PipelineSpec;
+use crate::model::pipeline::Pipeline;
+
+/// The source's setting while `--recover` sets a pipeline up again.
+const RECOVERY_GAP: &str = "recovery.gap.enabled";
+
+/// Returns true if a restart can repeat the request. An edit and a takeover come from a person.
+pub(crate) fn is_from_file(spec: &PipelineSpec, changes: &Changes<'_>) -> bool {
+    !spec.is_edit && !setting(&changes.source.after, RECOVERY_GAP).eq_ignore_ascii_case("true")
+}
+
+/// Returns true if a file has created this sink, and the pipeline's connectors were deleted since, as
+/// `highwater cutover --finish` does. Release 0.4.0 leaves no other trace of that in the data folder.
+pub(crate) fn was_applied(pipeline: &Pipeline, sink: &str) -> bool {
+    pipeline.source.is_none() && pipeline.record.known_keys.contains_key(sink)
+}
