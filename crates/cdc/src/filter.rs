@@ -1,11 +1,18 @@
 //! Include and exclude lists for schemas, tables and columns.
 
+mod optional_columns;
 mod work_tables;
 
 use regex::{Regex, RegexBuilder};
 
 pub use highwater_connector::Dialect as Engine;
 pub use work_tables::{WorkTable, work_table_notice};
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::optional_columns::{as_required, is_optional_column, optional_column};
+}
 
 /// Regular expressions, each of which must match a whole name.
 #[derive(Clone, Debug, Default)]
@@ -50,9 +57,15 @@ impl Patterns {
         })
     }
 
-    /// Returns the patterns that match none of `names`.
+    /// Returns the patterns that match none of `names`. For an optional column, any column of its
+    /// table counts as a match.
     pub fn unmatched(&self, names: &[String]) -> Vec<&str> {
-        let unused = self.0.iter().filter(|(_, it)| !names.iter().any(|name| it.is_match(name)));
+        let unused = self.0.iter().filter(|(text, regex)| {
+            let mut tables = names.iter().filter_map(|name| Some(&name[..=name.rfind('.')?]));
+            let has_table =
+                internal::is_optional_column(text) && tables.any(|table| regex.is_match(table));
+            !has_table && !names.iter().any(|name| regex.is_match(name))
+        });
         unused.map(|(text, _)| text.as_str()).collect()
     }
 }

@@ -21,8 +21,13 @@ const NAMED: usize = 5;
 
 /// The mask of a column that is generated from a masked one. Its last characters can be any part
 /// of the masked value, so it keeps none.
-static WHOLE: Mask =
-    Mask { table: String::new(), column: String::new(), keep_last: 0, remove: false };
+static WHOLE: Mask = Mask {
+    table: String::new(),
+    column: String::new(),
+    keep_last: 0,
+    remove: false,
+    optional: false,
+};
 
 /// Lists the first few of some names for a warning. Returns `None` if there are none.
 pub(super) fn some_names<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
@@ -53,6 +58,12 @@ impl Masks {
     #[inline]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns the masks without `optional`, which changes only their warnings.
+    #[must_use]
+    pub fn as_required(&self) -> Self {
+        Self(self.0.iter().map(|mask| Mask { optional: false, ..mask.clone() }).collect())
     }
 
     /// Returns true if a mask may apply to a column of the table.
@@ -140,6 +151,9 @@ pub struct Mask {
     /// Whether the column is left out instead.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     remove: bool,
+    /// Whether the column need not exist yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    optional: bool,
 }
 
 impl Mask {
@@ -161,7 +175,7 @@ impl Mask {
         if remove && keep_last > 0 {
             fields.wrong("keepLast", "cannot be combined with remove");
         }
-        Self { table, column, keep_last, remove }
+        Self { table, column, keep_last, remove, optional: fields.flag("optional", false) }
     }
 
     /// Returns true if the mask's table pattern matches the table's name or another of its names,
@@ -189,14 +203,24 @@ impl Mask {
                 |table| fits(qualifier, table) || fits(&format!("*.{qualifier}"), table);
             fits(name.trim_matches('"'), column) && table.is_none_or(fits_table)
         };
-        fits(&self.column, column) || self.column.rsplit_once('.').is_some_and(is_qualified)
+        // In a pipeline file, the question mark may have been meant as a part of the name.
+        let is_marked =
+            self.optional && column.strip_suffix('?').is_some_and(|name| fits(&self.column, name));
+        is_marked
+            || fits(&self.column, column)
+            || self.column.rsplit_once('.').is_some_and(is_qualified)
     }
 
-    /// Returns a warning if the mask covers no column of these tables.
+    /// Returns a warning if the mask covers no column of these tables. An optional one needs only
+    /// its table.
     fn unmatched(&self, tables: &[DescribedTable]) -> Option<String> {
         let covers = |DescribedTable { description, aliases }: &DescribedTable| {
             let name = Some(description.table.as_str());
-            description.columns.iter().any(|column| self.covers(name, Some(aliases), &column.name))
+            self.optional && self.covers_table(name, Some(aliases))
+                || description
+                    .columns
+                    .iter()
+                    .any(|column| self.covers(name, Some(aliases), &column.name))
         };
         if tables.iter().any(covers) {
             return None;
@@ -250,8 +274,14 @@ mod tests {
     fn an_unmatched_mask_names_the_tables_that_show_its_column() {
         let tables = [orders("numeric")];
         let warning = |table: &str, column: &str| {
-            Mask { table: table.into(), column: column.into(), keep_last: 0, remove: false }
-                .unmatched(&tables)
+            Mask {
+                table: table.into(),
+                column: column.into(),
+                keep_last: 0,
+                remove: false,
+                optional: false,
+            }
+            .unmatched(&tables)
         };
         for (table, column) in [("public.parent", "total"), ("*", "public.parent.total")] {
             assert!(

@@ -146,7 +146,11 @@ impl Resource {
         let is_plain = self.rules.is_empty() && !self.cloud_events_format;
         let ruled =
             if is_plain { plain } else { plain.and(&(&self.rules, self.cloud_events_format)) };
-        if self.is_restricted() { ruled.and(&(&self.masks, self.require_grants)) } else { ruled }
+        if self.is_restricted() {
+            ruled.and(&(self.masks.as_required(), self.require_grants))
+        } else {
+            ruled
+        }
     }
 
     pub(crate) const fn is_restricted(&self) -> bool {
