@@ -24,7 +24,10 @@ fn second() -> String {
     changed.lines().filter(|line| !line.contains("hook")).collect::<Vec<_>>().join("\n")
 }
 
-async fn perform<T>(world: &World, work: impl AsyncFnOnce(Context<'_>) -> Result<T>) -> Result<T> {
+pub(crate) async fn perform<T>(
+    world: &World,
+    work: impl AsyncFnOnce(Context<'_>) -> Result<T>,
+) -> Result<T> {
     let (api, kinds, allowed) = (world.api(&()), world.kinds(), AllowedPaths::new("", []));
     work(with_log_inspector(Context::new(&api, world, &kinds, &allowed), world)).await
 }
@@ -36,7 +39,7 @@ async fn apply(world: &World, name: &str, text: &str, yes: bool) -> Result<PlanS
     Ok(perform(world, async |context| lifecycle::apply(context, &request).await).await?.state)
 }
 
-fn world() -> World {
+pub(crate) fn world() -> World {
     let world = World::default();
     world.state().spares_reads = true;
     world

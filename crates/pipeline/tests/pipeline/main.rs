@@ -6,4 +6,5 @@ mod cutover;
 mod fake;
 mod guided;
 mod lifecycle;
+mod routes;
 mod start;

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use highwater_api::build;
+use highwater_api::delivery::Attempt;
 use highwater_api::edits::EditPlan;
 use highwater_api::overview::ServerOverview;
 use highwater_api::topics::ListedTopic;
@@ -77,10 +78,14 @@ impl State {
             (_, ["services", "v2", "stream", name]) => {
                 if method == "POST" {
                     assert!(self.streams.insert((*name).to_owned(), body.clone()).is_none());
+                } else if method == "PATCH" {
+                    let stored = self.streams.get_mut(*name)?.as_object_mut()?;
+                    stored.extend(body.as_object()?.clone());
+                    stored.retain(|_, value| !value.is_null());
                 }
                 json!({ "response": self.streams.get(*name)? })
             }
-            ("GET", ["connector-plugins", _, "config"]) => json!([]),
+            ("GET", ["connector-plugins", _, "config"]) => json!([{ "name": "recovery.policy" }]),
             _ => panic!("unexpected request {method} {path}"),
         })
     }
@@ -150,6 +155,7 @@ impl State {
             }
             ("POST", ["connectors", name, "offsets", "plan"]) => self.move_to_end(name),
             ("POST", ["connectors", _, "config", "plan"]) => json!(EditPlan::default()),
+            ("POST", ["connectors", _, "test"]) => json!(Attempt::default()),
             ("POST", ["pipelines", "cutovers"]) => body.clone(),
             ("GET", ["overview", "granted"]) => json!(ServerOverview::default()),
             ("GET", ["topics"]) => {

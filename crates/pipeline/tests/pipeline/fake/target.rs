@@ -8,8 +8,8 @@ use highwater_connector::SinkConnector;
 use highwater_control::endpoint::Endpoint;
 use highwater_control::host::{Host, Permission};
 use highwater_control::kind::{
-    CutoverLog, CutoverTarget, Draft, Field, Form, Place, Settings, SinkMatch, Target, TargetKind,
-    Verifier, VerifyOptions, rejected,
+    CutoverLog, CutoverTarget, Draft, Field, Form, Place, Settings, SinkMatch, SinkUrl, Target,
+    TargetKind, Verifier, VerifyOptions, rejected,
 };
 use highwater_control::operator::Operator;
 use highwater_control::server::Server;
@@ -54,6 +54,10 @@ impl TargetKind for World {
 
     fn place(&self, _: &Settings) -> Place {
         Place::new("Fake", None)
+    }
+
+    fn url_of(&self, sink: &Settings) -> Option<SinkUrl> {
+        Some(SinkUrl::new(sink.get("url")?.clone(), ["url"]))
     }
 }
 
