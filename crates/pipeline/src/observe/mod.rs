@@ -4,6 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod checks;
 pub(crate) mod command;
 pub(crate) mod copy;
+pub(crate) mod removal;
 pub(crate) mod replication;
 pub(crate) mod row_rules;
 mod state;

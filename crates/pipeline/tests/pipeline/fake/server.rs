@@ -48,6 +48,11 @@ impl State {
             }
             // Without the brokers' address, no operation opens a socket.
             ("GET", ["highwater", "v1", "kafka"] | ["console", ..]) => return None,
+            ("GET", ["highwater", "v1", "pipelines", name, "status"])
+                if !self.records.contains_key(*name) =>
+            {
+                return None;
+            }
             (_, ["highwater", "v1", route @ ..]) => self.own_route(method, route, query, body),
             ("GET", ["connectors"]) => {
                 let all = self.connectors.iter();

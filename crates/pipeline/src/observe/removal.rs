@@ -1,0 +1,1 @@
+//! Finds what a removal must clean up in the source, and what it discards.
