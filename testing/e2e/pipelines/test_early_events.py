@@ -2,6 +2,8 @@
 
 # suite: full
 
+from unittest import mock
+
 from testing.e2e.pipelines.shop import PASSWORD, ShopTest
 from testing.e2e.recovery.pipeline_case import Relay
 from testing.support.mysql import Database
@@ -68,6 +70,21 @@ class FromPostgres(ShopTest):
         wait_until("the changes arrive", lambda: operations() == "cududc", 60, 0.2, self.sent)
         self.assertNotIn("first snapshot", self.server.run(["status"]).stdout)
         self.assertNotIn("need.events", self.export_has_empty_plan())
+
+    def test_capture_sends_the_changes_that_precede_its_webhook(self):
+        self.create()
+        self.relay.gate = b""
+        self.serve()
+        # The refused test request leaves the source running and the webhook stopped.
+        url = self.source.replace("app@", f"app:{PASSWORD}@")
+        command = ["capture", url, "--webhook", self.receiver.origin, "--webhook-mode", "events", "--count", "0"]
+        with mock.patch.object(self.receiver, "respond", lambda _: 401):
+            self.highwater(*command, code=1)
+        self.change("INSERT INTO later VALUES (3, 'early')")
+        self.highwater(*command)
+
+        wait_until("the change arrives", lambda: '"early"' in self.sent(), 60, 0.2, self.sent)
+        self.assertEqual(self.server.rest("GET", "/connectors/shop/config")["consumers.need.events"], "true")
 
     def test_merged_changes_are_reported(self):
         self.interrupt({"consumers.need.events": "false"})
