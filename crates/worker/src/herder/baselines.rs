@@ -397,11 +397,11 @@ impl Baselines for Herder {
         let source = self.source_writing(topic)?;
         let mut tables = Box::pin(self.uncaptured_tables(topic)).await?;
         // A task on another server has its status only as JSON.
-        let tasks = self.status(&source.name).map(|status| status.tasks_json("", None));
+        let tasks = self.status(&source.name).map(|status| status.shown_tasks("", None));
         for task in tasks.unwrap_or_default() {
-            let stale = task["highwater"]["stale_tables"].as_array().into_iter().flatten();
+            let stale = task.highwater["stale_tables"].as_array().into_iter().flatten();
             tables.extend(stale.filter_map(|entry| entry["table"].as_str()).map(str::to_owned));
-            let cascaded = task["highwater"]["facts"][baseline::CASCADED_FACT].as_str();
+            let cascaded = task.fact(baseline::CASCADED_FACT);
             if let Some(cascaded) = cascaded {
                 // A fact lacks any part of a name that equals a secret, so the names are matched alike.
                 let described = self.described_tables(&source).await.ok()?;

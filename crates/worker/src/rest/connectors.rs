@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use highwater_api::internal::{ConnectorStatus as ShownStatus, TaskStatus};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -280,12 +281,12 @@ pub(crate) async fn tasks(State(herder): App, Segments(name): Segments<String>) 
 pub(crate) async fn task_status(
     State(herder): App,
     Segments((name, task)): Segments<(String, String)>,
-) -> Answer {
+) -> Result<Json<TaskStatus>, Refusal> {
     let text = || format!("No status found for task {name}-{task}");
     let missing = || Refusal::Unknown(ResourceKind::Task, text());
     let status = herder.status(&name).map_err(|_| Refusal::NotFound(text()))?;
     let id = task.parse().map_err(|_| missing())?;
-    let found = status.task_json(id, &herder.config.worker_id, version(&herder, &name));
+    let found = status.shown_task(id, &herder.config.worker_id, version(&herder, &name));
     found.map(Json).ok_or_else(missing)
 }
 
@@ -323,22 +324,23 @@ fn info_json(herder: &Herder, name: &str) -> Result<Value, Refusal> {
 }
 
 pub(crate) fn status_json(herder: &Herder, name: &str) -> Result<Value, Refusal> {
-    Ok(status_of(herder, name, &herder.status(name)?))
+    Ok(json!(status_of(herder, name, &herder.status(name)?)))
 }
 
-fn status_of(herder: &Herder, name: &str, status: &ConnectorStatus) -> Value {
+fn status_of(herder: &Herder, name: &str, status: &ConnectorStatus) -> ShownStatus {
     let worker_id = &herder.config.worker_id;
     let version = version(herder, name);
-    let mut connector = status.connector_json(worker_id, version);
+    let mut connector = status.shown_connector(worker_id, version);
     if let Some(count) = herder.pending_dead_letters(name) {
-        connector["highwater"]["dead_letters"] = count.to_string().into();
+        connector.highwater["dead_letters"] = count.to_string().into();
     }
-    json!({
-        "name": name,
-        "connector": connector,
-        "tasks": status.tasks_json(worker_id, version),
-        "type": kind(herder, name),
-    })
+
+    ShownStatus {
+        name: name.to_owned(),
+        connector,
+        tasks: status.shown_tasks(worker_id, version),
+        direction: kind(herder, name).into(),
+    }
 }
 
 /// Returns Kafka Connect's connector type, or `unknown` if the class is not installed.

@@ -2,6 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
+use highwater_api::internal::{ConnectorOffset, ConnectorOffsets};
 use highwater_connector::{SourceOffset, SourcePartition};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -49,24 +50,31 @@ struct Entry {
     offset: Option<Map<String, Value>>,
 }
 
-pub(crate) async fn list(State(herder): App, Segments(name): Segments<String>) -> Answer {
+pub(crate) async fn list(
+    State(herder): App,
+    Segments(name): Segments<String>,
+) -> Result<Json<ConnectorOffsets>, Refusal> {
     let stored = herder.offsets(&name).await?;
     let entry = |stored: crate::storage::offset_store::StoredOffset| {
         let offset = stored.offset?;
         let means = herder.explain(&name, &offset);
-        let mut entry = json!({ "partition": stored.partition, "offset": offset });
+        let mut entry = ConnectorOffset {
+            partition: stored.partition.0,
+            offset: offset.0,
+            highwater: Value::Null,
+        };
         if !means.is_empty() {
-            entry["highwater"]["means"] = json!(means);
+            entry.highwater["means"] = json!(means);
         }
         if let Some(change) = stored.last_change {
             let at = jiff::Timestamp::from_millisecond(change.at_ms).map(|at| at.to_string());
-            entry["highwater"]["last_change"] = json!(at.ok());
-            entry["highwater"]["reason"] = json!(change.reason);
+            entry.highwater["last_change"] = json!(at.ok());
+            entry.highwater["reason"] = json!(change.reason);
         }
         Some(entry)
     };
     let offsets: Vec<_> = stored.into_iter().filter_map(entry).collect();
-    Ok(Json(json!({ "offsets": offsets })))
+    Ok(Json(ConnectorOffsets { offsets }))
 }
 
 pub(crate) async fn alter(

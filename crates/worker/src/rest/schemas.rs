@@ -1,12 +1,15 @@
 //! The schemas of Kafka Connect's bodies for `GET /openapi.json` (JSON Schema, draft 2020-12).
 //! The `highwater` member holds Highwater's additions, whose fields vary.
 
+use highwater_api::internal::connect_schemas;
 use serde_json::{Value, json};
 
 /// Returns all schemas by name.
 pub(crate) fn all() -> Value {
     let mut all = json!({});
-    for part in [errors(), worker(), connectors(), states(), offsets(), plugins(), loggers()] {
+    for part in
+        [errors(), worker(), connectors(), connect_schemas(), offsets(), plugins(), loggers()]
+    {
         if let (Value::Object(all), Value::Object(part)) = (&mut all, part) {
             all.extend(part);
         }
@@ -115,38 +118,11 @@ fn connectors() -> Value {
     })
 }
 
-fn states() -> Value {
-    let states = ["UNASSIGNED", "RUNNING", "PAUSED", "FAILED", "RESTARTING", "STOPPED"];
-    let state = |more: Value| {
-        let mut members = json!({
-            "state": one_of(&states), "worker_id": text(), "trace": text(), "version": text(),
-            "highwater": ours(),
-        });
-        if let (Value::Object(members), Value::Object(more)) = (&mut members, more) {
-            members.extend(more);
-        }
-        object(members, &["trace", "version", "highwater"])
-    };
-    let status = json!({
-        "name": text(), "connector": reference("ConnectorState"), "tasks": list(reference("TaskState")),
-        "type": one_of(&["source", "sink", "unknown"]),
-    });
-    json!({
-        "ConnectorState": state(json!({})),
-        "TaskState": state(json!({ "id": number() })),
-        "Status": object(status, &[]),
-    })
-}
-
 fn offsets() -> Value {
-    let shown = json!({
-        "partition": { "type": "object" }, "offset": { "type": "object" }, "highwater": ours(),
-    });
     let wanted = json!({
         "partition": { "type": "object" }, "offset": { "type": ["object", "null"] },
     });
     json!({
-        "Offsets": object(json!({ "offsets": list(object(shown, &["highwater"])) }), &[]),
         "WantedOffsets": object(json!({ "offsets": list(object(wanted, &["offset"])) }), &[]),
         "OfSource": { "type": "object", "description": "Defined by the connector's source." },
         "Message": object(json!({ "message": text() }), &[]),

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_api::internal::{InstanceStatus, TaskStatus};
 use highwater_connector::{ConnectorError, Fact, Generation, Hold, SourceOffset, StaleTable};
 use highwater_transforms::Chain;
 use jiff::Timestamp;
@@ -13,7 +14,7 @@ use super::barriers::Barriers;
 use super::blocked::Blocked;
 use super::remote::RemoteStatus;
 use super::stall::StallDetector;
-use super::state::{State, status_json};
+use super::state::State;
 
 /// Name of the status fact (a named value) that holds a task's warnings, one on each line.
 const WARNINGS: &str = "warnings";
@@ -105,10 +106,10 @@ impl KnownStatus {
         self
     }
 
-    fn json(&self, worker_id: &str, version: Option<&str>) -> Map<String, Value> {
+    fn shown(&self, worker_id: &str, version: Option<&str>) -> InstanceStatus {
         match self {
-            Self::Here(status) => status.json(worker_id, version),
-            Self::Remote(part) => part.json(),
+            Self::Here(status) => status.shown(worker_id, version),
+            Self::Remote(part) => part.shown(),
         }
     }
 }
@@ -134,32 +135,30 @@ impl ConnectorStatus {
     ///
     /// The object includes the data, such as WAL, that the source retains. If the connector has no
     /// such measurement, a task's measurement is used.
-    pub(crate) fn connector_json(&self, worker_id: &str, version: Option<&str>) -> Value {
-        let mut shown = self.connector.clone();
-        if let KnownStatus::Here(status) = &mut shown
+    pub(crate) fn shown_connector(&self, worker_id: &str, version: Option<&str>) -> InstanceStatus {
+        let mut connector = self.connector.clone();
+        if let KnownStatus::Here(status) = &mut connector
             && status.held.is_none()
         {
             let mut own = self.tasks.values().filter_map(KnownStatus::here);
             status.held = own.find_map(|task| task.held.clone());
         }
-        Value::Object(shown.json(worker_id, version))
+        connector.shown(worker_id, version)
     }
 
     /// Returns the `tasks` array of Kafka Connect's status.
-    pub(crate) fn tasks_json(&self, worker_id: &str, version: Option<&str>) -> Vec<Value> {
-        self.tasks.keys().filter_map(|id| self.task_json(*id, worker_id, version)).collect()
+    pub(crate) fn shown_tasks(&self, worker_id: &str, version: Option<&str>) -> Vec<TaskStatus> {
+        self.tasks.keys().filter_map(|id| self.shown_task(*id, worker_id, version)).collect()
     }
 
     /// Returns Kafka Connect's status object for one task, or `None` if the task does not exist.
-    pub(crate) fn task_json(
+    pub(crate) fn shown_task(
         &self,
         id: u32,
         worker_id: &str,
         version: Option<&str>,
-    ) -> Option<Value> {
-        let mut object = Map::from_iter([("id".to_owned(), json!(id))]);
-        object.extend(self.tasks.get(&id)?.json(worker_id, version));
-        Some(Value::Object(object))
+    ) -> Option<TaskStatus> {
+        Some(TaskStatus::new(id, self.tasks.get(&id)?.shown(worker_id, version)))
     }
 }
 
@@ -275,8 +274,14 @@ impl Status {
     }
 
     /// Returns Kafka Connect's status object, with Highwater's additional fields.
-    fn json(&self, worker_id: &str, version: Option<&str>) -> Map<String, Value> {
-        status_json(self.state, worker_id, self.trace().as_deref(), version, self.ours())
+    fn shown(&self, worker_id: &str, version: Option<&str>) -> InstanceStatus {
+        InstanceStatus {
+            state: self.state.into(),
+            worker_id: worker_id.to_owned(),
+            trace: self.trace(),
+            version: version.map(str::to_owned),
+            highwater: self.ours(),
+        }
     }
 
     /// Returns the error as text, if there is one.
@@ -380,14 +385,14 @@ mod tests {
         let task = || KnownStatus::Here(entered(State::Running, None).into());
         let tasks = [(0, task()), (1, task())].into();
         let status = ConnectorStatus { connector: task(), tasks };
-        let tasks = status.tasks_json("w:1", Some("0.1.0"));
-        assert_eq!((tasks.len(), &tasks[1]["id"]), (2, &json!(1)));
-        let task = &tasks[0];
+        let tasks = status.shown_tasks("w:1", Some("0.1.0"));
+        assert_eq!((tasks.len(), tasks[1].id), (2, 1));
+        let task = json!(tasks[0]);
         assert_eq!((&task["id"], &task["state"]), (&json!(0), &json!("RUNNING")));
         assert_eq!((&task["worker_id"], &task["version"]), (&json!("w:1"), &json!("0.1.0")));
         assert_eq!(task.get("trace"), None);
         assert_eq!(task["highwater"]["activity"], "Reads");
-        assert_eq!(status.task_json(2, "w:1", None), None);
+        assert_eq!(status.shown_task(2, "w:1", None), None);
     }
 
     #[test]
@@ -397,8 +402,8 @@ mod tests {
         let failed = KnownStatus::Here(entered(State::Failed, Some(error)).into());
         let tasks = [(0, KnownStatus::Here(running().into())), (1, failed)].into();
         let status = ConnectorStatus { connector: KnownStatus::Here(running().into()), tasks };
-        assert_eq!(status.connector_json("w", None).get("trace"), None);
-        let tasks = status.tasks_json("w", None);
+        assert_eq!(status.shown_connector("w", None).trace, None);
+        let tasks = json!(status.shown_tasks("w", None));
         assert_eq!(tasks[0].get("trace"), None);
         let trace = tasks[1]["trace"].as_str().unwrap();
         for part in ["X_1", "a row is odd", "Kept: ", "Do: mend it"] {
@@ -428,7 +433,7 @@ mod tests {
         let tasks = [(0, KnownStatus::Here(status.clone().into()))].into();
         let of_task =
             ConnectorStatus { connector: KnownStatus::Here(Status::unassigned().into()), tasks };
-        let shown = of_task.connector_json("w", None);
+        let shown = json!(of_task.shown_connector("w", None));
         assert!(shown["highwater"]["hold"].is_object(), "what is kept for the task: {shown}");
         status.enter(State::Unassigned, None, "Opening the source");
         assert_eq!(status.held, None, "what was kept while it stood still");

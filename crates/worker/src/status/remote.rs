@@ -1,12 +1,13 @@
 //! The statuses of connectors and tasks on other workers: their last report, and whether the worker
 //! is still in the group.
 
+use highwater_api::internal::InstanceStatus;
 use highwater_connector::remedy::{RESTART, RESUME};
 use highwater_connector::{Finding, Severity};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::impact::Impact;
-use super::state::{State, status_json};
+use super::state::State;
 use super::trace::{self, TraceError};
 use crate::secrets::Redactor;
 
@@ -51,13 +52,13 @@ const KNOWN_THERE: &str = "Details are available from its worker";
 
 impl RemoteStatus {
     /// Returns Kafka Connect's status object, with Highwater's additional fields.
-    pub(crate) fn json(&self) -> Map<String, Value> {
-        let StoredStatus { state, trace, worker_id, version, .. } = &self.said;
+    pub(crate) fn shown(&self) -> InstanceStatus {
+        let StoredStatus { state, trace, worker_id, version, .. } = self.said.clone();
         let mut ours = json!({ "activity": self.activity() });
         if let Some(told) = self.told() {
             ours["error"] = told.json();
         }
-        status_json(*state, worker_id, trace.as_deref(), version.as_deref(), ours)
+        InstanceStatus { state: state.into(), worker_id, trace, version, highwater: ours }
     }
 
     /// Returns the error parsed from the trace, if a Highwater worker wrote it.
@@ -234,7 +235,7 @@ mod tests {
     #[test]
     fn remote_status_shows_the_report_and_which_worker_to_ask() {
         let failed = part(State::Failed, Some(&ours()), at());
-        let shown = Value::Object(failed.json());
+        let shown = json!(failed.shown());
         assert_eq!(
             (&shown["state"], &shown["worker_id"]),
             (&json!("FAILED"), &json!("w2.example:8083"))
@@ -242,7 +243,7 @@ mod tests {
         assert_eq!((&shown["trace"], shown.get("version")), (&json!(ours()), None));
         assert_eq!(shown["highwater"]["error"]["code"], "X_1");
         let says =
-            |part: RemoteStatus| part.json()["highwater"]["activity"].as_str().unwrap().to_owned();
+            |part: RemoteStatus| part.shown().highwater["activity"].as_str().unwrap().to_owned();
         let runs = says(part(State::Running, None, at()));
         assert!(
             runs.ends_with("(ask w2.example:8083 with --url https://w2.example:8083)"),

@@ -1,6 +1,6 @@
 //! The state of a connector or task.
 
-use serde_json::{Map, Value};
+use highwater_api::internal::ConnectorState;
 
 /// The state of a connector or task, as named in Kafka Connect's REST API.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,20 +40,8 @@ impl State {
     }
 }
 
-/// Builds Kafka Connect's status object, with Highwater's own fields under `highwater`.
-pub(super) fn status_json(
-    state: State,
-    worker_id: &str,
-    trace: Option<&str>,
-    version: Option<&str>,
-    ours: Value,
-) -> Map<String, Value> {
-    let texts = [
-        ("state", Some(state.name())),
-        ("worker_id", Some(worker_id)),
-        ("trace", trace),
-        ("version", version),
-    ];
-    let texts = texts.into_iter().filter_map(|(key, text)| Some((key.to_owned(), text?.into())));
-    texts.chain([("highwater".to_owned(), ours)]).collect()
+impl From<State> for ConnectorState {
+    fn from(state: State) -> Self {
+        state.name().into()
+    }
 }
