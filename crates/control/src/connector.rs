@@ -72,7 +72,7 @@ impl Pipeline {
 
     /// Returns the name of the trail.
     pub fn trail(&self) -> String {
-        plain(&self.sink.config["topics"])
+        Vec::from_iter(self.sink.list("topics")).join(",")
     }
 
     /// Returns the connectors' names.

@@ -3,6 +3,7 @@
 use highwater_connector::UrlForm;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
+use highwater_control::internal::reads_only;
 use highwater_control::kind::{Settings, SinkMatch, Target, setting};
 
 /// Returns the name of the sink that `highwater replicate` creates for a source.
@@ -37,7 +38,7 @@ pub(crate) fn between(all: &[Connector], source: &Endpoint, target: &dyn Target)
     let pipeline = |sink: &Connector| {
         let evidence = Some(target.sink_match(&sink.config)).filter(|it| *it != SinkMatch::No)?;
         let feeder = all.iter().find(|own| {
-            own.config["topic.prefix"].as_str().is_some_and(|trail| sink.config["topics"] == trail)
+            own.config["topic.prefix"].as_str().is_some_and(|trail| reads_only(&sink.config, trail))
                 && own.captures(database)
         })?;
         let mut pipeline = Pipeline::new(feeder.clone(), sink.clone());
@@ -62,7 +63,7 @@ pub(crate) fn feeding(
         let feeder = all.iter().find(|own| {
             let trail = own.config[form.key("topic.prefix")].as_str();
             let mut keys = form.identity_keys().iter().copied().chain([form.database_key()]);
-            trail.is_some_and(|trail| sink.config["topics"] == trail)
+            trail.is_some_and(|trail| reads_only(&sink.config, trail))
                 && keys.all(|key| agrees(own, key))
         })?;
         let mut pipeline = Pipeline::new(feeder.clone(), sink.clone());

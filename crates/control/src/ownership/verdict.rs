@@ -75,6 +75,9 @@ impl fmt::Display for KeepReason {
             Self::Used(TopicUse::GroupsHidden(cause)) => {
                 write!(f, "not all consumer groups can be checked for readers ({cause})")
             }
+            Self::Used(TopicUse::PartsHidden) => {
+                f.write_str("your grants may hide a connector or stream that reads it")
+            }
             Self::Describes(topic) => write!(f, "it describes the tables in topic {topic}"),
             Self::Failed(cause) => write!(f, "a request to the log failed ({cause})"),
             Self::KeptEarlier => {

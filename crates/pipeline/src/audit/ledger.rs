@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_control::internal::ConnectorState;
 use highwater_control::kind::Settings;
 use highwater_control::text::hex;
 use highwater_verify::Cursor;
@@ -161,7 +162,8 @@ impl Ledger {
     pub fn note_doubts(&mut self, status: &Value) -> bool {
         let doubts = scope::doubted_tables(status);
         // A task that is starting reports no tables.
-        if doubts == self.doubts || status["tasks"][0]["state"] != "RUNNING" {
+        if doubts == self.doubts || status["tasks"][0]["state"] != ConnectorState::Running.as_str()
+        {
             return false;
         }
         for (name, table) in &mut self.tables {

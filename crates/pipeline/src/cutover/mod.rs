@@ -22,14 +22,13 @@ use std::time::Duration;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::internal::record_cutover;
+use highwater_control::internal::{Client, ConnectorState, record_cutover};
 use highwater_control::kind::{
     CUTOVER_REFUSED, CutoverLog, CutoverTarget, Kinds, Marker, Phase, SinkMatch, Target, refused,
 };
 use highwater_control::selection::Narrowing;
-use highwater_control::server::{Server, path, url_flag};
-use highwater_control::text::{items, shell_word};
-use http::Method;
+use highwater_control::server::{Server, url_flag};
+use highwater_control::text::shell_word;
 
 use self::decision::Entry;
 use self::steps::names_of;
@@ -123,7 +122,7 @@ impl<'a> Cutover<'a> {
     /// Runs the steps that remain.
     pub async fn run(self, api: &dyn Server) -> Result<CutoverReport, CommandError> {
         let Self { kinds, options, source, target, databases, log } = self;
-        let connectors = Connector::all(&api.get("/connectors?expand=info").await?);
+        let connectors = Client::new(api).connectors().await?;
         let mut pipelines = between(&connectors, &source, &*target);
         // Both databases often have one name. Swapped URLs must not select the pipeline by it.
         if let Ok(new) = Endpoint::new("target", &databases.url(), &|_| None) {
@@ -261,14 +260,14 @@ impl Run<'_> {
     }
 
     async fn resume_sink(&self, pipeline: &Pipeline) -> Result<(), CommandError> {
-        let path = path(&pipeline.sink.name, "/resume");
-        through_outage(async || self.api.call(Method::PUT, &path, None).await).await.map(drop)
+        let client = Client::new(self.api);
+        through_outage(async || client.resume(&pipeline.sink.name).await).await
     }
 
     /// Stops the sink, and waits until its tasks have ended.
     async fn stop_sink(&self, pipeline: &Pipeline) -> Result<(), CommandError> {
-        let path = path(&pipeline.sink.name, "/stop");
-        through_outage(async || self.api.call(Method::PUT, &path, None).await).await?;
+        let client = Client::new(self.api);
+        through_outage(async || client.stop(&pipeline.sink.name).await).await?;
         while !self.is_sink_stopped(pipeline).await? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -386,10 +385,10 @@ impl Run<'_> {
 
     /// Returns true once the sink and all its tasks have stopped.
     async fn is_sink_stopped(&self, pipeline: &Pipeline) -> Result<bool, CommandError> {
-        let path = path(&pipeline.sink.name, "/status");
-        let status = through_outage(async || self.api.get(&path).await).await?;
-        Ok(status["connector"]["state"] == "STOPPED"
-            && items(&status["tasks"]).iter().all(|task| task["state"] != "RUNNING"))
+        let client = Client::new(self.api);
+        let status = through_outage(async || client.status(&pipeline.sink.name).await).await?;
+        Ok(status.connector.state == ConnectorState::Stopped
+            && status.tasks.iter().all(|task| task.state != ConnectorState::Running))
     }
 
     async fn report(&mut self, pipeline: &Pipeline) -> Result<CutoverReport, CommandError> {

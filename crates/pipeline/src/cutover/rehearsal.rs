@@ -8,11 +8,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::Client;
 use highwater_control::kind::{
     CUTOVER_REFUSED, Comparison, Rehearsal, RehearsalTarget, Unconfirmed, refused,
 };
 use highwater_control::remedy::RETRY;
-use highwater_control::server::path;
 use highwater_control::text::hex;
 use highwater_control::units::duration;
 use highwater_verify::{Changes, DifferenceKind, Listed, NoteKind, Options, RowEffect, TableName};
@@ -245,8 +245,10 @@ impl Run<'_> {
     /// Returns an empty text if the source's generation is unknown. A move of the source's offset
     /// can skip changes without a record, but always begins a generation (rule P4).
     async fn fingerprint(&mut self, pipeline: &Pipeline) -> Result<String, CommandError> {
-        let status = self.api.get(&path(&pipeline.source.name, "/status")).await?;
-        let Some(generation) = status["tasks"][0]["highwater"]["generation"].as_str() else {
+        let status = Client::new(self.api).status(&pipeline.source.name).await?;
+        let Some(generation) =
+            status.tasks.first().and_then(|task| task.highwater["generation"].as_str())
+        else {
             return Ok(String::new());
         };
         let constraints = self.rehearsal_target()?.constraints().await?;

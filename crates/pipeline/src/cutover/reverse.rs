@@ -5,11 +5,12 @@
 
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::error::CommandError;
+use highwater_control::internal::Client;
 use highwater_control::kind::{Marker, ReplicateOptions, Reversal, ReversalTarget, refused};
 use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
 use highwater_control::server::configs::reconfigure;
-use highwater_control::server::{path, url_flag};
+use highwater_control::server::url_flag;
 use highwater_control::text::shell_word;
 use http::Method;
 use serde_json::json;
@@ -55,7 +56,7 @@ impl Run<'_> {
         let all = self.databases.source_tables().await?;
         let options = self.comparison_options(pipeline, &all).await?;
         let mut plan = self.reversal_target()?.plan(pipeline, &all, options).await?;
-        let connectors = Connector::all(&self.api.get("/connectors?expand=info").await?);
+        let connectors = Client::new(self.api).connectors().await?;
         self.refuse_other_readers(&connectors, &pipeline.sink.name, &pipeline.trail()).await?;
         plan.name = name_after(&pipeline.source.name);
         while connectors.iter().any(|it| it.name == plan.name || it.name == sink_name(&plan.name)) {
@@ -201,10 +202,9 @@ impl Run<'_> {
     /// Fails if the old database lacks rows that were written before the new one was captured.
     async fn verify_backward(&mut self, name: &str) -> Result<(), CommandError> {
         let api = self.api;
-        let stored = async |name: &str| {
-            api.get(&path(name, "/config")).await.map(|config| Connector::new(name, config))
-        };
-        let pipeline = Pipeline::new(stored(name).await?, stored(&sink_name(name)).await?);
+        let client = Client::new(api);
+        let pipeline =
+            Pipeline::new(client.connector(name).await?, client.connector(&sink_name(name)).await?);
         let [new, old] = self.reversal_target()?.logins().await?;
         let statement_timeout = self.options.statement_timeout;
         let options = CutoverOptions { statement_timeout, ..CutoverOptions::default() };

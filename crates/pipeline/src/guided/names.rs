@@ -7,7 +7,8 @@ use highwater_api::build;
 use highwater_api::pipelines::PipelinePart;
 use highwater_api::topics::TopicList;
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{Server, existing, fetch, path, stream_path};
+use highwater_control::internal::Client;
+use highwater_control::server::{Server, fetch};
 
 use crate::membership::{sink_name, webhook_name};
 use crate::source::plan::MAX_NAME;
@@ -17,20 +18,21 @@ const MAX_SUFFIX: usize = 20;
 
 /// Returns the parts that exist of the pipeline `name`.
 pub(super) async fn parts(api: &dyn Server, name: &str) -> Result<Vec<PipelinePart>, CommandError> {
+    let client = Client::new(api);
     let mut parts = Vec::new();
     for name in [name.to_owned(), sink_name(name), webhook_name(name)] {
-        if existing(api.get(&path(&name, "/config")).await)?.is_some() {
-            let status = api.get(&path(&name, "/status")).await.unwrap_or_default();
-            let state = [&status["tasks"][0], &status["connector"]]
-                .into_iter()
-                .find_map(|part| part["state"].as_str().map(str::to_owned));
+        if client.config(&name).await?.is_some() {
+            let state =
+                client.status(&name).await.ok().map(|status| {
+                    status.task_state().unwrap_or(status.connector.state).to_string()
+                });
             parts.push(build!(PipelinePart { kind: "connector".to_owned(), name, state }));
         }
     }
 
     let stateless =
         |kind: &str| build!(PipelinePart { kind: kind.to_owned(), name: name.to_owned() });
-    if existing(api.get(&stream_path(name)).await)?.is_some() {
+    if client.stream(name).await?.is_some() {
         parts.push(stateless("stream"));
     }
 

@@ -1,10 +1,10 @@
 //! Finds the pipelines among the stored connectors and streams, without changing them. No I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use highwater_connector::{Routing, SinkConnector as _, UrlForm, nearest};
+use highwater_connector::{SinkConnector as _, UrlForm, nearest};
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::internal::TopicUser;
+use highwater_control::internal::{SourceTopics, TopicUser, TopicUserKind};
 use highwater_control::kind::{Kinds, Settings, setting};
 use highwater_control::text::{safe, shell_word};
 use highwater_http_sink::{AllowedUrls, HttpSink};
@@ -90,10 +90,6 @@ impl Observed {
     }
 }
 
-pub(crate) fn is_below(prefix: &str, topic: &str) -> bool {
-    topic.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('.'))
-}
-
 /// Converts a stream's definition to settings, whose values are JSON.
 pub(crate) fn attributes(definition: &Value) -> Settings {
     let members = definition.as_object().into_iter().flatten();
@@ -117,11 +113,27 @@ pub(crate) fn prefix_of(kinds: &Kinds, config: &Settings) -> Option<String> {
     Some(setting(config, key).to_owned()).filter(|prefix| !prefix.is_empty())
 }
 
-/// Returns the topics that a sink or a stream reads.
-pub(crate) fn topics_read(reader: &StoredConnector) -> BTreeSet<&str> {
-    let named = setting(&reader.config, "topics").split(',').map(str::trim);
-    let named: BTreeSet<_> = named.filter(|topic| !topic.is_empty()).collect();
-    if named.is_empty() { reader.active_topics.iter().map(String::as_str).collect() } else { named }
+/// Describes a source for the rules of membership.
+pub(crate) fn source_topics(source: &StoredConnector) -> SourceTopics<'_> {
+    SourceTopics {
+        routing: source.routing.as_ref(),
+        auxiliary: &source.auxiliary_topics,
+        active: &source.active_topics,
+        has_transforms: !setting(&source.config, "transforms").is_empty(),
+    }
+}
+
+/// Returns the sinks and the streams, each with what it reads.
+pub(crate) fn readers<'a>(
+    connectors: &'a [StoredConnector],
+    streams: &'a [StoredConnector],
+) -> impl Iterator<Item = (&'a StoredConnector, TopicUser)> {
+    let sinks = connectors.iter().filter(|connector| !connector.is_source);
+    let sinks = sinks.map(|sink| (sink, TopicUser::connector(&sink.name, &sink.config)));
+    let streams = streams
+        .iter()
+        .map(|stream| (stream, TopicUser::stream(&stream.name, &definition(&stream.config))));
+    sinks.chain(streams)
 }
 
 /// Returns true if a pipeline's source writes `topic`, which `reader` reads.
@@ -130,26 +142,22 @@ fn writes(kinds: &Kinds, pipeline: &Pipeline, reader: &StoredConnector, topic: &
         return pipeline.record.trail.as_deref() == Some(topic);
     };
 
-    match &source.routing {
-        // Another program's topic can have the same prefix, and its readers are not the pipeline's.
-        Some(Routing::Tables(prefix)) => {
-            let is_written =
-                source.active_topics.contains(topic) || source.auxiliary_topics.contains(topic);
-            is_below(prefix, topic) && (is_written || has_created(pipeline, reader))
-        }
-        Some(routing) => routing.named().iter().any(|own| own == topic),
-        // A source whose secret cannot be read keeps its destinations.
-        None => {
-            prefix_of(kinds, &source.config).as_deref() == Some(topic)
-                || source.active_topics.contains(topic)
-        }
+    // A source whose secret cannot be read keeps its destinations.
+    if source.routing.is_none() && prefix_of(kinds, &source.config).as_deref() == Some(topic) {
+        return true;
     }
+
+    let topics = source_topics(source);
+    topics.owns(topic) || (topics.has_prefix_of(topic) && has_created(pipeline, reader))
 }
 
 /// Returns true if a sink's settings select a topic of this source, even if it has had no record.
 fn reads_from(sink: &TopicUser, pipeline: &Pipeline) -> bool {
-    let routing = pipeline.source.iter().flat_map(|source| &source.routing);
-    routing.flat_map(Routing::named).any(|topic| sink.reads(topic))
+    pipeline
+        .source
+        .iter()
+        .flat_map(|source| source_topics(source).named())
+        .any(|topic| sink.reads(topic))
 }
 
 /// Returns true if the pipeline's file has created this sink.
@@ -184,10 +192,17 @@ pub(crate) fn discover(
     }
 
     pipelines.iter_mut().for_each(|(name, pipeline)| pipeline.name.clone_from(name));
-    let sinks = connectors.iter().filter(|it| !it.is_source).map(|it| (kind_of(kinds, it), it));
-    for (kind, reader) in sinks.chain(streams.iter().map(|stream| (Kind::Stream, stream))) {
-        let topics = topics_read(reader);
-        let user = TopicUser::connector(&reader.name, &reader.config);
+    for (reader, user) in readers(connectors, streams) {
+        // A reference can name other topics at the next start, so only a file can claim such a sink.
+        if setting(&reader.config, "topics").contains("${")
+            && !pipelines.values().any(|pipeline| has_created(pipeline, reader))
+        {
+            continue;
+        }
+
+        let kind =
+            if user.kind == TopicUserKind::Stream { Kind::Stream } else { kind_of(kinds, reader) };
+        let topics = user.topics_read(&reader.active_topics);
         let mut feeders: Vec<_> = pipelines
             .values_mut()
             .filter(|pipeline| {

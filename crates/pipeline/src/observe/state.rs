@@ -2,29 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use highwater_connector::Routing;
 use highwater_control::error::CommandError;
-use highwater_control::internal::table_topics;
+use highwater_control::internal::{Client, table_topics};
 use highwater_control::server::tables::described_tables;
-use highwater_control::text::{items, plain};
 
-use crate::model::pipeline::{Observed, attributes, discover, is_below, topics_read};
+use crate::model::pipeline::{Observed, attributes, discover, readers, source_topics};
 use crate::model::{Context, StoredConnector};
 
 impl Observed {
     pub(crate) async fn read(context: Context<'_>) -> Result<Self, CommandError> {
-        let listed = context.api.get("/services/v2/stream").await?;
-        let streams = items(&listed["response"]["items"]).iter().map(|item| {
-            let name = plain(&item["name"]);
-            let config = attributes(&item["details"]);
-            let source = &item["details"]["source"];
-            let topics = ["trail", "topic"].into_iter().filter_map(|key| source[key].as_str());
-            let active_topics = topics.map(str::to_owned).collect();
+        let listed = Client::new(context.api).streams().await?;
+        let streams = listed.into_iter().map(|stream| {
+            let config = attributes(&stream.definition);
             StoredConnector {
-                name,
+                name: stream.name,
                 shown: config.clone(),
                 config,
-                active_topics,
                 ..Default::default()
             }
         });
@@ -44,13 +37,15 @@ async fn add_described_topics(
     connectors: &mut [StoredConnector],
     streams: &[StoredConnector],
 ) {
-    let readers = connectors.iter().filter(|connector| !connector.is_source).chain(streams);
-    let read: BTreeSet<_> = readers.flat_map(topics_read).map(str::to_owned).collect();
+    let mut read = BTreeSet::new();
+    for (reader, user) in readers(connectors, streams) {
+        read.extend(user.topics_read(&reader.active_topics).into_iter().map(str::to_owned));
+    }
 
     for source in connectors {
-        let Some(Routing::Tables(prefix)) = &source.routing else { continue };
-        let is_open =
-            |topic: &String| is_below(prefix, topic) && !source.active_topics.contains(topic);
+        let topics = source_topics(source);
+        let Some(prefix) = topics.prefix() else { continue };
+        let is_open = |topic: &String| topics.has_prefix_of(topic) && !topics.owns(topic);
         if !read.iter().any(is_open) {
             continue;
         }

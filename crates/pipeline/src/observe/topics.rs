@@ -6,12 +6,10 @@ use highwater_cdc::settings::{signals_topic, state_topic};
 use highwater_connector::{Routing, schema_topic};
 use highwater_control::error::CommandError;
 use highwater_control::internal::{
-    KeepReason, LogInspector, TopicClaims, TopicRole, TopicUser, TopicVerdicts, Topology,
+    Client, KeepReason, LogInspector, TopicClaims, TopicRole, TopicUser, TopicVerdicts, Topology,
     judge_topics, refusal_of, table_topics,
 };
 use highwater_control::kind::Settings;
-use highwater_control::server::path;
-use highwater_control::text::items;
 
 use crate::membership::sink_group;
 use crate::model::pipeline::{Observed, Pipeline, definition, prefix_of};
@@ -67,8 +65,7 @@ async fn has_run(context: Context<'_>, pipeline: &Pipeline) -> bool {
         return true;
     }
 
-    let stored = context.api.get(&path(&source.name, "/offsets")).await;
-    stored.is_ok_and(|stored| !items(&stored["offsets"]).is_empty())
+    Client::new(context.api).has_offset(&source.name).await.unwrap_or(false)
 }
 
 async fn claims(

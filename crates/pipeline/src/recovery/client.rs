@@ -7,13 +7,12 @@ use highwater_api::lifecycle::{
     Effect, PipelinePlan, PipelineStatus, PlanState, PlanStep, RecoverRequest,
 };
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::Client;
 use highwater_control::kind::REJECTED;
 use highwater_control::server::status::{RESTARTING, telling};
 use highwater_control::server::watch::Watch;
 use highwater_control::server::{Server, fetch, post};
 use highwater_control::text::safe;
-use http::Method;
-use serde_json::json;
 
 use super::steps::source_reached;
 use super::{AUTOMATIC, Result};
@@ -133,8 +132,8 @@ pub async fn wait_for_automatic(api: &dyn Server, name: &str, error: &CommandErr
 
 /// Has the server update the record of a pipeline's rules now, which it otherwise does within seconds.
 pub async fn record_rules(api: &dyn Server, name: &str) {
-    // Without consent the request changes nothing else. An older server has no such route.
-    drop(api.send(Method::POST, &route(name, "recover"), Some(&json!({}))).await);
+    // An older server has no such route.
+    drop(Client::new(api).refresh_rules(name).await);
 }
 
 pub(super) fn require_consent(api: &dyn Server, yes: bool) -> Result<()> {

@@ -5,12 +5,11 @@ use std::time::Duration;
 use highwater_api::build;
 use highwater_api::moves::{MovePlan, MovePosition, MoveRequest};
 use highwater_connector::{LostPosition, SourceOffset};
-use highwater_control::server::status::{RESTARTING, telling};
+use highwater_control::internal::{Client, ConnectorState, ConnectorStatus};
 use highwater_control::server::watch::Watch;
-use highwater_control::server::{Server, own_path, path, post};
-use http::Method;
+use highwater_control::server::{Server, own_path, post};
 use serde::Deserialize as _;
-use serde_json::Value;
+use serde_json::json;
 
 use super::policy::{Policy, policy_of};
 use super::steps::source_reached;
@@ -57,13 +56,9 @@ pub(super) fn is_lost_checkpoint(code: &str) -> bool {
     code.ends_with("_POSITION_LOST")
 }
 
-fn is_failing(task: &Value) -> bool {
-    task["state"] == "FAILED" || task["state"] == RESTARTING
-}
-
-fn failure(status: &Value) -> Option<Failure> {
-    let task = Some(telling(status)).filter(|task| is_failing(task))?;
-    Failure::deserialize(&task["highwater"]["error"]).ok()
+fn failure(status: &ConnectorStatus) -> Option<Failure> {
+    let task = status.worst_task().filter(|task| task.state.is_failing())?;
+    Failure::deserialize(&task.highwater["error"]).ok()
 }
 
 impl Incident {
@@ -71,10 +66,10 @@ impl Incident {
     pub(super) async fn read(context: Context<'_>, pipeline: &Pipeline) -> Result<Option<Self>> {
         let api = context.api;
         let name = &pipeline.name;
-        let status = api.get(&path(name, "/status")).await?;
+        let status = Client::new(api).status(name).await?;
         let mut incident = Self {
-            is_source_failing: telling(&status)["state"] != "RUNNING",
-            has_doubts: !doubted_tables(&status).is_empty(),
+            is_source_failing: status.task_state() != Some(ConnectorState::Running),
+            has_doubts: !doubted_tables(&json!(status)).is_empty(),
             ..Self::default()
         };
         let form = pipeline.source.as_ref().and_then(|it| form_of(context.kinds, &it.config));
@@ -89,7 +84,7 @@ impl Incident {
             let is_history_intact = cause == LostPosition::Expired
                 && policy_of(pipeline) != Policy::Manual
                 && offset.is_some_and(|offset| form.kind().proves_history(&offset));
-            let is_retried = telling(&status)["state"] == RESTARTING;
+            let is_retried = status.task_state() == Some(ConnectorState::Restarting);
 
             if !is_unprepared {
                 incident.source =
@@ -99,7 +94,7 @@ impl Incident {
 
         for member in pipeline.members.iter().filter(|member| member.kind != Kind::Stream) {
             let name = member.stored.name.clone();
-            let failure = failure(&api.get(&path(&name, "/status")).await?);
+            let failure = failure(&Client::new(api).status(&name).await?);
             if let Some(failure) = failure.filter(|it| is_lost_checkpoint(&it.code)) {
                 let is_expired = is_before_trail(api, &name).await?;
                 incident.sinks.push(LostSink { name, failure, is_expired });
@@ -122,16 +117,14 @@ async fn is_before_trail(api: &dyn Server, sink: &str) -> Result<bool> {
 pub(super) async fn refresh(api: &dyn Server, pipeline: &Pipeline) -> Result<()> {
     for connector in pipeline.connectors() {
         let name = &connector.name;
-        let status = api.get(&path(name, "/status")).await?;
-        if is_failing(telling(&status)) {
+        let status = Client::new(api).status(name).await?;
+        if status.has_failing_task() {
             restart(api, name).await?;
             // Oracle's source runs until its first read shows that redo is missing.
-            if *name == pipeline.name
-                && !is_failing(telling(&api.get(&path(name, "/status")).await?))
-            {
+            if *name == pipeline.name && !Client::new(api).status(name).await?.has_failing_task() {
                 drop(tokio::time::timeout(FIRST_READ, Box::pin(source_reached(api, name))).await);
             }
-        } else if telling(&status)["state"] == "UNASSIGNED" {
+        } else if status.task_state() == Some(ConnectorState::Unassigned) {
             Watch::new(api, name).settled().await?;
         }
     }
@@ -141,6 +134,6 @@ pub(super) async fn refresh(api: &dyn Server, pipeline: &Pipeline) -> Result<()>
 /// Restarts a connector's tasks, and waits until they run or fail.
 pub(super) async fn restart(api: &dyn Server, name: &str) -> Result<()> {
     let watch = Watch::before_change(api, name, true, |_, part| !part["id"].is_null()).await;
-    api.call(Method::POST, &path(name, "/restart?includeTasks=true"), None).await?;
+    Client::new(api).restart(name).await?;
     watch.settled().await?.map(drop).ok_or_else(|| watch.timed_out())
 }

@@ -21,7 +21,8 @@ mod tests;
 
 use highwater_api::lifecycle::{Effect, Phase, PipelinePlan, PlanState, RecoverRequest};
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{path, url_flag};
+use highwater_control::internal::Client;
+use highwater_control::server::url_flag;
 use highwater_control::text::shell_word;
 use serde_json::json;
 
@@ -84,7 +85,7 @@ pub async fn recover(
 
     let Some(incident) = Incident::read(context, &pipeline).await? else {
         recorder::update(context, &pipeline).await;
-        let doubts = doubted_tables(&context.api.get(&path(name, "/status")).await?);
+        let doubts = doubted_tables(&json!(Client::new(context.api).status(name).await?));
         let (mut plan, recovery) = plan::of_doubts(&pipeline, &doubts);
         plan.hash = identity(&plan);
         if doubts.is_empty() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_control::error::CommandError;
+use highwater_control::internal::ConnectorState;
 use highwater_control::operator::Operator;
 use highwater_control::server::{Server, url_flag};
 use highwater_control::text::shell_word;
@@ -24,7 +25,7 @@ const ATTEMPTS: usize = 40;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) fn is_paused(source: &StoredConnector) -> bool {
-    source.state == "PAUSED"
+    source.state == ConnectorState::Paused.as_str()
 }
 
 /// Returns the error for a recovery that cannot continue.

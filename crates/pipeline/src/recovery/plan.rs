@@ -6,6 +6,7 @@ use highwater_api::lifecycle::{Effect, PipelinePlan, PlanStep};
 use highwater_connector::LostPosition;
 use highwater_connector::remedy::Action;
 use highwater_control::connector::has_snapshot_rows;
+use highwater_control::internal::ConnectorState;
 use highwater_control::kind::setting;
 use highwater_control::remedy::RETRY;
 use highwater_control::server::url_flag;
@@ -57,7 +58,7 @@ pub(super) fn of_doubts(
 /// Returns the plan for a source that is paused or stopped, and so has no error to go by.
 pub(super) fn of_resting_source(pipeline: &Pipeline) -> Option<PipelinePlan> {
     let source = pipeline.source.as_ref()?;
-    matches!(source.state.as_str(), "PAUSED" | "STOPPED").then(|| {
+    ConnectorState::from(source.state.as_str()).is_inactive().then(|| {
         let name = &pipeline.name;
         let state = source.state.to_lowercase();
         let sentence = format!("Resume the {state} source, which shows whether it can continue.");
@@ -132,7 +133,7 @@ pub(super) fn copies_speak_for_all(members: &[Member]) -> bool {
     let mut copies = members.iter().filter(|member| member.kind == Kind::Copy);
     let has_everything = |copy: &Member| Lists::of(&copy.stored.config, None) == Lists::default();
     let are_all = !members.is_empty() && copies.clone().count() == members.len();
-    copies.clone().all(|copy| copy.stored.state == "RUNNING")
+    copies.clone().all(|copy| copy.stored.state == ConnectorState::Running.as_str())
         && (are_all || copies.any(has_everything))
 }
 

@@ -11,10 +11,10 @@ use std::time::Duration;
 use highwater_api::topics::SourceTables;
 use highwater_connector::RECOVERY_POLICY;
 use highwater_control::error::{CommandError, Exit, listed};
+use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::setting;
 use highwater_control::remedy::RETRY;
-use highwater_control::server::status::{RESTARTING, telling};
-use highwater_control::server::{decode, fetch, own_path, path};
+use highwater_control::server::{decode, fetch, own_path};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -126,8 +126,8 @@ pub(crate) async fn warn_of_unrecorded(
         return;
     }
     for Member { stored: sink, .. } in copies(pipeline) {
-        let status = context.api.get(&path(&sink.name, "/status")).await.unwrap_or_default();
-        if matches!(telling(&status)["state"].as_str(), Some("FAILED" | RESTARTING)) {
+        let status = Client::new(context.api).status(&sink.name).await.unwrap_or_default();
+        if status.has_failing_task() {
             warn_of_outdated(context, &sink.name);
         }
     }
@@ -208,17 +208,19 @@ async fn attend(
 impl Progress {
     /// Returns true if a sink has shown that its login works, and that it owns its target.
     async fn may_log_in(&mut self, context: Context<'_>, sink: &StoredConnector) -> bool {
-        let status = context.api.get(&path(&sink.name, "/status")).await.unwrap_or_default();
-        let task = telling(&status);
-        match task["state"].as_str() {
+        let status = Client::new(context.api).status(&sink.name).await.unwrap_or_default();
+        let Some(task) = status.worst_task() else { return false };
+        match task.state {
             // The sink of a replaced server runs until it has read its checkpoint.
-            Some("RUNNING") => {
-                let since = &task["highwater"]["since"];
+            ConnectorState::Running => {
+                let since = &task.highwater["since"];
                 let is_same = self.running_since.replace(since.clone()).as_ref() == Some(since);
                 self.is_rejected &= is_same;
                 is_same && !self.is_rejected
             }
-            Some("PAUSED" | "STOPPED") => self.stored.is_some() && !self.is_rejected,
+            ConnectorState::Paused | ConnectorState::Stopped => {
+                self.stored.is_some() && !self.is_rejected
+            }
             _ => false,
         }
     }

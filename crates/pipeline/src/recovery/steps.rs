@@ -4,10 +4,9 @@ use highwater_api::build;
 use highwater_api::moves::{MoveApproval, MovePlan, MoveRequest, MoveResult};
 use highwater_api::topics::SourceTables;
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::remedy::RETRY;
-use highwater_control::server::status::failure;
+use highwater_control::internal::{Client, if_found};
 use highwater_control::server::tables::request_snapshots;
-use highwater_control::server::{Server, configs, existing, fetch, own_path, path, post, watch};
+use highwater_control::server::{Server, configs, fetch, own_path, post, watch};
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -123,7 +122,7 @@ pub(super) async fn table_versions(api: &dyn Server, name: &str) -> Result<Strin
 }
 
 async fn restart_source(api: &dyn Server, name: &str, recovery: &mut Recovery) -> Result<()> {
-    api.call(Method::PUT, &path(name, "/stop"), None).await?;
+    Client::new(api).stop(name).await?;
     // These sinks wait at the trail's end for the new snapshot, so no old row returns to them.
     for sink in &recovery.sinks {
         move_sink(api, sink, TRAIL_END, recovery).await?;
@@ -148,7 +147,7 @@ async fn restart_source(api: &dyn Server, name: &str, recovery: &mut Recovery) -
 
 /// Passes over a sink that was deleted since the plan.
 async fn move_sink(api: &dyn Server, sink: &str, to: &str, recovery: &Recovery) -> Result<()> {
-    if existing(api.call(Method::PUT, &path(sink, "/stop"), None).await)?.is_none() {
+    if if_found(Client::new(api).stop(sink).await)?.is_none() {
         return Ok(());
     }
     move_to(api, sink, to, recovery).await?;
@@ -205,12 +204,11 @@ pub(super) async fn source_reached(api: &dyn Server, name: &str) -> Result<Reach
                 Ok(reached) => return Ok(reached),
                 Err(error) => error,
             };
-            let status = api.get(&path(name, "/status")).await?;
-            match failure(name, &status, RETRY) {
+            match Client::new(api).failure(name).await? {
                 None if error.code == "CONNECTOR_NOT_RUNNING" => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                failure => return Err(failure.unwrap_or(error)),
+                cause => return Err(cause.unwrap_or(error)),
             }
         }
     };

@@ -7,8 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use highwater_api::lifecycle::Phase;
-use highwater_control::server::{existing, path};
-use http::Method;
+use highwater_control::internal::{Client, if_found};
 use serde_json::Value;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -162,7 +161,7 @@ fn has_outdated_proof(recovery: &Recovery) -> bool {
 async fn abandon(context: Context<'_>, name: &str, recovery: &Recovery) -> Result<()> {
     let sinks = recovery.sinks.iter().map(String::as_str);
     for connector in sinks.chain(recovery.restarts_source.then_some(name)) {
-        existing(context.api.call(Method::PUT, &path(connector, "/resume"), None).await)?;
+        if_found(Client::new(context.api).resume(connector).await)?;
     }
     store(context, name, Some(recovery), None).await
 }

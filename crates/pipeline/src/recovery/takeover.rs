@@ -7,8 +7,9 @@
 use highwater_api::lifecycle::{Effect, FileRequest, PipelinePlan, PlanStep};
 use highwater_connector::LostPosition;
 use highwater_control::error::CommandError;
+use highwater_control::internal::Client;
 use highwater_control::kind::{Kinds, rejected, setting};
-use highwater_control::server::{Server, path, post};
+use highwater_control::server::{Server, post};
 use highwater_control::text::safe;
 use serde_json::json;
 
@@ -199,7 +200,7 @@ pub fn confirm_takeover(api: &dyn Server, checked: &Replication, consent: Consen
 /// Removes the settings of [`take_over_source`] from a source that has started. Waits for its first
 /// snapshots, because a restart must report the gaps of the remaining tables.
 pub async fn finish_takeover(api: &dyn Server, name: &str) -> Result<()> {
-    let config = api.get(&path(name, "/config")).await?;
+    let config = Client::new(api).connector(name).await?.config;
     if config[ADOPT] == REPLACE {
         patch(api, name, json!({ ADOPT: null })).await?;
     }

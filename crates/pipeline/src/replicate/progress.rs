@@ -6,9 +6,10 @@ use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{SnapshotProgress, SnapshotState};
 use highwater_control::connector::Connectors;
 use highwater_control::error::CommandError;
+use highwater_control::internal::Client;
 use highwater_control::server::status::{task_fact, warnings};
 use highwater_control::server::watch::Watch;
-use highwater_control::server::{Server, fetch, own_path, path};
+use highwater_control::server::{Server, fetch, own_path};
 use highwater_control::units::grouped;
 use serde_json::{Value, json};
 
@@ -23,12 +24,15 @@ async fn state(
     api: &dyn Server,
     Connectors { source, sink, .. }: Connectors<'_>,
 ) -> Result<Value, CommandError> {
-    let status = async |name| api.get(&path(name, "/status")).await;
+    let client = Client::new(api);
+    let source_status = client.status(source).await?;
+    let sink_status = client.status(sink).await?;
+    let source_task = source_status.tasks.first();
+    let source_state = source_task.map_or(&source_status.connector.state, |task| &task.state);
+    let read = |fact| source_task?.fact(fact);
+    let written = |fact| sink_status.tasks.first()?.fact(fact);
+
     let overview = async |name| fetch::<ConnectorOverview>(api, &own_path(name, "/overview")).await;
-    let statuses = [status(source).await?, status(sink).await?];
-    let tasks = statuses.each_ref().map(|status| &status["tasks"][0]);
-    let [read, written] = tasks.map(|task| &task["highwater"]["facts"]);
-    let source_state = tasks[0].get("state").unwrap_or(&statuses[0]["connector"]["state"]);
     let reading = overview(source).await?;
     let writing = overview(sink).await?;
     let lags = [&reading, &writing].map(|overview| overview.lag_seconds);
@@ -36,12 +40,12 @@ async fn state(
         "source": source,
         "sink": sink,
         "source_state": source_state,
-        "snapshot_table": read["snapshot_table"],
-        "snapshot_rows": read["snapshot_rows"],
-        "snapshot_rows_estimate": read["snapshot_rows_estimate"],
+        "snapshot_table": read("snapshot_table"),
+        "snapshot_rows": read("snapshot_rows"),
+        "snapshot_rows_estimate": read("snapshot_rows_estimate"),
         "snapshot_tables_left": null,
         "seconds_left": null,
-        "rows_written": written["rows_written"],
+        "rows_written": written("rows_written"),
         "lag_records": writing.lag_records,
         "lag_seconds": lags.into_iter().flatten().reduce(f64::max),
         "caught_up": false,

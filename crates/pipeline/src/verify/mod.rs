@@ -15,8 +15,9 @@ use std::time::Duration;
 
 use highwater_api::topics;
 use highwater_connector::UrlForm;
-use highwater_control::connector::{Connector, Pipeline, is_history};
+use highwater_control::connector::{Pipeline, is_history};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::Client;
 use highwater_control::kind::{
     Comparison, INCOMPLETE, Kinds, SourceTables, VerifyOptions, recheck_for,
 };
@@ -25,7 +26,6 @@ use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::{Server, fetch, own_path};
 use highwater_control::text::safe;
 use highwater_verify::{CopyOptions, Database, Listed, Options};
-use http::Method;
 use serde_json::Value;
 
 use crate::membership::{between, writes_to};
@@ -78,9 +78,9 @@ impl Verification {
         let mut pipeline = None;
         if may_have_sink
             && let Ok(api) = server()
-            && let Ok(connectors) = api.send(Method::GET, "/connectors?expand=info", None).await
+            && let Ok(connectors) = Client::new(&api).connectors_now().await
         {
-            let mut candidates = between(&Connector::all(&connectors), &source, &*target);
+            let mut candidates = between(&connectors, &source, &*target);
             candidates.retain(|candidate| verifier.may_be_writer(&candidate.sink));
             if let Some(found) = only_pipeline(candidates, options.connector.as_deref()) {
                 verifier.configure(&found.sink, &mut options.copy);

@@ -8,6 +8,7 @@ use highwater_connector::{SourceConnector, TableDescription, UrlForm};
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::invalid_url;
 use highwater_control::error::{CommandError, Exit, listed};
+use highwater_control::internal::Client;
 use highwater_control::kind::{Kinds, Settings, SourceRows, VerifyOptions};
 use highwater_control::operator::Operator;
 use highwater_control::remedy::Remedy;
@@ -15,7 +16,6 @@ use highwater_control::selection::narrow_comparison;
 use highwater_control::server::{Server, decode, fetch, own_path};
 use highwater_control::text::{printable, safe};
 use highwater_verify::{Cause, Error, RowSource};
-use http::Method;
 use serde_json::json;
 
 use super::{Verification, ignore_hidden_columns, only_pipeline, unknown};
@@ -191,10 +191,9 @@ pub(super) async fn verify<S: Server>(
     let mut known: Option<(S, Pipeline)> = None;
     if verifier.connect(operator, timeout).await?
         && let Ok(api) = server()
-        && let Ok(connectors) = api.send(Method::GET, "/connectors?expand=info", None).await
+        && let Ok(connectors) = Client::new(&api).connectors_now().await
     {
-        let mut candidates =
-            feeding(&Connector::all(&connectors), url.form, &url.connection, &*target);
+        let mut candidates = feeding(&connectors, url.form, &url.connection, &*target);
         candidates.retain(|candidate| verifier.may_be_writer(&candidate.sink));
         if let Some(found) = only_pipeline(candidates, options.connector.as_deref()) {
             match url.adopt(&api, &found.source).await {

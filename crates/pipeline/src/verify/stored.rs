@@ -13,6 +13,7 @@ use highwater_control::connector::{Connector, Connectors, Pipeline, is_history};
 use highwater_control::endpoint::source_address;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::host::Host;
+use highwater_control::internal::reads_only;
 use highwater_control::kind::{
     Comparison, INCOMPLETE, Kinds, Settings, SourceRows, SourceTables, TargetKind, Verifier,
 };
@@ -100,7 +101,7 @@ impl StoredPipeline {
             .ok_or_else(|| refused("this kind of sink has no tables to compare"))?;
         let feed =
             feed.ok_or_else(|| refused("the sink does not read the trail of exactly one source"))?;
-        if sink.config["topics"] != feed.trail {
+        if !reads_only(&sink.config, &feed.trail) {
             return Err(refused("the sink's setting topics is not just the name of the trail"));
         }
         if is_history(&sink.config) {

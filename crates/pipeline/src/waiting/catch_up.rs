@@ -9,9 +9,10 @@ use highwater_api::moves::{Certainty, MovePlan, MovePosition, MoveRequest};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{Barrier, BarrierRequest, BarrierState, StaleTable};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::incomplete;
-use highwater_control::server::{Server, fetch, own_path, path, post};
-use highwater_control::text::{items, plain, safe};
+use highwater_control::server::{Server, fetch, own_path, post};
+use highwater_control::text::{plain, safe};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -72,8 +73,7 @@ pub(crate) async fn barrier(api: &dyn Server, source: &str) -> Result<Reached, C
             Ok(answer) => answer,
             // Release 0.2.0 denies most users a POST to an unknown path, but not a GET.
             Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => {
-                let is_unknown =
-                    api.get(&path).await.is_err_and(|probe| probe.exit == Exit::NotFound);
+                let is_unknown = Client::new(api).lacks_route(&path).await;
                 return Err(if is_unknown { outdated_server() } else { error });
             }
             Err(error) => return Err(error),
@@ -132,19 +132,20 @@ pub(super) async fn confirmed_offset(
 
 /// Fails if a table needs an operator. The sink runs on for its other tables, but confirms nothing.
 async fn no_stopped_table(api: &dyn Server, sink: &str) -> Result<(), CommandError> {
-    let status = api.get(&path(sink, "/status")).await?;
-    let task = &status["tasks"][0];
-    let fact = |name: &str| task["highwater"]["facts"][name].as_str();
-    match fact("table_failure").zip(fact("table_remedy")) {
-        Some((what, remedy)) if task["state"] == "RUNNING" => Err(incomplete(what, safe(remedy))),
+    let status = Client::new(api).status(sink).await?;
+    let Some(task) = status.tasks.first() else { return Ok(()) };
+    match task.fact("table_failure").zip(task.fact("table_remedy")) {
+        Some((what, remedy)) if task.state == ConnectorState::Running => {
+            Err(incomplete(what, safe(remedy)))
+        }
         _ => Ok(()),
     }
 }
 
 /// Returns true if a sink still requests snapshots, so that its offset does not show what it lacks.
 async fn is_filling(api: &dyn Server, sink: &str) -> Result<bool, CommandError> {
-    let status = api.get(&path(sink, "/status")).await?;
-    Ok(items(&status["tasks"]).iter().any(|task| task["highwater"]["facts"]["filling"].is_string()))
+    let status = Client::new(api).status(sink).await?;
+    Ok(status.tasks.iter().any(|task| task.fact("filling").is_some()))
 }
 
 /// Returns the time after which to ask again, or the sink's offset if the records are confirmed.
@@ -202,7 +203,8 @@ pub(crate) async fn stored_offset(
     api: &dyn Server,
     connector: &str,
 ) -> Result<Value, CommandError> {
-    Ok(api.get(&path(connector, "/offsets")).await?["offsets"][0]["offset"].clone())
+    let first = Client::new(api).offsets(connector).await?.into_iter().next();
+    Ok(first.map(|stored| stored.offset).into())
 }
 
 pub(crate) async fn sink_offset(api: &dyn Server, sink: &str) -> Result<Option<u64>, CommandError> {

@@ -7,11 +7,10 @@ use highwater_connector::remedy::internal::for_stale_tables;
 use highwater_control::connector::Connectors;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::Client;
 use highwater_control::kind::{TargetCheck, TargetState};
-use highwater_control::remedy::RETRY;
 use highwater_control::selection::Narrowing;
-use highwater_control::server::status::failure;
-use highwater_control::server::{Server, decode, fetch, own_path, path};
+use highwater_control::server::{Server, decode, fetch, own_path};
 use highwater_control::text::{items, or_dash, printable, shell_word};
 
 use super::catch_up::{self, POLL_INTERVAL, UNSUPPORTED, through_outage};
@@ -88,8 +87,8 @@ impl<'a> Goal<'a> {
                     self.has_barriers = false;
                 }
                 Err(error) => {
-                    let status = api.get(&path(names.source, "/status")).await.unwrap_or_default();
-                    return Err(failure(names.source, &status, RETRY).unwrap_or(error));
+                    let cause = Client::new(api).failure(names.source).await.unwrap_or_default();
+                    return Err(cause.unwrap_or(error));
                 }
             }
         }
@@ -129,12 +128,12 @@ impl<'a> Goal<'a> {
 /// Returns true if a sink with `begin=snapshot` has not found its snapshots yet.
 async fn awaits_snapshots(api: &dyn Server, names: Connectors<'_>) -> Result<bool, CommandError> {
     if catch_up::sink_offset(api, names.sink).await?.is_some()
-        || api.get(&path(names.sink, "/config")).await?["begin"] != "snapshot"
+        || Client::new(api).connector(names.sink).await?.config["begin"] != "snapshot"
     {
         return Ok(false);
     }
     for name in [names.source, names.sink] {
-        failure(name, &api.get(&path(name, "/status")).await?, RETRY).map_or(Ok(()), Err)?;
+        Client::new(api).failure(name).await?.map_or(Ok(()), Err)?;
     }
     Ok(true)
 }
@@ -149,7 +148,7 @@ async fn first_selected<T>(
     if entries.is_empty() {
         return Ok(None);
     }
-    let sink = api.get(&path(names.sink, "/config")).await?;
+    let sink = Client::new(api).connector(names.sink).await?.config;
     let narrowing = Narrowing::load(api, names.source, &sink).await?;
     Ok(entries.into_iter().find(|entry| narrowing.selects(table_of(entry))))
 }
@@ -158,8 +157,9 @@ async fn first_selected<T>(
 /// snapshot failed.
 async fn no_stale_table(api: &dyn Server, names: Connectors<'_>) -> Result<(), CommandError> {
     let source = names.source;
-    let status = api.get(&path(source, "/status")).await?;
-    let tables = items(&status["tasks"][0]["highwater"]["stale_tables"]).iter().map(decode);
+    let status = Client::new(api).status(source).await?;
+    let tables =
+        status.tasks.iter().flat_map(|task| items(&task.highwater["stale_tables"])).map(decode);
     let tables = tables.collect::<Result<Vec<StaleTable>, _>>()?;
     if let Some(table) = first_selected(api, names, tables, |it| &it.table).await? {
         return Err(stale(source, &table));

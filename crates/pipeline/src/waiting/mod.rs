@@ -11,10 +11,12 @@ pub use catch_up::POLL_INTERVAL;
 
 use highwater_control::connector::Connector;
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::{Client, ConnectorState, reads_only};
 use highwater_control::remedy::RETRY;
-use highwater_control::server::status::{RESTARTING, failure, telling};
-use highwater_control::server::{Server, path};
+use highwater_control::server::Server;
+use highwater_control::server::status::failure;
 use highwater_control::text::{safe, shell_word};
+use serde_json::json;
 
 use self::catch_up::through_outage;
 
@@ -28,7 +30,7 @@ pub(crate) async fn wait_for_pipeline(
     let mut progress = api.operator().progress();
     progress.say(&format!("waiting for connector {}", safe(connector)));
     // Unlike the wait, this request fails at once if there is no server.
-    let connectors = api.get("/connectors?expand=info").await?;
+    let mut sinks = Client::new(api).connectors().await?;
     let reached = catch_up::barrier(api, connector).await?;
     drop(progress);
     for stale in &reached.stale_tables {
@@ -36,9 +38,8 @@ pub(crate) async fn wait_for_pipeline(
         api.operator().warn(&format!("{table} is stale: {reason}"));
     }
 
-    let mut sinks = Connector::all(&connectors);
     sinks.retain(|sink| {
-        reached.trail.as_deref().is_some_and(|trail| sink.config["topics"] == trail)
+        reached.trail.as_deref().is_some_and(|trail| reads_only(&sink.config, trail))
             && is_target(sink)
     });
     if sinks.is_empty() {
@@ -64,17 +65,18 @@ pub(crate) async fn wait_for_pipeline(
 pub(crate) async fn halted(api: &dyn Server, sink: &str) -> CommandError {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let status = match through_outage(async || api.get(&path(sink, "/status")).await).await {
+        let status = match through_outage(async || Client::new(api).status(sink).await).await {
             Ok(status) => status,
             Err(error) => return error,
         };
-        if let Some(error) =
-            failure(sink, &status, RETRY).filter(|_| telling(&status)["state"] != RESTARTING)
+        if status.task_state() != Some(ConnectorState::Restarting)
+            && let Some(error) = failure(sink, &json!(status), RETRY)
         {
             return error;
         }
 
-        if let Some(state @ ("PAUSED" | "STOPPED")) = status["connector"]["state"].as_str() {
+        let state = status.connector.state;
+        if state.is_inactive() {
             let what =
                 format!("connector {} is {state}, so the target cannot catch up", safe(sink));
             return CommandError::unchanged(Exit::Refused, "CONNECTOR_NOT_RUNNING", what)

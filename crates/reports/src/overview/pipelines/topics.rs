@@ -1,10 +1,8 @@
-//! Determines the topics that a source writes and a sink reads.
+//! Applies the rules of `highwater_control`'s topology to the worker's summaries and the log.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 
-use highwater_connector::Routing;
-use highwater_kafka::Subscription;
+use highwater_control::internal::{SourceTopics, topics_read};
 use highwater_worker::ConnectorTopics;
 
 /// A topic of the embedded log.
@@ -24,44 +22,22 @@ fn exists(topic: &str, stored: Stored<'_>) -> bool {
     stored.is_none_or(|stored| stored.contains_key(topic))
 }
 
-/// Returns the active topics that Debezium's heartbeats go to.
-fn heartbeats(source: &ConnectorTopics) -> impl Iterator<Item = &str> {
-    source.active.iter().map(String::as_str).filter(|topic| topic.starts_with("__"))
+pub(super) const fn of_source(source: &ConnectorTopics) -> SourceTopics<'_> {
+    SourceTopics {
+        routing: source.routing.as_ref(),
+        auxiliary: &source.auxiliary,
+        active: &source.active,
+        has_transforms: source.has_transforms,
+    }
 }
 
-/// Returns the topics that a source writes besides those of its records.
-pub(super) fn auxiliary(source: &ConnectorTopics) -> impl Iterator<Item = &str> {
-    source.auxiliary.iter().map(String::as_str).chain(heartbeats(source))
-}
-
-/// Returns the topics of a source's records. The active topics can date from an earlier
-/// configuration, so they count only where the configuration does not determine the topics.
-pub(super) fn written<'a>(source: &'a ConnectorTopics, stored: Stored<'a>) -> Names<'a> {
-    let active = source.active.iter().map(String::as_str).filter(|topic| exists(topic, stored));
-    let mut topics: Names<'_> = match &source.routing {
-        Some(Routing::Trail(trail)) => return [trail.as_str()].into(),
-        Some(Routing::Shared(named)) if !source.has_transforms => {
-            return named.iter().map(String::as_str).collect();
-        }
-        Some(Routing::Tables(prefix)) => {
-            let prefix = format!("{prefix}.");
-            let from = (Bound::Included(prefix.as_str()), Bound::Unbounded);
-            let later = stored.into_iter().flat_map(|stored| stored.range::<str, _>(from));
-            let below = later.map(|(name, _)| name.as_str());
-            let below = below.take_while(|name| name.starts_with(&prefix));
-            let active = active.filter(|name| source.has_transforms || name.starts_with(&prefix));
-            below.chain(active).collect()
-        }
-        Some(Routing::Shared(_)) | None => active.collect(),
-    };
-    for topic in auxiliary(source) {
-        topics.remove(topic);
-    }
-
-    if topics.is_empty() {
-        topics.extend(source.routing.iter().flat_map(Routing::named).map(String::as_str));
-    }
-    topics
+/// Returns the topics of a source's records.
+pub(super) fn written<'a>(source: SourceTopics<'a>, stored: Stored<'a>) -> Names<'a> {
+    let following = stored
+        .zip(source.prefix())
+        .into_iter()
+        .flat_map(|(stored, prefix)| stored.range(format!("{prefix}.")..));
+    source.record_topics(|topic| exists(topic, stored), following.map(|(name, _)| name.as_str()))
 }
 
 /// Returns the topics that a sink reads. A pattern is matched against `known` and the sink's active
@@ -72,14 +48,6 @@ pub(super) fn read<'a>(
     stored: Stored<'_>,
 ) -> Names<'a> {
     let active = sink.active.iter().map(String::as_str).filter(|topic| exists(topic, stored));
-    match &sink.subscription {
-        Some(Subscription::Topics(names)) => names.iter().map(String::as_str).collect(),
-        Some(Subscription::Pattern { pattern, .. }) => {
-            let candidates = known.iter().copied().chain(active);
-            let is_read =
-                |name: &&str| !highwater_access::is_internal(name) && pattern.is_match(name);
-            candidates.filter(is_read).collect()
-        }
-        None => active.collect(),
-    }
+    let candidates = known.iter().copied().filter(|topic| !highwater_access::is_internal(topic));
+    topics_read(sink.subscription.as_ref(), active, candidates)
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use highwater_api::overview::{Step, StepKind};
 use highwater_connector::Routing;
+use highwater_control::internal::TopicWriters;
 
 use super::step::{Group, group_step};
 use super::topics::{self, Names, Stored};
@@ -25,9 +26,7 @@ struct Wiring<'a> {
     /// The pipeline that has exactly these topics. Sources that share their topics share it.
     by_topics: HashMap<Names<'a>, usize>,
     /// The pipelines whose sources write a topic.
-    by_topic: HashMap<&'a str, Vec<usize>>,
-    /// The pipeline whose per-table topics have this prefix.
-    by_prefix: HashMap<&'a str, usize>,
+    writers: TopicWriters<'a>,
     shows_topic: &'a dyn Fn(&str) -> bool,
 }
 
@@ -37,8 +36,7 @@ pub(super) fn connect<'a>(parts: &mut Parts<'a>) -> Vec<Wired<'a>> {
     let mut wiring = Wiring {
         pipelines: Vec::new(),
         by_topics: HashMap::new(),
-        by_topic: HashMap::new(),
-        by_prefix: HashMap::new(),
+        writers: TopicWriters::default(),
         shows_topic: parts.shows_topic,
     };
     let (sinks, sources): (Vec<_>, Vec<_>) =
@@ -49,7 +47,7 @@ pub(super) fn connect<'a>(parts: &mut Parts<'a>) -> Vec<Wired<'a>> {
 
     let stored = parts.stored.into_iter().flat_map(BTreeMap::keys).map(String::as_str);
     let stored = stored.filter(|topic| (parts.shows_topic)(topic));
-    let known: Names<'_> = wiring.by_topic.keys().copied().chain(stored).collect();
+    let known: Names<'_> = wiring.writers.topics().chain(stored).collect();
     for stream in parts.streams.drain(..) {
         wiring.add_reader(&stream.step, stream.topic.into_iter().collect());
     }
@@ -60,9 +58,7 @@ pub(super) fn connect<'a>(parts: &mut Parts<'a>) -> Vec<Wired<'a>> {
 
     for (index, pipeline) in wiring.pipelines.iter().enumerate() {
         if pipeline.sources.is_empty() {
-            for topic in &pipeline.topics {
-                wiring.by_topic.entry(topic).or_default().push(index);
-            }
+            wiring.writers.add(index, pipeline.topics.iter().copied());
         }
     }
 
@@ -93,41 +89,26 @@ impl<'a> Wiring<'a> {
     }
 
     fn add_source(&mut self, source: Connector<'a>, stored: Stored<'a>) {
-        let written = topics::written(source.topics, stored);
+        let source_topics = topics::of_source(source.topics);
+        let written = topics::written(source_topics, stored);
         let index = self.pipeline_of(written.clone());
-        for topic in written.into_iter().chain(topics::auxiliary(source.topics)) {
-            let writers = self.by_topic.entry(topic).or_default();
-            if !writers.contains(&index) {
-                writers.push(index);
-            }
-        }
+        self.writers.add_source(index, source_topics, written);
 
         let pipeline = &mut self.pipelines[index];
         match &source.topics.routing {
             Some(Routing::Trail(_)) => pipeline.routing = "trail",
-            Some(Routing::Tables(prefix)) => {
-                pipeline.routing = "tables";
-                self.by_prefix.insert(prefix, index);
-            }
+            Some(Routing::Tables(_)) => pipeline.routing = "tables",
             Some(Routing::Shared(_)) | None => {}
         }
         pipeline.has_tables |= source.has_tables;
         pipeline.sources.push(source.step);
     }
 
-    /// Returns the pipelines of a topic. A per-table topic has one before its first record.
-    fn pipelines_of(&self, topic: &str) -> Vec<usize> {
-        self.by_topic.get(topic).cloned().unwrap_or_else(|| {
-            let prefixes = topic.match_indices('.').filter_map(|(dot, _)| topic.get(..dot));
-            prefixes.filter_map(|prefix| self.by_prefix.get(prefix).copied()).collect()
-        })
-    }
-
     fn add_reader(&mut self, reader: &Step, topics: Names<'a>) {
         let mut shares = BTreeMap::<usize, Vec<&str>>::new();
         let mut sourceless = Names::new();
         for topic in topics {
-            let pipelines = self.pipelines_of(topic);
+            let pipelines = self.writers.of(topic);
             if pipelines.is_empty() {
                 sourceless.insert(topic);
             }
@@ -147,7 +128,7 @@ impl<'a> Wiring<'a> {
     fn add_group(&mut self, group: &Group) {
         let mut shares = BTreeMap::<usize, Vec<&str>>::new();
         for topic in group.topics.keys().filter(|topic| (self.shows_topic)(topic)) {
-            for index in self.pipelines_of(topic) {
+            for index in self.writers.of(topic) {
                 shares.entry(index).or_default().push(topic);
             }
         }
