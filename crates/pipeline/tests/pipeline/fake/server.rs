@@ -53,6 +53,8 @@ impl State {
             {
                 return None;
             }
+            // These reports only add advice and counts.
+            ("GET", ["highwater", "v1", "connectors", _, "target" | "overview"]) => return None,
             (_, ["highwater", "v1", route @ ..]) => self.own_route(method, route, query, body),
             ("GET", ["connectors"]) => {
                 let all = self.connectors.iter();
