@@ -243,6 +243,9 @@ pub trait TaskStore: Send + Sync {
     /// Counts a dead letter that the source writes itself, instead of calling [`Self::skip`].
     fn count_dead_letter(&self) {}
 
+    /// Shows in the status what a starting task is doing or waiting for. The default does nothing.
+    fn report_start(&self, _activity: &str) {}
+
     /// Reports a row that the source skips. The worker counts and logs the row, and writes it to
     /// the dead-letter topic if there is one.
     ///

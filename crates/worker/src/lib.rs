@@ -98,7 +98,11 @@ pub use worker::{Worker, WorkerError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::audits::note_extra_rows;
-    pub use crate::pipeline_support::{deleted_sink_offset, topic_creators};
+    pub use crate::herder::TaskHolds;
+    pub use crate::pipeline_support::{
+        FileProblem, deleted_sink_offset, file_errors, file_problem, hold_tasks, is_folder_read,
+        start_held, topic_creators,
+    };
 }
 
 /// The former name of [`ValidationPool`].

@@ -10,13 +10,15 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use highwater_connector::{Finding, Problem};
 use highwater_kafka::KafkaError;
+use serde::Deserialize;
 use serde_json::Value;
 
-use crate::Worker;
 use crate::config::masking::masked;
+use crate::herder::TaskHolds;
 use crate::rest::forward::forwarded;
 use crate::secrets::Redactor;
 use crate::storage::config_records;
+use crate::{Plugin, Worker, WorkerConfig, WorkerError};
 
 /// A connector's configuration as it is stored. It has no `Debug`, because it holds secrets.
 #[non_exhaustive]
@@ -110,6 +112,55 @@ impl Worker {
     pub fn report_pipeline_files(&self, findings: Vec<Finding>) {
         self.herder.folder.set_pipeline_findings(findings);
     }
+}
+
+/// The reason why a pipeline is not what its file describes, from the pipeline's record.
+#[derive(Deserialize)]
+pub struct FileProblem {
+    /// The file's path.
+    pub file: String,
+    /// The error's code.
+    pub code: String,
+    /// The cause.
+    pub what: String,
+    /// The action to take.
+    pub remedy: String,
+}
+
+/// Returns the reason why the file of this pipeline is not applied.
+pub fn file_problem(worker: &Worker, pipeline: &str) -> Option<FileProblem> {
+    let configs = worker.herder.configs();
+    FileProblem::deserialize(configs.pipelines().get(pipeline)?.get("unapplied")?).ok()
+}
+
+/// Starts a worker that runs no task until [`hold_tasks`] allows it.
+///
+/// # Errors
+/// Those of [`Worker::start`].
+pub async fn start_held(
+    config: WorkerConfig,
+    connectors: Vec<Plugin>,
+) -> Result<Worker, WorkerError> {
+    Worker::start_with(config, connectors, TaskHolds::All).await
+}
+
+/// Stops this worker's tasks of the held connectors, and lets the others run.
+///
+/// # Errors
+/// The log cannot be read. The earlier holds then stay.
+pub async fn hold_tasks(worker: &Worker, holds: TaskHolds) -> Result<(), KafkaError> {
+    Box::pin(worker.herder.hold(holds)).await
+}
+
+/// Returns false until the worker has tried to read every file of the followed folder.
+pub fn is_folder_read(worker: &Worker) -> bool {
+    worker.herder.folder.is_read()
+}
+
+/// Returns the errors of the followed files that are not known to be pipeline files.
+pub fn file_errors(worker: &Worker) -> BTreeMap<PathBuf, String> {
+    let folder = worker.followed_folder().unwrap_or_default();
+    worker.herder.folder.errors().into_iter().map(|(file, why)| (folder.join(file), why)).collect()
 }
 
 /// Returns the connector that created each topic, by the topic's id.

@@ -1,5 +1,6 @@
 //! The public handle to a running worker.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
@@ -14,7 +15,7 @@ use tokio::sync::Mutex;
 use crate::config::{WorkerConfig, ownership};
 use crate::doctor::{connectors, kafka};
 use crate::herder::sink_inputs::{EffectiveSettings, SinkInputs, TrailPosition};
-use crate::herder::{Herder, Reconciler, Refusal, answer_barriers};
+use crate::herder::{Herder, Reconciler, Refusal, TaskHolds, answer_barriers};
 use crate::plugins::{Plugin, Plugins};
 use crate::rest;
 use crate::status::Blocked;
@@ -59,12 +60,20 @@ impl Worker {
     /// The log cannot be used within [`WorkerConfig::start_timeout`], or the worker group has
     /// members of another type.
     pub async fn start(config: WorkerConfig, connectors: Vec<Plugin>) -> Result<Self, WorkerError> {
+        Self::start_with(config, connectors, TaskHolds::Only(BTreeMap::new())).await
+    }
+
+    pub(crate) async fn start_with(
+        config: WorkerConfig,
+        connectors: Vec<Plugin>,
+        holds: TaskHolds,
+    ) -> Result<Self, WorkerError> {
         let bootstrap = config.bootstrap.to_string();
         let group = config.group_id.clone();
         let sharing = config.sharing.clone();
         let address = bootstrap.clone();
         // Boxed, so that callers' futures stay within the compiler's nesting limit.
-        let herder = Box::pin(Herder::start(config, Plugins::new(connectors)))
+        let herder = Box::pin(Herder::start(config, Plugins::new(connectors), holds))
             .await
             .map_err(|source| WorkerError::Log { bootstrap, source })?;
         if let Some(sharing) = sharing {

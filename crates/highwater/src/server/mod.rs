@@ -28,6 +28,7 @@ use std::time::Duration;
 use highwater_access::{Principal, Session};
 use highwater_api::build;
 use highwater_api::health::KafkaAddress;
+use highwater_api::lifecycle::FileRequest;
 use highwater_api::openapi::AllRoutes;
 use highwater_control::cluster;
 use highwater_control::error::{CommandError, Exit, blocking};
@@ -82,7 +83,7 @@ pub(crate) async fn run(flags: &ServerFlags, registry: &Registry) -> Result<(), 
         return Ok(());
     }
 
-    serve(&settings, registry, async |places, _| {
+    serve(&settings, registry, None, async |places, _| {
         // The server continues even if its output is closed.
         let _ = output::line(&banner::text(places));
         std::future::pending().await
@@ -96,29 +97,34 @@ pub(crate) async fn run_with(
     registry: &Registry,
     foreground: impl AsyncFnOnce(String) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    serve(&settings::load(flags)?, registry, async |places, _| foreground(places.url()).await).await
+    serve(&settings::load(flags)?, registry, None, async |places, _| foreground(places.url()).await)
+        .await
 }
 
-/// Does what [`run_with`] does, for work that calls the server from within.
+/// Does what [`run_with`] does, for work that applies `file` from within the server.
 pub(crate) async fn run_within(
     flags: &ServerFlags,
     registry: &Registry,
+    file: &FileRequest,
     foreground: impl AsyncFnOnce(&OwnClient) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    serve(&settings::load(flags)?, registry, async |_, client| foreground(client).await).await
+    serve(&settings::load(flags)?, registry, Some(file), async |_, client| foreground(client).await)
+        .await
 }
 
 async fn serve(
     settings: &Settings,
     registry: &Registry,
+    file: Option<&FileRequest>,
     foreground: impl AsyncFnOnce(&BannerInfo, &OwnClient) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let log_levels = logging::start(settings)?;
     let files = OpenFiles::claim();
+    let runs_file = file.is_some();
     // Install the handlers before announcing readiness, because a stop signal may follow at once.
     let mut asked = StopSignals::catch()?;
     let server = tokio::select! {
-        server = Server::start(settings, registry, log_levels, files) => server?,
+        server = Server::start(settings, registry, log_levels, files, runs_file) => server?,
         () = asked.next() => {
             output::note("stopped during startup; the next start resumes from the same state");
             return Ok(());
@@ -126,10 +132,18 @@ async fn serve(
     };
     crate::host::systemd::notify(crate::host::systemd::READY);
     let places = server.places(settings);
+    let work = async {
+        let guard = server.client.release(file).await?;
+        tokio::select! {
+            biased;
+            result = foreground(&places, &server.client) => result,
+            never = Box::pin(guard.follow()) => match never {},
+            never = Box::pin(server.client.supervise()) => match never {},
+        }
+    };
     let result = tokio::select! {
         biased;
-        result = foreground(&places, &server.client) => result,
-        never = Box::pin(server.client.supervise()) => match never {},
+        result = Box::pin(work) => result,
         () = asked.next() => {
             let _ = output::line("stopping: the sources stop at a transaction boundary, then the log closes");
             Ok(())
@@ -181,6 +195,7 @@ impl Server {
         registry: &Registry,
         log_levels: Arc<LogLevels>,
         files: OpenFiles,
+        runs_file: bool,
     ) -> Result<Self, CommandError> {
         let metrics = gauges::record()
             .map_err(|error| CommandError::new(Exit::Failed, "METRICS", error.to_string()))?;
@@ -217,7 +232,8 @@ impl Server {
         let streams_config = watched(&gate, streams_config(settings, &bootstrap)).await?;
         let connectors = registry.connectors(settings, &bootstrap);
         let registry = &registry.sharing(&connectors);
-        let worker = start_worker(settings, connectors, log_levels, &bootstrap, http_address);
+        let worker =
+            start_worker(settings, connectors, log_levels, &bootstrap, http_address, runs_file);
         let worker = watched(&gate, worker).await?;
         gate.measure_tasks(worker.clone());
         gate.readiness.enter(Phase::Streams);
@@ -260,7 +276,7 @@ impl Server {
         let connect = connect.layer(axum::Extension(AllRoutes::default()));
         let unguarded = reports.merge(connect);
         let audits = Audits::start(operations_on(unguarded.clone()), &bootstrap)?;
-        gate.open(ours.merge(streams.router()).merge(unguarded));
+        gate.open(ours.merge(operations.guard_streams(streams.router())).merge(unguarded));
         let client = OwnClient::new(operations, &users.access());
         Ok(Self {
             embedded,
@@ -356,13 +372,19 @@ async fn start_worker(
     log_levels: Arc<LogLevels>,
     bootstrap: &Bootstrap,
     http: SocketAddr,
+    runs_file: bool,
 ) -> Result<Worker, CommandError> {
     let mut config = worker_config(settings, bootstrap, http);
     config.loggers = log_levels;
     if settings.apache.is_some() {
         settings.sharing.check_files()?;
     }
-    let started = Worker::start(config, connectors).await;
+
+    let started = if runs_file || config.connectors_dir.is_some() {
+        highwater_worker::internal::start_held(config, connectors).await
+    } else {
+        Worker::start(config, connectors).await
+    };
     started.map_err(|error| match &error {
         WorkerError::Log { source, .. } => lasting(source)
             .unwrap_or_else(|| CommandError::new(Exit::Failed, "WORKER_START", error.to_string())),

@@ -1,15 +1,29 @@
 //! Lets one request at a time change a pipeline.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use async_trait::async_trait;
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::operator::Operator;
 use highwater_control::remedy::RETRY;
+use highwater_control::server::Server;
+use http::Method;
 use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::time::Instant;
 
 use crate::model::refused;
 
 /// The names of the pipelines that this server is creating.
 static RESERVED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// The names of the pipelines whose running change must end, once for each request that needs that.
+static TAKEN_OVER: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// The time that a change gets to reach its next request to the server.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(60);
+const TAKEOVER_POLL: Duration = Duration::from_millis(50);
 
 /// Keeps a second request from creating a pipeline of the same name. Its command would adopt the
 /// first one's connectors, and replace their excluded columns and their destination.
@@ -23,6 +37,11 @@ impl Reservation {
         let what = format!("an earlier request is still creating the pipeline {name}");
         Err(CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
             .remedy("look for it in the overview, or choose another name"))
+    }
+
+    /// Returns an API whose requests fail once another request takes the pipeline over.
+    pub(crate) fn interruptible<'a>(&self, api: &'a dyn Server) -> InterruptibleApi<'a> {
+        InterruptibleApi { api, name: self.0.clone() }
     }
 }
 
@@ -38,4 +57,76 @@ pub(crate) fn reserve(name: &str) -> Result<Reservation, CommandError> {
         let what = format!("an earlier request is still changing pipeline {name}");
         refused(what, format!("wait until it has finished, then {RETRY}"))
     })
+}
+
+/// A reservation for which a running change is interrupted.
+pub(crate) struct PriorityReservation {
+    name: String,
+    reservation: Option<Reservation>,
+}
+
+impl Drop for PriorityReservation {
+    fn drop(&mut self) {
+        drop(self.reservation.take());
+
+        let mut names = TAKEN_OVER.lock();
+        if let Some(index) = names.iter().position(|name| *name == self.name) {
+            names.swap_remove(index);
+        }
+    }
+}
+
+/// Interrupts the file that is being applied to a pipeline, and reserves the pipeline.
+pub(crate) async fn take_over(name: &str) -> Result<PriorityReservation, CommandError> {
+    TAKEN_OVER.lock().push(name.to_owned());
+    let mut priority = PriorityReservation { name: name.to_owned(), reservation: None };
+    let deadline = Instant::now() + TAKEOVER_TIMEOUT;
+
+    loop {
+        match reserve(name) {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(TAKEOVER_POLL).await,
+            reserved => {
+                priority.reservation = Some(reserved?);
+                return Ok(priority);
+            }
+        }
+    }
+}
+
+/// Returns true while a deletion or a newer file has priority over other changes of a pipeline.
+pub fn is_taken_over(name: &str) -> bool {
+    TAKEN_OVER.lock().iter().any(|own| own == name)
+}
+
+/// Ends a change between two requests, so that none of its writes is still under way. Every wait
+/// for a connector polls the server, and so ends too.
+pub(crate) struct InterruptibleApi<'a> {
+    api: &'a dyn Server,
+    name: String,
+}
+
+#[async_trait(?Send)]
+impl Server for InterruptibleApi<'_> {
+    fn url(&self) -> &str {
+        self.api.url()
+    }
+
+    fn operator(&self) -> &dyn Operator {
+        self.api.operator()
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, CommandError> {
+        if is_taken_over(&self.name) {
+            let name = &self.name;
+            let what =
+                format!("a deletion or a newer file interrupted the change of pipeline {name}");
+            return Err(refused(what, "highwater pipeline list"));
+        }
+        self.api.send(method, path, body).await
+    }
 }

@@ -15,7 +15,6 @@ use serde_json::json;
 
 use crate::execute::executor::{RecordedChange, StepExecutor};
 use crate::execute::removal::require_unmanaged;
-use crate::execute::reservation::reserve;
 use crate::file::PipelineSpec;
 use crate::model::intent::PipelineIntent;
 use crate::model::pipeline::{Kind, Observed, Pipeline};
@@ -31,37 +30,27 @@ use crate::recovery;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
-/// Checks a file, and returns its plan. Changes nothing.
-pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<PipelinePlan> {
-    let spec = PipelineSpec::read(&request.text, &request.path)?;
-    Box::pin(plan_spec(context, &spec)).await
-}
-
-/// Checks a file, and runs its plan if that needs no consent or has it.
-pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<PipelinePlan> {
-    let spec = PipelineSpec::read(&request.text, &request.path)?;
-    let _reservation = reserve(spec.name())?;
-    Box::pin(apply_spec(context, request, &spec)).await
-}
-
-pub(super) async fn plan_spec(context: Context<'_>, spec: &PipelineSpec) -> Result<PipelinePlan> {
-    let observed = Observed::read(context).await?;
-    let pipeline = changeable(context, &observed, spec.name())?;
+pub(super) async fn plan_spec(
+    context: Context<'_>,
+    spec: &PipelineSpec,
+    observed: &Observed,
+) -> Result<PipelinePlan> {
+    let pipeline = changeable(context, observed, spec.name())?;
     let wanted = Wanted::of(context, spec, pipeline.source.is_some())?;
 
-    Ok(FileChange::check(context, &observed, &pipeline, &wanted).await?.plan())
+    Ok(FileChange::check(context, observed, &pipeline, &wanted).await?.plan())
 }
 
 pub(super) async fn apply_spec(
     context: Context<'_>,
     request: &FileRequest,
     spec: &PipelineSpec,
+    observed: &Observed,
 ) -> Result<PipelinePlan> {
-    let observed = Observed::read(context).await?;
-    let pipeline = changeable(context, &observed, spec.name())?;
+    let pipeline = changeable(context, observed, spec.name())?;
     let wanted = Wanted::of(context, spec, pipeline.source.is_some())?;
 
-    let change = FileChange::check(context, &observed, &pipeline, &wanted).await?;
+    let change = FileChange::check(context, observed, &pipeline, &wanted).await?;
     let plan = change.plan();
     if change.has_consent(request, &plan) {
         return Box::pin(change.execute(&request.path, plan)).await;
@@ -160,6 +149,7 @@ impl<'a> FileChange<'a> {
             record.digest = self.digest();
             record.file = Some(path.to_owned()).filter(|it| !it.is_empty());
             record.held.clear();
+            record.unapplied = None;
             // A later file can then remove a setting, even if this change does not finish.
             for (part, _) in parts(self.wanted, &self.changes) {
                 record.keys.entry(part.name.clone()).or_default().extend(part.keys.keys().cloned());

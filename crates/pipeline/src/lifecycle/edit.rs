@@ -80,10 +80,10 @@ pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Re
         offer.picker().apply(selection, change).map_err(|what| refused(what, with_a_file(name)))?;
     }
     if !request.apply {
-        return Box::pin(plan_spec(context, &spec)).await;
+        return Box::pin(plan_spec(context, &spec, &Observed::read(context).await?)).await;
     }
     let consent = build!(FileRequest { approve: request.approve.clone() });
-    Box::pin(apply_spec(context, &consent, &spec)).await
+    Box::pin(apply_spec(context, &consent, &spec, &Observed::read(context).await?)).await
 }
 
 fn with_a_file(name: &str) -> String {

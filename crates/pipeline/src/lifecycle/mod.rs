@@ -6,13 +6,15 @@
 mod apply;
 mod delete;
 mod edit;
+pub(crate) mod file;
+pub(crate) mod hiding;
 mod status;
 #[cfg(test)]
 mod tests;
 
-pub use apply::{apply, plan};
 pub use delete::delete;
 pub use edit::{edit, selectable_tables};
+pub use file::{apply, plan};
 pub use status::{export, list, pause, resume, show};
 
 pub use crate::model::record::{applied_files, is_changing};

@@ -4,7 +4,7 @@ use highwater_api::build;
 use highwater_api::lifecycle::{
     PartStatus, Phase, PipelineFile, PipelineList, PipelineStatus, Steered,
 };
-use highwater_api::overview::{Condition, ServerOverview, StepKind};
+use highwater_api::overview::{Condition, ConnectorHealth, ServerOverview, StepKind};
 use highwater_control::error::CommandError;
 use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::{origin, setting};
@@ -118,19 +118,7 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         );
         part
     });
-    let own = match &record.phase {
-        Phase::Deleting => Some((Condition::Broken, "Its deletion has not finished")),
-        _ if source.is_none() => Some((Condition::Broken, "Its source connector does not exist")),
-        Phase::Creating | Phase::Changing => Some((
-            Condition::Degraded,
-            "A change has not finished; if none is running, apply the file again",
-        )),
-        _ if !record.held.is_empty() => {
-            Some((Condition::Degraded, "A change of its file waits for consent"))
-        }
-        _ => None,
-    };
-    let own = own.map(|(condition, sentence)| (condition, Some(sentence.to_owned())));
+    let own = own_condition(pipeline, overview);
     let recovering = record.recovery.as_ref().map(|it| (Condition::Degraded, Some(it.sentence())));
     let own = own.or(recovering);
     let of_parts =
@@ -146,6 +134,35 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         source,
         destinations: destinations.collect(),
     })
+}
+
+/// Returns the condition that a pipeline has because of its record.
+fn own_condition(
+    pipeline: &Pipeline,
+    overview: &ServerOverview,
+) -> Option<(Condition, Option<String>)> {
+    let record = &pipeline.record;
+    let broken = |sentence: &str| Some((Condition::Broken, Some(sentence.to_owned())));
+    let is_unfinished = matches!(record.phase, Phase::Creating | Phase::Changing);
+    let waiting = pipeline.connectors().find_map(|own| {
+        let mut all = overview.connectors.iter();
+        all.find(|it| it.name == own.name && it.state == ConnectorHealth::Waiting)
+    });
+
+    let sentence = match (&record.unapplied, waiting) {
+        _ if record.phase == Phase::Deleting => return broken("Its deletion has not finished"),
+        _ if pipeline.source.is_none() => return broken("Its source connector does not exist"),
+        _ if !record.held.is_empty() => "A change of its file waits for consent".to_owned(),
+        (Some(why), _) => format!("Its file is not applied: {}; {}", why.what, why.remedy),
+        _ if !is_unfinished => return None,
+        (None, Some(part)) => {
+            format!("A change has not finished, and waits for {}: {}", part.name, part.sentence)
+        }
+        (None, None) => {
+            "A change has not finished; if none is running, apply the file again".to_owned()
+        }
+    };
+    Some((Condition::Degraded, Some(sentence)))
 }
 
 fn described(stored: &StoredConnector, lists: &Lists) -> PartStatus {

@@ -57,6 +57,12 @@ pub trait Platform {
     /// the operation's answer.
     fn resolve(&self, settings: &Settings) -> Result<Settings, Vec<Problem>>;
 
+    /// Returns a text without the values that [`Self::resolve`] has returned, so that it can be
+    /// stored. The default changes nothing.
+    fn redact(&self, text: &str) -> String {
+        text.to_owned()
+    }
+
     /// Validates a stream's definition, and adds its defaults.
     fn complete_stream(&self, definition: &Value) -> Result<Value, String>;
 

@@ -54,6 +54,12 @@ pub(crate) struct Record {
     pub(crate) approved: Vec<PlanStep>,
     /// The steps of a newer file that lack consent.
     pub(crate) held: Vec<PlanStep>,
+    /// Why the newest version of an unattended file is not applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unapplied: Option<UnappliedFile>,
+    /// The exclusions that were stored before their names were checked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unconfirmed: Vec<Exclusion>,
     /// The parts that an unfinished deletion must remove after the source connector is gone.
     pub(crate) removal: Option<Removal>,
     /// The remaining work of a recovery.
@@ -62,6 +68,26 @@ pub(crate) struct Record {
     /// The times of the recent automatic recoveries, in seconds since the Unix epoch.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) recovered_at: Vec<u64>,
+}
+
+/// The error of a file. The worker reads it too, for the overview and the doctor.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct UnappliedFile {
+    pub(crate) file: String,
+    pub(crate) code: String,
+    pub(crate) what: String,
+    pub(crate) remedy: String,
+}
+
+/// One entry of a list that hides columns.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Exclusion {
+    /// The connector or stream.
+    pub(crate) part: String,
+    /// The setting or attribute. That of a hash contains its salt.
+    pub(crate) key: String,
+    /// A regular expression, or the JSON of a mask.
+    pub(crate) entry: String,
 }
 
 /// The remains of a source connector.
@@ -97,6 +123,8 @@ impl Default for Record {
             reads: BTreeSet::new(),
             approved: Vec::new(),
             held: Vec::new(),
+            unapplied: None,
+            unconfirmed: Vec::new(),
             removal: None,
             recovery: None,
             recovered_at: Vec::new(),
@@ -137,6 +165,15 @@ impl Record {
 /// Returns the path of the file that was last applied to each pipeline, by the pipeline's name.
 pub fn applied_files(records: &BTreeMap<String, Value>) -> BTreeMap<String, String> {
     records.iter().filter_map(|(name, it)| Some((name.clone(), Record::read(it).file?))).collect()
+}
+
+/// Returns the pipelines to which this file was last applied, or could not be applied.
+pub fn pipelines_of_file(records: &BTreeMap<String, Value>, path: &str) -> Vec<String> {
+    let has_file = |Record { file, unapplied, .. }| {
+        file.is_some_and(|it| it == path) || unapplied.is_some_and(|it| it.file == path)
+    };
+    let own = records.iter().filter(|(_, record)| has_file(Record::read(record)));
+    own.map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns true if a stored record belongs to an unfinished change, whose snapshots may not have

@@ -10,6 +10,8 @@
 //! | `defaults`, `direct`, `table_changes` | the settings that a source gets for its destinations |
 //! | `options`, `overwrite` | which choices apply to a copy |
 //! | `intent`, `steps` | the steps of a change, and their order |
+//! | `exclusions` | which hidden columns are stored before any check |
+//! | `identity` | whether a file with a new name describes a stored pipeline |
 //! | `export` | the file that describes a stored pipeline |
 //! | `picker` | how a ticked or unticked name changes a file's lists |
 
@@ -18,7 +20,9 @@ pub(crate) mod defaults;
 pub(crate) mod described;
 pub(crate) mod direct;
 pub(crate) mod effects;
+pub(crate) mod exclusions;
 pub(crate) mod export;
+pub(crate) mod identity;
 pub(crate) mod intent;
 pub(crate) mod names;
 pub(crate) mod options;

@@ -32,6 +32,7 @@ use highwater_control::cluster::Cluster;
 use highwater_control::text::{items, plain};
 use highwater_kafka::Bootstrap;
 use highwater_streams::Streams;
+use highwater_worker::internal::file_problem;
 use highwater_worker::{ConnectorSummary, Worker};
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -266,9 +267,12 @@ impl Overview {
             || dead_letters.as_str().is_some_and(|it| it != "0");
         let audit =
             self.worker.audit(&connector.name).and_then(|it| audit::audit_overview(&it, now));
+        let unapplied = file_problem(&self.worker, &connector.name)
+            .map(|why| format!("its pipeline file is not applied: {}; {}", why.what, why.remedy));
         let needs_attention = verdict.state <= ConnectorHealth::Behind
             || hold["pressing"] == true
             || lacks_records
+            || unapplied.is_some()
             || audit.as_ref().is_some_and(|audit| audit.state == AuditState::Different);
         // The time is measured at intervals, and perhaps by another server.
         let differs = ["receiver_differs", "missed_changes", "history_incomplete"]
@@ -291,7 +295,7 @@ impl Overview {
             since: verdict.since,
             needs_attention,
             error: verdict.error.as_object().map(ErrorObject::of),
-            warnings: warnings.map(str::to_owned).chain(loss).collect(),
+            warnings: warnings.map(str::to_owned).chain(loss).chain(unapplied).collect(),
             stale_tables: Some(stale),
             incomplete_copy: Some(is_incomplete),
             audit,

@@ -20,7 +20,7 @@ const MAX_FILES: usize = 10_000;
 
 /// Minimum age of a file's last modification for the file to be read immediately. A newer file is
 /// read only after a second scan finds it unchanged.
-const SETTLED: Duration = Duration::from_secs(2);
+pub(crate) const SETTLED: Duration = Duration::from_secs(2);
 
 /// File metadata that detects a change without reading the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -106,6 +106,11 @@ impl FolderScan {
             files.insert(name, (stamp, found));
         }
         Ok(Self { files })
+    }
+
+    /// Returns true if no file waits for the next scan.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.files.values().all(|(_, found)| *found != FileState::Unsettled)
     }
 
     /// Returns the names and texts of the pipeline files.

@@ -34,6 +34,8 @@ pub(crate) enum ConnectorCommand {
     Stop(Option<Arc<Plan>>, Portion),
     /// Fail the connector, because its configuration has this error.
     Refuse(ConnectorError, Portion),
+    /// Run no task, for this reason.
+    Wait(String, Portion),
     /// Drain the tasks and exit the runner.
     Leave,
     /// Drain the tasks, delete all statuses and exit the runner.
@@ -208,7 +210,12 @@ impl ConnectorRunner {
                 }
                 ConnectorCommand::Refuse(error, portion) => {
                     self.take(portion).await;
-                    self.refuse(error).await;
+                    let activity = failed(&error);
+                    self.run_nothing(State::Failed, Some(error), &activity).await;
+                }
+                ConnectorCommand::Wait(reason, portion) => {
+                    self.take(portion).await;
+                    self.run_nothing(State::Unassigned, None, &reason).await;
                 }
                 ConnectorCommand::Leave => {
                     self.end_tasks(|_, _| true).await;
@@ -248,12 +255,11 @@ impl ConnectorRunner {
         self.shared.active_topics.forget(&self.name).await;
     }
 
-    /// Reports the failure, and waits until the desired state changes.
-    async fn refuse(&mut self, error: ConnectorError) {
+    /// Reports why no task runs, and waits until the desired state changes.
+    async fn run_nothing(&mut self, state: State, error: Option<ConnectorError>, activity: &str) {
         self.end_all().await;
         counters::running(&self.name, 0, false);
-        let activity = failed(&error);
-        self.stand(State::Failed, Some(error), &activity).await;
+        self.stand(state, error, activity).await;
         // The connector's own worker may accept the configuration, and would report it as running.
         let tasks = match &self.portion {
             Portion::Part { connector: false, tasks } => tasks.clone(),

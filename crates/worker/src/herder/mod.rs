@@ -66,6 +66,24 @@ use runners::Runners;
 /// Delay between attempts to reach the log at startup.
 const START_RETRY: Duration = Duration::from_millis(200);
 
+/// The connectors whose tasks this worker must not run yet (rule U11).
+#[derive(Clone)]
+pub enum TaskHolds {
+    /// All of them, until the server has read its pipeline files.
+    All,
+    /// These, each with the reason.
+    Only(BTreeMap<String, String>),
+}
+
+impl TaskHolds {
+    fn reason(&self, name: &str) -> Option<String> {
+        match self {
+            Self::All => Some("Waiting until the server has read its pipeline files".to_owned()),
+            Self::Only(reasons) => reasons.get(name).cloned(),
+        }
+    }
+}
+
 /// Holds the desired state of all connectors and runs this worker's share of them.
 pub(crate) struct Herder {
     pub(crate) config: WorkerConfig,
@@ -82,6 +100,7 @@ pub(crate) struct Herder {
     pub(crate) runners: Runners,
     /// The folder of connector files.
     pub(crate) folder: Folder,
+    holds: Mutex<TaskHolds>,
     dead_letters: dead_letters::DeadLetterState,
     /// Serializes changes, as Kafka Connect's herder does.
     turn: tokio::sync::Mutex<()>,
@@ -110,10 +129,11 @@ impl Herder {
     pub(crate) async fn start(
         config: WorkerConfig,
         plugins: Plugins,
+        holds: TaskHolds,
     ) -> Result<Arc<Self>, KafkaError> {
         let deadline = Instant::now() + config.start_timeout;
         loop {
-            match Self::try_start(&config, &plugins).await {
+            match Self::try_start(&config, &plugins, &holds).await {
                 Ok(herder) => return Ok(herder),
                 Err(error) if Instant::now() + START_RETRY >= deadline => return Err(error),
                 Err(error) => tracing::warn!(%error, "the log is not available yet"),
@@ -122,8 +142,12 @@ impl Herder {
         }
     }
 
-    async fn try_start(config: &WorkerConfig, plugins: &Plugins) -> Result<Arc<Self>, KafkaError> {
-        let herder = Arc::new(restore::restore(config, plugins).await?);
+    async fn try_start(
+        config: &WorkerConfig,
+        plugins: &Plugins,
+        holds: &TaskHolds,
+    ) -> Result<Arc<Self>, KafkaError> {
+        let herder = Arc::new(restore::restore(config, plugins, holds.clone()).await?);
         herder.shared.baselines.get_or_init(|| Arc::<Self>::downgrade(&herder) as _);
         herder.update_wanted();
         if herder.leads() {
@@ -303,6 +327,20 @@ impl Herder {
         self.read_configs().await
     }
 
+    /// Replaces the holds.
+    pub(crate) async fn hold(&self, holds: TaskHolds) -> Result<(), KafkaError> {
+        // A released connector must not start with the plan of its previous configuration.
+        self.read_configs().await?;
+
+        let earlier = std::mem::replace(&mut *self.holds.lock(), holds.clone());
+        for name in self.names() {
+            if earlier.reason(&name) != holds.reason(&name) {
+                self.tell(&name);
+            }
+        }
+        Ok(())
+    }
+
     /// Sends each connector's desired state to its runner.
     pub(crate) fn tell_all(&self) {
         self.names().iter().for_each(|name| self.tell(name));
@@ -316,7 +354,10 @@ impl Herder {
     fn wish(&self, name: &str, portion: Portion) -> ConnectorCommand {
         match (self.configs().target(name), self.plan(name)) {
             (TargetState::Stopped, plan) => ConnectorCommand::Stop(plan.ok(), portion),
-            (TargetState::Started, Ok(plan)) => ConnectorCommand::Run(plan, portion),
+            (TargetState::Started, Ok(plan)) => match self.holds.lock().reason(name) {
+                Some(reason) => ConnectorCommand::Wait(reason, portion),
+                None => ConnectorCommand::Run(plan, portion),
+            },
             (TargetState::Paused, Ok(plan)) => ConnectorCommand::Pause(plan, portion),
             (_, Err(problems)) => ConnectorCommand::Refuse(unplannable(name, &problems), portion),
         }

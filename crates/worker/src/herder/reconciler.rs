@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Herder;
 use super::error::Refusal;
+use crate::connectors_dir::files::SETTLED;
 use crate::connectors_dir::{Change, Declaration, FolderScan, changes};
 use crate::storage::Mark;
 
@@ -29,6 +30,8 @@ const RETRY: Duration = Duration::from_secs(30);
 pub(crate) struct FolderState {
     /// The latest scan. `None` before the first.
     look: Option<FolderScan>,
+    /// Whether each file has had its chance to be read.
+    is_read: bool,
     /// Errors by file name. The empty name stands for the folder itself.
     wrong: BTreeMap<String, String>,
     /// The server's findings about the pipeline files.
@@ -74,6 +77,22 @@ impl Folder {
             look.pipelines().map(|(file, text)| (folder.join(file), Some(text.to_owned()))),
         );
         Some(files)
+    }
+
+    /// Returns true once the files were read, or the folder has failed.
+    pub(crate) fn is_read(&self) -> bool {
+        let state = self.state.lock();
+        self.path.is_none() || state.is_read || state.wrong.contains_key("")
+    }
+
+    pub(crate) fn errors(&self) -> BTreeMap<String, String> {
+        self.state.lock().wrong.clone()
+    }
+
+    fn set_scan(&self, look: FolderScan) {
+        let mut state = self.state.lock();
+        state.is_read = state.look.is_some() || look.is_settled();
+        state.look = Some(look);
     }
 
     pub(crate) fn set_pipeline_findings(&self, findings: Vec<Finding>) {
@@ -175,7 +194,13 @@ impl ReconcileLoop {
                 _ = stopped.wait_for(|stopped| *stopped) => return,
             };
             self.follow(look, &stopped).await;
-            let pause = tokio::time::sleep(self.herder.config.connectors_interval);
+
+            // The tasks of a new server wait for the second scan.
+            let mut interval = self.herder.config.connectors_interval;
+            if !self.herder.folder.is_read() {
+                interval = interval.min(SETTLED);
+            }
+            let pause = tokio::time::sleep(interval);
             tokio::select! {
                 () = pause => {}
                 _ = stopped.wait_for(|stopped| *stopped) => return,
@@ -208,7 +233,7 @@ impl ReconcileLoop {
             Ok(look) => look,
             Err(why) => return self.herder.folder.tell(BTreeMap::from([(String::new(), why)])),
         };
-        self.herder.folder.state.lock().look = Some(look.clone());
+        self.herder.folder.set_scan(look.clone());
         let wrong: BTreeMap<String, String> =
             look.wanted().wrong.into_iter().map(|(file, why)| (file.to_owned(), why)).collect();
         self.refused.retain(|file, _| look.files.contains_key(file) && !wrong.contains_key(file));

@@ -6,9 +6,9 @@ use futures_util::future::join_all;
 use highwater_kafka::{KafkaError, OutgoingRecord};
 use tokio::sync::watch;
 
-use super::Herder;
 use super::reconciler::Folder;
 use super::runners::Runners;
+use super::{Herder, TaskHolds};
 use crate::config::WorkerConfig;
 use crate::distributed::LocalAssignment;
 use crate::plan::{Division, PlanCache, Planned, task_plan};
@@ -27,6 +27,7 @@ use crate::telemetry::MeterRegistry;
 pub(crate) async fn restore(
     config: &WorkerConfig,
     plugins: &Plugins,
+    holds: TaskHolds,
 ) -> Result<Herder, KafkaError> {
     let cluster = Cluster::new(config);
     for topic in [&config.configs_topic, &config.status_topic] {
@@ -87,6 +88,7 @@ pub(crate) async fn restore(
         configs,
         plans,
         folder: Folder::new(config.connectors_dir.clone()),
+        holds: holds.into(),
         config_tail: config_tail.into(),
         status_tail: status_tail.into(),
         dead_letters: Default::default(),

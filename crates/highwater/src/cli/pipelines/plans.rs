@@ -1,12 +1,15 @@
 //! Reads a pipeline file, prints its plan, and asks for consent.
 
+use std::convert::Infallible;
 use std::path::Path;
+use std::time::Duration;
 
 use highwater_api::build;
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
+use highwater_api::overview::{ConnectorHealth, ConnectorOverview};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator as _;
-use highwater_control::server::{Server, post};
+use highwater_control::server::{Server, fetch, own_path, post};
 use highwater_control::text::{facts, safe};
 use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED};
@@ -16,13 +19,20 @@ use crate::cli::connector::configs::read;
 use crate::cli::terminal::Terminal;
 use crate::output;
 
+const WAITING_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Reads and parses a file, so that a mistake in it is found without a server.
 pub(super) fn read_file(file: &Path) -> Result<(FileRequest, PipelineSpec), CommandError> {
+    let request = read_request(file)?;
+    let spec = PipelineSpec::read(&request.text, &request.path)?;
+    Ok((request, spec))
+}
+
+/// Reads a file without parsing it.
+pub(super) fn read_request(file: &Path) -> Result<FileRequest, CommandError> {
     let text = read(file)?;
     let path = std::path::absolute(highwater_connector::files::expand_home(file))?;
-    let path = path.display().to_string();
-    let spec = PipelineSpec::read(&text, &path)?;
-    Ok((build!(FileRequest { text, path }), spec))
+    Ok(build!(FileRequest { text, path: path.display().to_string() }))
 }
 
 /// Formats the steps of a plan.
@@ -59,7 +69,7 @@ pub(super) async fn confirmed<T: Serialize>(
         loop {
             tokio::select! {
                 answer = &mut answer => return answer.inspect(|_| progress.end()),
-                () = tokio::time::sleep(std::time::Duration::from_secs(1)) => progress.say("working"),
+                () = tokio::time::sleep(Duration::from_secs(1)) => progress.say("working"),
             }
         }
     };
@@ -90,7 +100,31 @@ pub(super) async fn apply(
         request.approve = Some(hash);
         request
     };
-    confirmed(api, terminal, &format!("{PIPELINES}/apply"), request, approved).await
+    let path = format!("{PIPELINES}/apply");
+
+    tokio::select! {
+        plan = confirmed(api, terminal, &path, request, approved) => plan,
+        never = report_waiting(api, request) => match never {},
+    }
+}
+
+/// Prints what the source of a slow change waits for.
+async fn report_waiting(api: &dyn Server, request: &FileRequest) -> Infallible {
+    let Ok(spec) = PipelineSpec::read(&request.text, &request.path) else {
+        return std::future::pending().await;
+    };
+    let mut pause = WAITING_INTERVAL;
+
+    loop {
+        tokio::time::sleep(pause).await;
+        let source = fetch::<ConnectorOverview>(api, &own_path(spec.name(), "/overview")).await;
+        if let Ok(source) = source
+            && source.state == ConnectorHealth::Waiting
+        {
+            output::note(&safe(format!("connector {}: {}", source.name, source.sentence)));
+            pause *= 2;
+        }
+    }
 }
 
 /// Fails if a plan has not run.

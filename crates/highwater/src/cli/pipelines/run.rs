@@ -11,7 +11,8 @@ use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
 use highwater_control::operator::Operator as _;
 use highwater_control::server::{Server, fetch, url_flag};
 use highwater_control::text::{safe, shell_word};
-use highwater_pipeline::file::{PipelineSpec, References};
+use highwater_pipeline::file::{MISTAKE, PipelineSpec, References};
+use highwater_pipeline::internal::is_taken_over;
 use highwater_pipeline::lifecycle::route;
 use highwater_worker::SecretProviders;
 
@@ -38,11 +39,20 @@ pub(crate) async fn run(
     registry: &Registry,
 ) -> Result<(), CommandError> {
     let terminal = Terminal(cli.output);
-    let (mut request, spec) = plans::read_file(&arguments.file)?;
-    (request.yes, request.unattended) = (arguments.yes, true);
-    let needs = needs(&spec, registry);
+    let mut request = plans::read_request(&arguments.file)?;
+    request.yes = arguments.yes;
+    request.unattended = true;
     let mut flags = arguments.server.clone();
     let settings = settings::load(&flags)?;
+
+    // A mistake in the file must not stop a stored pipeline.
+    let may_be_stored = settings.apache.is_some() || settings.data_dir.exists();
+    let spec = match PipelineSpec::read(&request.text, &request.path) {
+        Err(_) if may_be_stored && !flags.check && !arguments.recover => None,
+        read => Some(read?),
+    };
+
+    let needs = spec.as_ref().map(|spec| needs(spec, registry)).unwrap_or_default();
     let needs_file = settings.apache.is_none().then(|| settings.data_dir.join(NEEDS_FILE));
     // A change may be held, and the stored pipeline must keep running meanwhile.
     let earlier = needs_file
@@ -64,62 +74,119 @@ pub(crate) async fn run(
 
     let work = async |client: &server::OwnClient| {
         let api = client.api(&terminal);
-        let remember = || needs_file.iter().for_each(|file| remember(file, &needs));
-        if arguments.recover {
+        if let Some(spec) = &spec
+            && arguments.recover
+        {
             recover::with_file(&api, cli.output, spec.name(), &request, arguments.reveal_missing)
                 .await?;
         }
 
-        let is_done = start(&api, &terminal, &request, spec.name(), &remember).await?;
-        let status: PipelineStatus = fetch(&api, &route(spec.name(), "status")).await?;
+        let needs_file = needs_file.as_deref();
+        let run = FileRun { client, api: &api, terminal: &terminal, registry, needs_file };
+        let is_done = run.apply(&request).await?;
+        let status = run.status(&request).await?;
         let note = "Ctrl-C stops the server. The source must keep the changes until you run this command again.";
         terminal.print(&format!("\n{}\n\n{note}", pipeline::show(&api, &status)))?;
+
         let retrying = async {
-            let mut pause = FIRST_RETRY;
-            let mut is_done = is_done;
-            while !is_done {
-                tokio::time::sleep(pause).await;
-                // The pauses grow, so that a wrong password does not lock its account (rule R8).
-                pause = (pause * 2).min(LAST_RETRY);
-                is_done =
-                    start(&api, &terminal, &request, spec.name(), &remember).await.unwrap_or(true);
+            if !is_done {
+                run.retry(request.clone()).await;
             }
         };
-        tokio::join!(retrying, supervise(&api, spec.name()));
+        tokio::join!(retrying, supervise(&api, &status.name));
         Ok(())
     };
     if flags.log_level.is_none() && flags.config.is_none() {
         flags.log_level = Some("warn".to_owned());
     }
-    Box::pin(server::run_within(&flags, registry, work)).await
+    Box::pin(server::run_within(&flags, registry, &request, work)).await
 }
 
-/// Applies the file. Returns false if that failed, but an earlier version of the pipeline runs.
-async fn start(
-    api: &dyn Server,
-    terminal: &Terminal,
-    request: &FileRequest,
-    name: &str,
-    remember: &dyn Fn(),
-) -> Result<bool, CommandError> {
-    match plans::apply(api, terminal, request).await {
-        Ok(plan) if plan.state == PlanState::Planned => terminal.warn(&format!(
-            "the change is held, and the stored pipeline keeps running. To consent: highwater pipeline apply {} --yes{}",
-            shell_word(&request.path),
-            url_flag(api)
-        )),
-        Ok(_) => remember(),
-        Err(error) => {
-            let status = fetch::<PipelineStatus>(api, &route(name, "status")).await;
-            if !status.is_ok_and(|status| matches!(status.phase, Phase::Adopted | Phase::Applied | Phase::Changing)) {
-                return Err(if error.code == highwater_pipeline::file::MISTAKE { error.exit(Exit::Usage) } else { error });
+/// The attempts of one server to apply its file.
+struct FileRun<'a> {
+    client: &'a server::OwnClient,
+    api: &'a dyn Server,
+    terminal: &'a Terminal,
+    registry: &'a Registry,
+    needs_file: Option<&'a Path>,
+}
+
+impl FileRun<'_> {
+    /// Applies the file. Returns false if that failed, but an earlier version of the pipeline runs.
+    async fn apply(&self, request: &FileRequest) -> Result<bool, CommandError> {
+        let spec = PipelineSpec::read(&request.text, &request.path).ok();
+        let error = match plans::apply(self.api, self.terminal, request).await {
+            Ok(plan) if plan.state == PlanState::Planned => {
+                self.terminal.warn(&format!(
+                    "the change is held, and the stored pipeline keeps running. To consent: highwater pipeline apply {} --yes{}",
+                    shell_word(&request.path),
+                    url_flag(self.api)
+                ));
+                return Ok(true);
             }
-            output::note(&error.text());
-            terminal.warn("the file is not applied yet, and the stored pipeline keeps running");
-            return Ok(false);
+            Ok(_) => {
+                if let Some((file, spec)) = self.needs_file.zip(spec) {
+                    remember(file, &needs(&spec, self.registry));
+                }
+                return Ok(true);
+            }
+            Err(error) => error,
+        };
+
+        // The server must outlive a deletion that has interrupted the change.
+        while spec.as_ref().is_some_and(|spec| is_taken_over(spec.name())) {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        if !self.is_stored(request).await {
+            return Err(if error.code == MISTAKE { error.exit(Exit::Usage) } else { error });
+        }
+
+        output::note(&error.text());
+        self.terminal.warn("the file is not applied yet, and the stored pipeline keeps running");
+        Ok(false)
+    }
+
+    /// Applies the file until that succeeds, or the pipeline is deleted.
+    async fn retry(&self, mut request: FileRequest) {
+        let mut pause = FIRST_RETRY;
+        loop {
+            tokio::time::sleep(pause).await;
+            // The pauses grow, so that a wrong password does not lock its account (rule R8).
+            pause = (pause * 2).min(LAST_RETRY);
+
+            // The old text would undo a correction that was applied meanwhile. A pipe is read once.
+            let path = Path::new(&request.path);
+            if path.is_file()
+                && let Ok(current) = plans::read_request(path)
+                && current.text != request.text
+            {
+                request.text = current.text;
+                request.yes = false;
+            }
+
+            if !self.is_stored(&request).await || self.apply(&request).await.unwrap_or(true) {
+                return;
+            }
         }
     }
-    Ok(true)
+
+    /// Describes the pipeline that the file names, or else the one that came from it.
+    async fn status(&self, request: &FileRequest) -> Result<PipelineStatus, CommandError> {
+        let named = match PipelineSpec::read(&request.text, &request.path) {
+            Ok(spec) => fetch(self.api, &route(spec.name(), "status")).await,
+            Err(error) => Err(error),
+        };
+
+        match self.client.pipeline_of(&request.path) {
+            Some(name) if named.is_err() => fetch(self.api, &route(&name, "status")).await,
+            _ => named,
+        }
+    }
+
+    async fn is_stored(&self, request: &FileRequest) -> bool {
+        let phase = self.status(request).await.map(|status| status.phase);
+        matches!(phase, Ok(Phase::Adopted | Phase::Applied | Phase::Changing))
+    }
 }
 
 /// Prints each change of the pipeline's condition. Never returns.

@@ -80,6 +80,7 @@ impl Doctor {
         let open = self.listeners.iter().filter(|(flag, _)| !self.is_guarded(flag));
         findings.extend(open.filter_map(|(flag, at)| of_listener(flag, *at)));
         findings.extend(self.worker.examine().await);
+        super::operations::add_file_problems(&self.worker, &mut findings);
         cutover::correct(&mut findings, &self.worker, &self.kinds).await;
         findings.extend(self.streams.examine().await);
         // The server creates its data folder for its owner only, so a local server exposes no secret.

@@ -7,135 +7,257 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use highwater_api::build;
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
 use highwater_connector::{Finding, Severity};
+use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, post, url_flag};
 use highwater_control::text::shell_word;
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
+use highwater_pipeline::internal::{held, pipelines_of_file, report_file};
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED, applied_files};
 use highwater_worker::Worker;
+use highwater_worker::internal::{FileProblem, file_errors, file_problem};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::caller::{Caller, LocalApi};
+use super::holds::{hide, holding_files};
 
 /// The first and the longest pause before a file that has failed is tried again.
 const FIRST_RETRY: Duration = Duration::from_secs(30);
 const LAST_RETRY: Duration = Duration::from_mins(30);
 
-/// The last attempt to apply one file.
-struct Attempt {
+/// The time for which an attempt runs alone, so that a large folder does not open all its
+/// connections at once.
+const HEAD_START: Duration = Duration::from_secs(3);
+
+const LONGEST_TICK: Duration = Duration::from_secs(1);
+
+/// One version of a followed file.
+#[derive(Clone, PartialEq)]
+struct FollowedFile {
     text: String,
-    /// The pipeline's record after the attempt. Somebody else's change calls for another attempt.
-    record: Option<Value>,
+    /// The pipeline's name, which a file with a mistake lacks.
+    name: Option<String>,
+    /// The cause and the remedy, if the folder itself rejects the file.
+    obstacle: Option<(String, &'static str)>,
+}
+
+/// The last attempt to apply one file.
+struct FileAttempt {
+    file: FollowedFile,
+    began: Instant,
+    /// The pause after a failure. It grows, so that a wrong password locks no account (rule R8).
+    pause: Duration,
+    /// `None` while the attempt runs.
+    end: Option<AttemptEnd>,
+}
+
+struct AttemptEnd {
+    at: Instant,
+    /// The records of the file's pipelines. Somebody else's change calls for another attempt.
+    records: BTreeMap<String, Option<Value>>,
     finding: Option<Finding>,
-    /// The time of the next attempt, and the pause before it.
-    retry: Option<(Instant, Duration)>,
+}
+
+impl FileAttempt {
+    /// Returns the pause of the next attempt, if that is due.
+    fn next(&self, file: &FollowedFile, records: &BTreeMap<String, Value>) -> Option<Duration> {
+        if self.file != *file {
+            return Some(FIRST_RETRY);
+        }
+
+        let end = self.end.as_ref()?;
+        if end.records.iter().any(|(name, record)| records.get(name) != record.as_ref()) {
+            return Some(FIRST_RETRY);
+        }
+
+        let has_failed = end.finding.as_ref().is_some_and(|it| it.severity == Severity::Error);
+        (has_failed && end.at.elapsed() >= self.pause).then(|| (self.pause * 2).min(LAST_RETRY))
+    }
+
+    fn has_head_start(&self) -> bool {
+        self.end.is_none() && self.began.elapsed() < HEAD_START
+    }
 }
 
 /// Follows the folder until the future is dropped. Returns at once if there is none.
 pub(super) async fn follow(caller: &Caller) {
+    if let Some(interval) = caller.operations.worker.folder_interval() {
+        tokio::join!(apply_files(caller, interval), forget_removed_files(caller, interval));
+    }
+}
+
+/// Runs the attempts side by side, so that a pipeline that waits holds up no other.
+async fn apply_files(caller: &Caller, interval: Duration) {
     let worker = &caller.operations.worker;
-    let Some(interval) = worker.folder_interval() else { return };
     let api = LocalApi { caller, operator: &() };
-    let mut attempts = BTreeMap::<PathBuf, Attempt>::new();
+    let mut attempts = BTreeMap::<PathBuf, FileAttempt>::new();
+    let mut running = FuturesUnordered::new();
+
     loop {
-        let files = worker.followed_files().filter(|_| worker.leads());
-        let mut findings = files.as_ref().map(|it| vanished(worker, &api, it)).unwrap_or_default();
-        let mut earlier = std::mem::take(&mut attempts);
-        for (name, files) in by_pipeline(files.unwrap_or_default()) {
-            // Two files of one pipeline would undo each other's changes.
-            if let (Some(name), [(first, _), (second, _), ..]) = (&name, &files[..]) {
-                let what = format!("pipeline {name} is also defined in {}", first.display());
-                findings.push(finding(
-                    Severity::Error,
-                    MISTAKE,
-                    second,
-                    what,
-                    "remove one of the files".to_owned(),
-                ));
+        let listed = if worker.leads() { worker.followed_files() } else { None };
+        let mut findings = listed.as_ref().map(|it| vanished(worker, &api, it)).unwrap_or_default();
+        let records = worker.pipeline_records();
+        let files = pipeline_files(worker, listed.unwrap_or_default(), &attempts);
+        let urgent = holding_files(&caller.operations);
+        attempts.retain(|path, _| files.contains_key(path));
+
+        for (path, file) in files {
+            let due = attempts.get(&path).map_or(Some(FIRST_RETRY), |it| it.next(&file, &records));
+            let Some(pause) = due else { continue };
+            if attempts.values().any(FileAttempt::has_head_start)
+                && !urgent.contains(&path.display().to_string())
+            {
                 continue;
             }
 
-            for (path, text) in files {
-                let attempt =
-                    attempt(worker, &api, (&path, text), name.as_deref(), earlier.remove(&path))
-                        .await;
-                findings.extend(attempt.finding.clone());
-                attempts.insert(path, attempt);
-            }
+            let began = Instant::now();
+            attempts
+                .insert(path.clone(), FileAttempt { file: file.clone(), began, pause, end: None });
+            running.push(async move { (attempt(caller, &path, file).await, path, began) });
         }
+
+        findings.extend(attempts.values().filter_map(|it| it.end.as_ref()?.finding.clone()));
         worker.report_pipeline_files(findings);
-        tokio::time::sleep(interval).await;
-    }
-}
 
-/// Groups the pipeline files by their pipeline's name, which a file with a mistake lacks.
-fn by_pipeline(
-    files: BTreeMap<PathBuf, Option<String>>,
-) -> BTreeMap<Option<String>, Vec<(PathBuf, String)>> {
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
-    for (path, text) in files.into_iter().filter_map(|(path, text)| Some((path, text?))) {
-        let name = PipelineSpec::read(&text, "").ok().map(|spec| spec.name().to_owned());
-        groups.entry(name).or_default().push((path, text));
-    }
-    groups
-}
-
-async fn attempt(
-    worker: &Worker,
-    api: &dyn Server,
-    (path, text): (&Path, String),
-    name: Option<&str>,
-    earlier: Option<Attempt>,
-) -> Attempt {
-    let record = || name.and_then(|name| worker.pipeline_records().remove(name));
-    let earlier = earlier.filter(|earlier| earlier.text == text && earlier.record == record());
-    let pause = match earlier {
-        Some(Attempt { retry: Some((due, pause)), .. }) if due <= Instant::now() => {
-            (pause * 2).min(LAST_RETRY)
-        }
-        Some(unchanged) => return unchanged,
-        None => FIRST_RETRY,
-    };
-    let file = path.display().to_string();
-    let request = build!(FileRequest { text: text.clone(), path: file.clone(), unattended: true });
-    let result = post::<PipelinePlan>(api, &format!("{PIPELINES}/apply"), &request).await;
-    // The pauses grow, so that a wrong password does not lock its account (rule R8).
-    let retry = result.is_err().then(|| (Instant::now() + pause, pause));
-    let finding = match result {
-        Ok(plan) if plan.state == PlanState::Planned => {
-            let held = plan.steps.iter().filter(|step| step.effect.needs_consent());
-            let held: Vec<_> = held.map(|step| step.sentence.as_str()).collect();
-            let remedy = format!(
-                "to consent: highwater pipeline apply {} --yes{}",
-                shell_word(&file),
-                url_flag(api)
-            );
-            let what = format!("the change is held, because it needs consent: {}", held.join(" "));
-            Some(finding(Severity::Warning, UNCONFIRMED, path, what, remedy))
-        }
-        Ok(plan) => {
-            if plan.state == PlanState::Applied {
-                tracing::info!(
-                    pipeline = plan.name,
-                    file,
-                    notes = plan.notes.join("; "),
-                    "applied the pipeline file"
-                );
+        tokio::select! {
+            () = tokio::time::sleep(interval.min(LONGEST_TICK)) => {}
+            Some((end, path, began)) = running.next() => {
+                if let Some(latest) = attempts.get_mut(&path).filter(|it| it.began == began) {
+                    latest.end = Some(end);
+                }
             }
-            None
         }
-        Err(error) => {
-            let what = format!("{}: {}", error.code, error.what);
-            Some(finding(Severity::Error, MISTAKE, path, what, error.remedy))
-        }
-    };
-    if let Some(Finding { what, .. }) = &finding {
-        tracing::warn!(file, why = what, "a pipeline file was not applied");
     }
-    Attempt { text, record: record(), finding, retry }
+}
+
+/// Selects the pipeline files, including those that can no longer be recognized as such.
+fn pipeline_files(
+    worker: &Worker,
+    listed: BTreeMap<PathBuf, Option<String>>,
+    attempts: &BTreeMap<PathBuf, FileAttempt>,
+) -> BTreeMap<PathBuf, FollowedFile> {
+    let mut errors = file_errors(worker);
+    let mut files = BTreeMap::new();
+
+    for (path, text) in listed {
+        if let Some(text) = text {
+            let name = match attempts.get(&path) {
+                Some(known) if known.file.text == text => known.file.name.clone(),
+                _ => PipelineSpec::read(&text, "").ok().map(|spec| spec.name().to_owned()),
+            };
+            files.insert(path, FollowedFile { text, name, obstacle: None });
+        } else if let Some(why) = errors.remove(&path)
+            && !pipelines_of_file(&worker.pipeline_records(), &path.to_string_lossy()).is_empty()
+        {
+            let obstacle = Some((format!("{}: {why}", path.display()), "correct the file"));
+            files.insert(path, FollowedFile { text: String::new(), name: None, obstacle });
+        }
+    }
+
+    // Two files of one pipeline would undo each other's changes.
+    let mut paths = BTreeMap::<_, Vec<_>>::new();
+    for (path, file) in &files {
+        paths.entry(file.name.clone()).or_default().push(path.clone());
+    }
+    for (path, file) in &mut files {
+        let other = paths.get(&file.name).into_iter().flatten().find(|other| *other != path);
+        if let Some((name, other)) = file.name.as_ref().zip(other) {
+            let what = format!("pipeline {name} is also defined in {}", other.display());
+            file.obstacle = Some((what, "remove one of the files"));
+        }
+    }
+    files
+}
+
+async fn attempt(caller: &Caller, path: &Path, followed: FollowedFile) -> AttemptEnd {
+    let file = path.display().to_string();
+    let FollowedFile { text, name, obstacle } = followed;
+
+    let error = if let Some((what, remedy)) = obstacle {
+        if let Ok(spec) = PipelineSpec::read(&text, &file) {
+            hide(caller, &spec).await;
+        }
+        let error = CommandError::unchanged(Exit::Usage, MISTAKE, what).remedy(remedy);
+        report(caller, &file, Some(&error)).await;
+        Some(error)
+    } else {
+        apply(caller, &file, text).await.err()
+    };
+
+    let stored = caller.operations.worker.pipeline_records();
+    let names = pipelines_of_file(&stored, &file).into_iter().chain(name);
+    let records = names.map(|name| (name.clone(), stored.get(&name).cloned())).collect();
+
+    let finding = error.map(|CommandError { code, what, remedy, .. }| {
+        tracing::warn!(file, why = format!("{code}: {what}"), "a pipeline file was not applied");
+        unapplied(FileProblem { file, code, what, remedy })
+    });
+    AttemptEnd { at: Instant::now(), records, finding }
+}
+
+async fn apply(caller: &Caller, file: &str, text: String) -> Result<(), CommandError> {
+    let api = LocalApi { caller, operator: &() };
+    let request = build!(FileRequest { text, path: file.to_owned(), unattended: true });
+    let plan: PipelinePlan = post(&api, &format!("{PIPELINES}/apply"), &request).await?;
+
+    if plan.state == PlanState::Applied || !plan.notes.is_empty() {
+        let verb = if plan.state == PlanState::Planned { "planned" } else { "applied" };
+        let notes = plan.notes.join("; ");
+        tracing::info!(pipeline = plan.name, file, notes, "{verb} the pipeline file");
+    }
+    if plan.state == PlanState::Planned { Err(held(&api, file, &plan)) } else { Ok(()) }
+}
+
+async fn report(caller: &Caller, file: &str, why: Option<&CommandError>) {
+    let stored = caller.with_context(&(), async |context| report_file(context, file, why).await);
+    if let Err(error) = stored.await {
+        tracing::warn!(file, "{}", error.what);
+    }
+}
+
+/// Clears the stored errors of files that have left the folder, until the future is dropped.
+async fn forget_removed_files(caller: &Caller, interval: Duration) {
+    let worker = &caller.operations.worker;
+    let folder = worker.followed_folder();
+
+    loop {
+        tokio::time::sleep(interval).await;
+        let Some(listed) = worker.followed_files() else { continue };
+
+        for FileProblem { file, .. } in file_problems(worker) {
+            let path = Path::new(&file);
+            if worker.leads() && path.parent() == folder.as_deref() && !listed.contains_key(path) {
+                report(caller, &file, None).await;
+            }
+        }
+    }
+}
+
+fn file_problems(worker: &Worker) -> impl Iterator<Item = FileProblem> {
+    worker.pipeline_records().into_keys().filter_map(|name| file_problem(worker, &name))
+}
+
+/// Adds the stored errors of files that this server does not report itself.
+pub(in crate::server) fn add_file_problems(worker: &Worker, findings: &mut Vec<Finding>) {
+    for stored in file_problems(worker).map(unapplied) {
+        if findings.iter().all(|finding| finding.subject != stored.subject) {
+            findings.push(stored);
+        }
+    }
+}
+
+fn unapplied(FileProblem { file, code, what, remedy }: FileProblem) -> Finding {
+    let path = Path::new(&file);
+    match code.as_str() {
+        UNCONFIRMED => finding(Severity::Warning, UNCONFIRMED, path, what, remedy),
+        MISTAKE => finding(Severity::Error, MISTAKE, path, what, remedy),
+        _ => finding(Severity::Error, MISTAKE, path, format!("{code}: {what}"), remedy),
+    }
 }
 
 /// Reports the pipelines whose files were in the folder, and are gone.
@@ -168,6 +290,6 @@ fn finding(
     what: String,
     remedy: String,
 ) -> Finding {
-    let reason = "the pipeline is not what the folder describes";
+    let reason = "the pipeline is not what its file describes";
     Finding::new(severity, code, what, reason, remedy).about(format!("file {}", path.display()))
 }

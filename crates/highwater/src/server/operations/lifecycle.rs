@@ -15,16 +15,16 @@ use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
 use highwater_pipeline::internal::with_log_inspector;
-use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, recovery};
+use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
 use highwater_worker::ConnectorSummary;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Operations;
 use super::caller::{Caller, LocalApi};
 use super::log_inspector::LocalInspector;
 use super::pipelines::{Failure, status};
 use super::platform::LocalPlatform;
+use super::{Operations, Pool};
 
 /// The time for one request. A new replication slot waits for open transactions.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_mins(30);
@@ -74,7 +74,7 @@ async fn apply(caller: Caller, body: Bytes) -> Response {
     let work = async move |context: Context<'_>| {
         lifecycle::apply(context, &parsed::<FileRequest>(&body)?).await
     };
-    respond_with_plan(caller, work).await
+    respond_in(Pool::Files, caller, work).await
 }
 
 async fn tables(caller: Caller, Path(name): Path<String>, RawQuery(query): RawQuery) -> Response {
@@ -171,6 +171,14 @@ async fn respond_with_plan(
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<PipelinePlan, CommandError> + Send + 'static,
 ) -> Response {
+    respond_in(Pool::Checks, caller, work).await
+}
+
+async fn respond_in(
+    pool: Pool,
+    caller: Caller,
+    work: impl AsyncFnOnce(Context<'_>) -> Result<PipelinePlan, CommandError> + Send + 'static,
+) -> Response {
     if let Err(error) = authorise(&caller) {
         return refusal(&error);
     }
@@ -178,18 +186,19 @@ async fn respond_with_plan(
         plan.notes = notes.iter().map(|note| platform.redact(note)).collect();
         plan
     };
-    respond(perform_and(caller, work, finish).await)
+    respond(perform_and(pool, caller, work, finish).await)
 }
 
 async fn perform<T: Send + 'static>(
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,
 ) -> Result<T, CommandError> {
-    perform_and(caller, work, |answer, _, _| answer).await
+    perform_and(Pool::Checks, caller, work, |answer, _, _| answer).await
 }
 
 /// Runs an operation with the caller's rights. `finish` adds the operation's notes to its answer.
 async fn perform_and<T: Send + 'static>(
+    pool: Pool,
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,
     finish: fn(T, Vec<String>, &LocalPlatform<'_>) -> T,
@@ -212,7 +221,7 @@ async fn perform_and<T: Send + 'static>(
             }
         }
     };
-    operations.run(run).await.flatten()
+    operations.run_in(pool, run).await.flatten()
 }
 
 pub(super) fn respond(result: Result<impl Serialize, CommandError>) -> Response {

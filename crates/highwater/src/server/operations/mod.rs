@@ -1,11 +1,12 @@
 //! The REST routes of the operations on pipelines. `caller` gives an operation the rights of the
 //! request's sender, and `platform` and `sink_view` the state that no route exposes. `folder` applies the followed
-//! pipeline files, `audit` runs in the background, and the other modules are the routes.
+//! pipeline files, `holds` enforces their exclusions, `audit` runs in the background, and the other modules are the routes.
 
 pub(super) mod audit;
 mod caller;
 mod cutovers;
 mod folder;
+mod holds;
 mod lifecycle;
 mod log_inspector;
 mod pipelines;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use highwater_access::Access;
+use highwater_api::lifecycle::FileRequest;
 use highwater_control::error::{CommandError, Exit, not_done};
 use highwater_control::host::Host;
 use highwater_control::kind::Kinds;
@@ -25,21 +27,33 @@ use highwater_control::operator::Operator;
 use highwater_control::server::Server;
 use highwater_http_sink::AllowedUrls;
 use highwater_kafka::Bootstrap;
+use highwater_pipeline::internal::pipelines_of_file;
 use highwater_worker::Worker;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 use self::caller::{Caller, LocalApi};
+use self::holds::{ExclusionGuard, HeldParts};
 use super::Registry;
 use crate::settings::Settings;
 
+pub(super) use folder::add_file_problems;
 pub(crate) use lifecycle::TIME_LIMIT;
 
 const MAX_RUNNING: usize = 8;
+const MAX_APPLYING: usize = 128;
 /// The stack of a process's main thread, on which the commands run the same operations.
 const STACK_BYTES: usize = 8 << 20;
 
 const BUSY: &str = "HTTP_BUSY";
+
+/// The operations that share a limit.
+#[derive(Clone, Copy)]
+enum Pool {
+    Checks,
+    /// Files that are being applied. They can wait long, and must not keep a deletion from running.
+    Files,
+}
 
 /// The parts of the server that operations use.
 pub(super) struct Operations {
@@ -52,6 +66,9 @@ pub(super) struct Operations {
     allowed_urls: AllowedUrls,
     worker: Worker,
     running: Arc<Semaphore>,
+    applying: Arc<Semaphore>,
+    /// `None` until the server has read its pipeline files.
+    held: watch::Sender<Option<HeldParts>>,
 }
 
 impl Operations {
@@ -72,6 +89,8 @@ impl Operations {
             allowed_urls: settings.allowed_urls.clone(),
             worker: worker.clone(),
             running: Arc::new(Semaphore::new(MAX_RUNNING)),
+            applying: Arc::new(Semaphore::new(MAX_APPLYING)),
+            held: watch::Sender::new(None),
         }
     }
 
@@ -82,20 +101,38 @@ impl Operations {
         pipelines::routes().merge(lifecycle).merge(verify::routes()).with_state(Arc::clone(self))
     }
 
+    /// Makes the streams' routes respect the holds.
+    pub(super) fn guard_streams(self: &Arc<Self>, streams: Router) -> Router {
+        streams.route_layer(axum::middleware::from_fn_with_state(
+            Arc::clone(self),
+            holds::admit_client,
+        ))
+    }
+
     /// Runs an operation on a thread of its own, because it may block on files or hash many rows.
     /// It continues if the future is dropped, so that a closed connection does not interrupt a change.
     async fn run<T: Send + 'static>(
         &self,
         work: impl AsyncFnOnce() -> T + Send + 'static,
     ) -> Result<T, CommandError> {
+        self.run_in(Pool::Checks, work).await
+    }
+
+    async fn run_in<T: Send + 'static>(
+        &self,
+        pool: Pool,
+        work: impl AsyncFnOnce() -> T + Send + 'static,
+    ) -> Result<T, CommandError> {
+        let (permits, load) = match pool {
+            Pool::Checks => (&self.running, format!("runs {MAX_RUNNING} checks or comparisons")),
+            Pool::Files => (&self.applying, format!("applies {MAX_APPLYING} pipeline files")),
+        };
         let busy = |what: String| {
             CommandError::unchanged(Exit::Failed, BUSY, what)
                 .remedy("retry when another one has finished")
         };
-        let permit = Arc::clone(&self.running).try_acquire_owned();
-        let permit = permit.map_err(|_| {
-            busy(format!("the server already runs {MAX_RUNNING} checks or comparisons"))
-        })?;
+        let permit = Arc::clone(permits).try_acquire_owned();
+        let permit = permit.map_err(|_| busy(format!("the server already {load}")))?;
         let runtime = Handle::current();
         let (sender, receiver) = oneshot::channel();
         let thread =
@@ -122,6 +159,19 @@ impl OwnClient {
     /// Returns the REST API with all rights.
     pub(crate) fn api<'a>(&'a self, operator: &'a dyn Operator) -> impl Server + 'a {
         LocalApi { caller: &self.0, operator }
+    }
+
+    /// Lets the tasks and streams start that send nothing which a pipeline file excludes.
+    pub(super) async fn release<'a>(
+        &'a self,
+        file: Option<&'a FileRequest>,
+    ) -> Result<ExclusionGuard<'a>, CommandError> {
+        Box::pin(ExclusionGuard::start(&self.0, file)).await
+    }
+
+    /// Returns the stored pipeline that belongs to a file.
+    pub(crate) fn pipeline_of(&self, path: &str) -> Option<String> {
+        pipelines_of_file(&self.0.operations.worker.pipeline_records(), path).pop()
     }
 
     /// Applies the followed folder's pipeline files and runs recoveries, until the future is dropped.

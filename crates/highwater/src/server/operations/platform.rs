@@ -11,13 +11,30 @@ use highwater_connector::Problem;
 use highwater_control::cluster::change_failure;
 use highwater_control::error::{CommandError, not_done};
 use highwater_control::kind::Settings;
+use highwater_control::operator::Operator;
 use highwater_control::text::plain;
-use highwater_pipeline::lifecycle::{Platform, StoredConnector};
+use highwater_pipeline::lifecycle::{Context, Platform, StoredConnector};
 use highwater_worker::{ConnectorSummary, ResolvedSettings};
 use serde_json::Value;
 
-use super::caller::Caller;
+use super::Operations;
+use super::caller::{Caller, LocalApi};
 use super::cutovers::RECORD_PREFIX;
+
+impl Caller {
+    /// Runs a short operation on the current thread.
+    pub(super) async fn with_context<T>(
+        &self,
+        operator: &dyn Operator,
+        work: impl AsyncFnOnce(Context<'_>) -> T,
+    ) -> T {
+        let api = LocalApi { caller: self, operator };
+        let platform = LocalPlatform::new(self);
+        let Operations { kinds, host, .. } = &*self.operations;
+
+        work(Context::new(&api, &platform, kinds, &host.allowed_paths)).await
+    }
+}
 
 /// This server, as one caller may see it.
 pub(super) struct LocalPlatform<'a> {
@@ -29,11 +46,6 @@ pub(super) struct LocalPlatform<'a> {
 impl<'a> LocalPlatform<'a> {
     pub(super) fn new(caller: &'a Caller) -> Self {
         Self { caller, resolved: RefCell::default() }
-    }
-
-    /// Returns a text without the values of the references that were resolved.
-    pub(super) fn redact(&self, text: &str) -> String {
-        self.resolved.borrow().iter().fold(text.to_owned(), |text, secrets| secrets.redact(&text))
     }
 
     fn shows(&self, connector: &str) -> bool {
@@ -82,6 +94,10 @@ impl Platform for LocalPlatform<'_> {
         let settings = resolved.settings.clone();
         self.resolved.borrow_mut().push(resolved);
         Ok(settings)
+    }
+
+    fn redact(&self, text: &str) -> String {
+        self.resolved.borrow().iter().fold(text.to_owned(), |text, secrets| secrets.redact(&text))
     }
 
     fn complete_stream(&self, definition: &Value) -> Result<Value, String> {

@@ -1,0 +1,188 @@
+//! Keeps tasks and streams from sending a column that this server's pipeline files exclude, until
+//! the leader has stored the exclusion (rule U11). Every server does so for itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::Response;
+use highwater_api::lifecycle::FileRequest;
+use highwater_control::error::CommandError;
+use highwater_pipeline::file::{MISTAKE, PipelineSpec};
+use highwater_pipeline::internal::{PartName, exposed_parts, hide_first, pipelines_of_file};
+use highwater_pipeline::lifecycle::Notes;
+use highwater_reports::response::http_error;
+use highwater_worker::internal::{TaskHolds, hold_tasks, is_folder_read};
+
+use super::Operations;
+use super::caller::Caller;
+use crate::security::AccessRequest;
+
+const TICK: Duration = Duration::from_millis(250);
+
+/// The time for which a client's request waits for a held stream.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The parts that must wait, each with the path of its file.
+pub(super) type HeldParts = BTreeMap<PartName, String>;
+
+/// One version of a file.
+struct FileVersion {
+    text: String,
+    /// `None` if it cannot be parsed, or once its exclusions were in force. An operator can then
+    /// lift them with a newer file that this server does not have.
+    pending: Option<PipelineSpec>,
+}
+
+/// The files of one server, by path.
+pub(crate) struct ExclusionGuard<'a> {
+    caller: &'a Caller,
+    own: Option<&'a FileRequest>,
+    files: BTreeMap<String, FileVersion>,
+}
+
+impl<'a> ExclusionGuard<'a> {
+    /// Lets the tasks and streams of a new server start. `own` is the file of `highwater run`.
+    ///
+    /// # Errors
+    /// That file cannot be parsed, and no stored pipeline came from it.
+    pub(super) async fn start(
+        caller: &'a Caller,
+        own: Option<&'a FileRequest>,
+    ) -> Result<Self, CommandError> {
+        let worker = &caller.operations.worker;
+        if let Some(FileRequest { text, path, .. }) = own
+            && pipelines_of_file(&worker.pipeline_records(), path).is_empty()
+        {
+            PipelineSpec::read(text, path)?;
+        }
+
+        while !is_folder_read(worker) && !worker.summaries().is_empty() {
+            tokio::time::sleep(TICK / 10).await;
+        }
+
+        let mut guard = Self { caller, own, files: BTreeMap::new() };
+        guard.read_files();
+
+        // `run` may ask for consent next, and the stored pipeline must run meanwhile.
+        let own = own.and_then(|own| guard.files.get(&own.path)?.pending.as_ref());
+        if let Some(spec) = own
+            && worker.leads()
+        {
+            hide(caller, spec).await;
+        }
+
+        guard.update().await;
+        Ok(guard)
+    }
+
+    /// Follows the files and the stored parts, until the future is dropped.
+    pub(crate) async fn follow(mut self) -> Infallible {
+        loop {
+            tokio::time::sleep(TICK).await;
+            self.read_files();
+            self.update().await;
+        }
+    }
+
+    fn read_files(&mut self) {
+        let followed = self.caller.operations.worker.followed_files().into_iter().flatten();
+        let followed = followed.map(|(path, text)| (path.display().to_string(), text));
+        let own = self.own.map(|own| (own.path.clone(), Some(own.text.clone())));
+        let texts: BTreeMap<_, _> = own.into_iter().chain(followed).collect();
+
+        self.files.retain(|path, _| texts.contains_key(path));
+        for (path, text) in texts {
+            // A file that is being written keeps its last version.
+            let Some(text) = text else { continue };
+            if self.files.get(&path).is_none_or(|known| known.text != text) {
+                let pending = PipelineSpec::read(&text, &path).ok();
+                self.files.insert(path, FileVersion { text, pending });
+            }
+        }
+    }
+
+    async fn update(&mut self) {
+        let Operations { worker, held, .. } = &*self.caller.operations;
+        // After a failure, the present holds stay until the next tick.
+        let Ok(parts) = self.exposed().await else { return };
+        if held.borrow().as_ref() == Some(&parts) {
+            return;
+        }
+
+        let connectors = parts.iter().filter_map(|(part, file)| match part {
+            PartName::Connector(name) => Some((name.clone(), format!("Waiting {}", until(file)))),
+            PartName::Stream(_) => None,
+        });
+        if hold_tasks(worker, TaskHolds::Only(connectors.collect())).await.is_ok() {
+            held.send_replace(Some(parts));
+        }
+    }
+
+    async fn exposed(&mut self) -> Result<HeldParts, CommandError> {
+        let mut held = HeldParts::new();
+        let specs: Vec<_> = self.files.values().filter_map(|it| it.pending.as_ref()).collect();
+        if specs.is_empty() {
+            return Ok(held);
+        }
+
+        let exposed =
+            self.caller.with_context(&(), async |context| exposed_parts(context, &specs).await);
+        let exposed = Box::pin(exposed).await?;
+
+        let pending = self.files.iter_mut().filter(|(_, version)| version.pending.is_some());
+        for ((path, version), parts) in pending.zip(exposed) {
+            if parts.is_empty() {
+                version.pending = None;
+            }
+            held.extend(parts.into_iter().map(|part| (part, path.clone())));
+        }
+        Ok(held)
+    }
+}
+
+fn until(file: &str) -> String {
+    format!("until the leader has stored the excluded columns of {file}")
+}
+
+/// Stores a file's exclusions. After a failure, the parts that lack them stay held.
+pub(super) async fn hide(caller: &Caller, spec: &PipelineSpec) {
+    let notes = Notes::default();
+    let hidden = caller.with_context(&notes, async |context| hide_first(context, spec).await);
+    let failure = Box::pin(hidden).await.err().map(|error| error.what);
+
+    for note in notes.take().into_iter().chain(failure) {
+        tracing::warn!(pipeline = spec.name(), "{note}");
+    }
+}
+
+/// Returns the paths of the files for which a part is held.
+pub(super) fn holding_files(operations: &Operations) -> BTreeSet<String> {
+    operations.held.borrow().iter().flat_map(HeldParts::values).cloned().collect()
+}
+
+/// Delays a connection to a held stream, and then rejects it.
+pub(super) async fn admit_client(
+    State(operations): State<Arc<Operations>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let stream = AccessRequest::of(&request).stream().map(str::to_owned).map(PartName::Stream);
+    let Some(stream) = stream else { return next.run(request).await };
+
+    let mut held = operations.held.subscribe();
+    let is_free =
+        |held: &Option<HeldParts>| held.as_ref().is_some_and(|it| !it.contains_key(&stream));
+    let is_released = tokio::time::timeout(STREAM_TIMEOUT, held.wait_for(is_free)).await.is_ok();
+    if is_released {
+        return next.run(request).await;
+    }
+
+    let what = format!("the stream waits {}", until("its pipeline file"));
+    let remedy = "connect again; if that fails too: highwater doctor";
+    http_error(StatusCode::SERVICE_UNAVAILABLE, MISTAKE, &what, remedy)
+}

@@ -1,0 +1,153 @@
+//! Plans or applies a request's file. An unattended file hides its columns first, and leaves the
+//! reason why it was not applied in its pipeline's record, where every server finds it.
+
+use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::{Server, url_flag};
+use highwater_control::text::shell_word;
+
+use super::apply::{apply_spec, plan_spec};
+use super::hiding::{confirm, hide_first, store_lists};
+use crate::execute::reservation::reserve;
+use crate::file::PipelineSpec;
+use crate::model::pipeline::Observed;
+use crate::model::record::{Record, UnappliedFile, pipelines_of_file};
+use crate::model::{Context, UNCONFIRMED};
+use crate::plan::identity::FileIdentity;
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// Checks a file, and returns its plan. Changes nothing.
+pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<PipelinePlan> {
+    let spec = PipelineSpec::read(&request.text, &request.path)?;
+    let mut observed = observe_for(context, request, &spec).await?;
+
+    Box::pin(confirm(context, &spec, &mut observed)).await?;
+    Box::pin(plan_spec(context, &spec, &observed)).await
+}
+
+/// Checks a file, and runs its plan if that needs no consent or has it.
+pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<PipelinePlan> {
+    let spec = match PipelineSpec::read(&request.text, &request.path) {
+        Err(error) if request.unattended => {
+            report_file(context, &request.path, Some(&error)).await?;
+            return Err(error);
+        }
+        read => read?,
+    };
+
+    // The whole change can succeed where the exclusions alone fail, as with a corrected password.
+    if request.unattended
+        && let Err(error) = Box::pin(hide_first(context, &spec)).await
+    {
+        context.api.operator().warn(&error.what);
+    }
+
+    let reservation = reserve(spec.name())?;
+    let api = reservation.interruptible(context.api);
+    let context = Context { api: &api, ..context };
+    let result = Box::pin(apply_reserved(context, request, &spec)).await;
+
+    let reported = match &result {
+        Ok(plan) if plan.state != PlanState::Planned => {
+            drop(reservation);
+            report_file(context, &request.path, None).await
+        }
+        _ if !request.unattended => Ok(()),
+        Ok(plan) => report_spec(context, &spec, &held(context.api, &request.path, plan)).await,
+        Err(error) => report_spec(context, &spec, error).await,
+    };
+    if let Err(error) = reported {
+        context.api.operator().warn(&error.what);
+    }
+    result
+}
+
+async fn apply_reserved(
+    context: Context<'_>,
+    request: &FileRequest,
+    spec: &PipelineSpec,
+) -> Result<PipelinePlan> {
+    let mut observed = observe_for(context, request, spec).await?;
+
+    if let Some(patches) = Box::pin(confirm(context, spec, &mut observed)).await? {
+        store_lists(context, &patches).await?;
+        observed.named(spec.name())?.record.store(context.platform, spec.name()).await?;
+    }
+    Box::pin(apply_spec(context, request, spec, &observed)).await
+}
+
+/// Reads the stored pipelines, and fails if the file renames one.
+async fn observe_for(
+    context: Context<'_>,
+    request: &FileRequest,
+    spec: &PipelineSpec,
+) -> Result<Observed> {
+    let observed = Observed::read(context).await?;
+    for warning in FileIdentity::of(context, spec, &observed, request.unattended).refuse_rename()? {
+        context.api.operator().warn(&warning);
+    }
+    Ok(observed)
+}
+
+/// Describes a plan that waits for consent.
+pub fn held(api: &dyn Server, path: &str, plan: &PipelinePlan) -> CommandError {
+    let steps = plan.steps.iter().filter(|step| step.effect.needs_consent());
+    let steps: Vec<_> = steps.map(|step| step.sentence.as_str()).collect();
+    let what = format!("the change is held, because it needs consent: {}", steps.join(" "));
+
+    CommandError::unchanged(Exit::Refused, UNCONFIRMED, what).remedy(format!(
+        "to consent: highwater pipeline apply {} --yes{}",
+        shell_word(path),
+        url_flag(api)
+    ))
+}
+
+/// Stores why a parsed file was not applied. The caller has reserved the name in it.
+async fn report_spec(context: Context<'_>, spec: &PipelineSpec, why: &CommandError) -> Result<()> {
+    let observed = Observed::read(context).await?;
+    let Some(pipeline) = FileIdentity::of(context, spec, &observed, true).governed() else {
+        return report_file(context, &spec.path, Some(why)).await;
+    };
+
+    let name = &pipeline.name;
+    let _reservation = (name != spec.name()).then(|| reserve(name)).transpose()?;
+    store_reason(context, name, &spec.path, Some(why)).await
+}
+
+/// Stores why a file was not applied, for the pipelines that came from it. `None` clears that.
+pub async fn report_file(
+    context: Context<'_>,
+    path: &str,
+    why: Option<&CommandError>,
+) -> Result<()> {
+    for name in pipelines_of_file(&context.platform.records(), path) {
+        // A running change would overwrite the record. Its end causes another attempt.
+        if let Ok(_reservation) = reserve(&name) {
+            store_reason(context, &name, path, why).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn store_reason(
+    context: Context<'_>,
+    name: &str,
+    path: &str,
+    why: Option<&CommandError>,
+) -> Result<()> {
+    let stored = context.platform.records().get(name).map(Record::read).unwrap_or_default();
+    let mut record = stored.clone();
+
+    record.unapplied = why.map(|error| UnappliedFile {
+        file: path.to_owned(),
+        code: error.code.clone(),
+        what: context.platform.redact(&error.what),
+        remedy: context.platform.redact(&error.remedy),
+    });
+    if why.is_none_or(|error| error.code != UNCONFIRMED) {
+        record.held.clear();
+    }
+
+    if record == stored { Ok(()) } else { record.store(context.platform, name).await }
+}

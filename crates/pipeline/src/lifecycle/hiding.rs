@@ -1,0 +1,200 @@
+//! Stores a file's column exclusions before anything else in it is checked (rule U11).
+//!
+//! The record lists these entries until a plan has confirmed them. A mistyped one is therefore
+//! still an error, and its removal needs no consent.
+
+use highwater_api::lifecycle::Effect;
+use highwater_connector::definitions::Detail;
+use highwater_control::endpoint::STATEMENT_TIMEOUT;
+use highwater_control::error::CommandError;
+use highwater_control::internal::Client;
+use highwater_control::selection::{qualified, selected};
+use highwater_control::server::configs;
+use highwater_control::text::safe;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::apply::plan_spec;
+use crate::execute::reservation::take_over;
+use crate::file::PipelineSpec;
+use crate::model::Context;
+use crate::model::pipeline::{Kind, Observed, Pipeline};
+use crate::model::record::Exclusion;
+use crate::observe::checks::Checks;
+use crate::plan::exclusions::{
+    CapturedColumn, HiddenLists, ListPatches, PartName, is_redundant, with_patches, without,
+};
+use crate::plan::identity::FileIdentity;
+use crate::plan::wanted::Wanted;
+use crate::source::consequences::offer_clearing;
+use crate::source::plan::EXCLUDED_COLUMNS;
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// With more columns than this, the removal of a mistyped exclusion needs consent.
+const MAX_COLUMNS: usize = 200_000;
+
+fn lacking_in<'a>(
+    context: Context<'a>,
+    spec: &'a PipelineSpec,
+    observed: &'a Observed,
+) -> Option<(&'a Pipeline, Vec<Exclusion>)> {
+    let pipeline = FileIdentity::of(context, spec, observed, true).governed()?;
+    let lists = HiddenLists { context, pipeline };
+    let lacking = lists.lacking(&lists.wanted_by(spec));
+
+    (!lacking.is_empty()).then_some((pipeline, lacking))
+}
+
+/// Returns, for each file, the parts that would send a column which it excludes.
+pub async fn exposed_parts(
+    context: Context<'_>,
+    specs: &[&PipelineSpec],
+) -> Result<Vec<Vec<PartName>>> {
+    let observed = Observed::read(context).await?;
+    let parts = specs.iter().map(|spec| match lacking_in(context, spec, &observed) {
+        Some((_, lacking)) => lacking.iter().map(Exclusion::part_name).collect(),
+        None => Vec::new(),
+    });
+    Ok(parts.collect())
+}
+
+/// Adds a file's column exclusions to the stored parts. Only the leader can do that.
+pub async fn hide_first(context: Context<'_>, spec: &PipelineSpec) -> Result<()> {
+    let observed = Observed::read(context).await?;
+    let Some((pipeline, _)) = lacking_in(context, spec, &observed) else { return Ok(()) };
+
+    // A change that is still running would store its older lists afterwards.
+    let _reservation = take_over(&pipeline.name).await?;
+    let observed = Observed::read(context).await?;
+    let Some((pipeline, lacking)) = lacking_in(context, spec, &observed) else { return Ok(()) };
+
+    let mut record = pipeline.record.clone();
+    record.unconfirmed.extend(without(&lacking, &pipeline.record.unconfirmed));
+    record.store(context.platform, &pipeline.name).await?;
+
+    // Afterwards, the source no longer describes these columns.
+    for copy in pipeline.members.iter().filter(|member| member.kind == Kind::Copy) {
+        let sink = copy.stored.name.as_str();
+        let applies = |it: &&Exclusion| {
+            it.key == EXCLUDED_COLUMNS && (it.part == sink || it.part == pipeline.name)
+        };
+        let hidden: Vec<_> = lacking.iter().filter(applies).map(|it| it.entry.clone()).collect();
+        if !hidden.is_empty() {
+            offer_clearing(context.api, &pipeline.name, &[sink], &hidden).await;
+        }
+    }
+
+    let lists = HiddenLists { context, pipeline };
+    store_lists(context, &lists.additions(&lists.wanted_by(spec))).await
+}
+
+/// Patches every part that accepts its lists, and returns the first failure.
+pub(super) async fn store_lists(context: Context<'_>, patches: &ListPatches) -> Result<()> {
+    let mut result = Ok(());
+
+    for (part, lists) in patches {
+        let (name, stored) = match part {
+            PartName::Connector(name) => {
+                let patch = json!(lists);
+                (
+                    name,
+                    configs::reconfigure(context.api, Method::PATCH, name, &patch, false)
+                        .await
+                        .map(drop),
+                )
+            }
+            PartName::Stream(name) => {
+                let parsed = |list: &Option<String>| list.as_ref()?.parse::<Value>().ok();
+                let attributes = lists.iter().map(|(key, list)| (key.clone(), parsed(list)));
+                (
+                    name,
+                    Client::new(context.api)
+                        .patch_stream(name, &attributes.collect())
+                        .await
+                        .map(drop),
+                )
+            }
+        };
+
+        let subject = format!("the excluded columns of {} were not stored: ", safe(name));
+        result = result.and(stored.map_err(|error| error.after(&subject)));
+    }
+    result
+}
+
+/// Checks the exclusions that were stored early, and takes back the mistyped ones that the file no
+/// longer has. Changes only `observed`, and returns the patches that do the same on the server.
+pub(super) async fn confirm(
+    context: Context<'_>,
+    spec: &PipelineSpec,
+    observed: &mut Observed,
+) -> Result<Option<ListPatches>> {
+    let name = spec.name();
+    let stored = observed.pipelines.get(name).filter(|it| !it.record.unconfirmed.is_empty());
+    let Some(stored) = stored.cloned() else { return Ok(None) };
+
+    let lists = HiddenLists { context, pipeline: &stored };
+    let wanted = lists.in_force(&lists.wanted_by(spec));
+    let unconfirmed = lists.in_force(&stored.record.unconfirmed);
+    let mut dropped = without(&unconfirmed, &wanted);
+    let kept = without(&unconfirmed, &dropped);
+
+    // The checks pass over the names that a part has, so they get the parts without these.
+    if !kept.is_empty() {
+        observed.pipelines.insert(name.to_owned(), with_patches(&stored, &lists.removals(&kept)));
+        let plan = Box::pin(plan_spec(context, spec, observed)).await?;
+
+        let hidden = plan.steps.iter().filter(|step| step.effect == Effect::Hide);
+        for step in hidden.filter(|step| kept.iter().any(|it| it.part == step.part)) {
+            context.api.operator().note(&format!("Done first: {}", step.sentence));
+        }
+    }
+
+    // An entry that has hidden something stays, and the plan asks for consent to reveal that.
+    let mut patches = ListPatches::new();
+    if !dropped.is_empty()
+        && let Some(columns) = Box::pin(captured_columns(context, spec, &stored)).await
+    {
+        dropped.retain(|entry| is_redundant(entry, &wanted, &columns));
+        patches = lists.removals(&std::mem::take(&mut dropped));
+    }
+
+    let mut confirmed = with_patches(&stored, &patches);
+    confirmed.record.unconfirmed = dropped;
+    observed.pipelines.insert(name.to_owned(), confirmed);
+    Ok(Some(patches))
+}
+
+/// Lists the columns of the stored source's tables. The plan reports a failure.
+async fn captured_columns(
+    context: Context<'_>,
+    spec: &PipelineSpec,
+    pipeline: &Pipeline,
+) -> Option<Vec<CapturedColumn>> {
+    let operator = context.api.operator();
+    let config = &pipeline.source.as_ref()?.config;
+    let wanted = Wanted::of(context, spec, true).ok()?;
+    let checks = Checks { context, wanted: &wanted, pipeline };
+    let mut columns = Vec::new();
+
+    if let Some(mut endpoint) = checks.endpoint(config).ok()? {
+        let mut database = endpoint.connect(operator, STATEMENT_TIMEOUT).await.ok()?;
+        let captured = selected(&json!(config), &database.tables().await.ok()?).ok()?;
+        for column in database.listed_columns(&captured, MAX_COLUMNS).await.ok()?? {
+            let table = captured.iter().find(|table| table.name == column.table)?;
+            let names = table.ancestors.iter().chain([&table.name]);
+            let tables = names.flat_map(|name| [name.to_string(), qualified(name)]).collect();
+            columns.push(CapturedColumn { tables, name: column.name });
+        }
+    } else {
+        let reader = checks.listing(config).ok()??;
+        for table in reader.read(operator, &json!(config), Detail::Columns).await.ok()?.tables {
+            let tables = vec![table.name.dotted(), table.name.qualified()];
+            for column in table.columns {
+                columns.push(CapturedColumn { tables: tables.clone(), name: column.name });
+            }
+        }
+    }
+    Some(columns)
+}
