@@ -1,6 +1,7 @@
 //! Include and exclude lists for schemas, tables and columns.
 
 mod optional_columns;
+pub(crate) mod renames;
 mod work_tables;
 
 use regex::{Regex, RegexBuilder};

@@ -67,6 +67,8 @@ pub use change::{
 #[doc(hidden)]
 pub mod internal {
     pub use crate::extra_rows::ExtraRowsFinding;
+    pub use crate::filter::renames::{ListedTables, TableRenames};
     pub use crate::read_reason::{ReadReason, attach_hidden_rows, has_hidden_rows};
+    pub use crate::rules::filter::add_later_names;
     pub use crate::snapshot::progress::requested_reads;
 }

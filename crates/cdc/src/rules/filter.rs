@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::comparison::Comparison;
 use super::condition::{Condition, Conditions, Match, RowValues};
 use super::fields::{Fields, MAX_LIST_ITEMS, list, parse_attribute};
-use super::lineage::{Aliases, DescribedTable};
+use super::lineage::{Aliases, DescribedTable, Lineage};
 use super::pattern::fits;
 use crate::decode::{ChangeEvent, Image, Operation};
 use crate::schema::SchemaAction;
@@ -185,6 +185,22 @@ impl Rules {
         warnings
     }
 
+    /// Returns a warning for each included name that a rename has outdated.
+    pub(super) fn outdated(&self, tables: &[DescribedTable]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (number, rule) in (1..).zip(&self.0).filter(|(_, it)| it.action == Action::Include) {
+            for pattern in rule.filter.object_names.iter().filter(|it| !it.ends_with('*')) {
+                warnings.extend(renamed_table(pattern, tables).map(|table| {
+                    format!(
+                        "rule {number} selects {table} by the former name {pattern}; update the name in \
+                         the pipeline file, or in the rule"
+                    )
+                }));
+            }
+        }
+        warnings
+    }
+
     /// Returns a warning for each table that is included only by a former name, which another table
     /// has now. Whoever writes the rule after such a swap means only the other table.
     pub(super) fn ambiguous(&self, tables: &[DescribedTable]) -> Vec<String> {
@@ -237,6 +253,40 @@ impl Rules {
             rules.map(|rule| rule.filter.matches(change, of_ddl.as_ref().or(aliases))).max()
         };
         best(Action::Include) != Some(Match::No) && best(Action::Exclude) != Some(Match::Yes)
+    }
+}
+
+/// Returns a table that `pattern` matches by a former name, unless some table has that name now.
+fn renamed_table<'a>(pattern: &str, tables: &'a [DescribedTable]) -> Option<&'a str> {
+    let mut renamed = None;
+    for DescribedTable { description, aliases } in existing(tables) {
+        let parents = description.identity.parents.iter().map(|parent| &parent.table);
+        if parents.chain([&description.table]).any(|name| fits(pattern, name)) {
+            return None;
+        }
+        if aliases.parents.iter().any(|name| fits(pattern, name)) {
+            renamed = Some(description.table.as_str());
+        }
+    }
+    renamed
+}
+
+/// Lets a list of tables that was updated after a rename select the unread records from before it.
+///
+/// Streams cannot do this, because their resume tokens require that a record is always judged alike.
+pub fn add_later_names(rules: &Rules, lineage: &Lineage, aliases: &mut Aliases) {
+    let Some(table) = aliases.description.clone() else { return };
+    let patterns = |action| {
+        let rules = rules.0.iter().filter(move |rule| rule.action == action);
+        rules.flat_map(|rule| &rule.filter.object_names)
+    };
+
+    for name in lineage.later_names(&table) {
+        let is_listed = patterns(Action::Include).any(|it| !it.ends_with('*') && fits(it, &name))
+            && !patterns(Action::Exclude).any(|pattern| fits(pattern, &name));
+        if is_listed && name != table.table && !aliases.parents.contains(&name) {
+            aliases.parents.push(name);
+        }
     }
 }
 

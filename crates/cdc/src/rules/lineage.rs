@@ -245,6 +245,26 @@ impl Lineage {
         self.versions.get(key).map(|version| self.aliases_of(version))
     }
 
+    /// Returns the present names of a version's table and of its parents, except those that another
+    /// table had first. A copy that later replaces a table is not that table yet.
+    pub(super) fn later_names(&self, table: &TableDescription) -> Vec<String> {
+        let newest = table.identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
+        let Some(newest) = newest.map(|version| &version.description) else { return Vec::new() };
+
+        let mut parents: Vec<_> = newest.identity.parents.iter().collect();
+        parents.retain(|parent| table.identity.parents.iter().any(|own| own.id == parent.id));
+        let names = parents.into_iter().map(|parent| (&parent.table, &parent.id));
+        let is_first_holder = |(name, id): &(&String, &Option<String>)| {
+            let first = self.description(&TableKey { table: (*name).clone(), version: 1 });
+            let mut parents = self.parent_names.iter();
+            first.is_none_or(|first| first.identity.id == **id)
+                && parents.all(|(other, had)| Some(other) == id.as_ref() || !had.contains(*name))
+        };
+
+        let names = names.chain([(&newest.table, &newest.identity.id)]).filter(is_first_holder);
+        names.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns the aliases of the version before `key`. They serve a DDL record or a snapshot mark,
     /// which can precede its own description.
     pub fn aliases_before(&self, key: &TableKey) -> Option<Aliases> {

@@ -9,7 +9,7 @@ mod catalog;
 mod comparison;
 mod condition;
 pub mod fields;
-mod filter;
+pub(crate) mod filter;
 mod followed;
 mod late_columns;
 mod lineage;

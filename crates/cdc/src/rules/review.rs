@@ -32,7 +32,9 @@ impl Review {
     ) -> Self {
         let mut review = Self::default();
         let of_rules = rules.unmatched(tables).into_iter().map(|what| format!("{what} {SO_FAR}"));
-        for what in masks.unmatched(tables).into_iter().chain(of_rules) {
+        for what in
+            masks.unmatched(tables).into_iter().chain(of_rules).chain(rules.outdated(tables))
+        {
             review.warn(Warning::UNMATCHED, what);
         }
 

@@ -1,8 +1,9 @@
 //! Applies a source connector's include and exclude lists to the tables of its database.
 //!
-//! `narrowing` applies a sink's own lists to those tables.
+//! `narrowing` applies a sink's own lists to those tables, and `renames` finds their present names.
 
 mod narrowing;
+mod renames;
 
 use highwater_cdc::filter::{self, NameFilter, WorkTable};
 use highwater_connector::qualified_name;
@@ -12,6 +13,12 @@ use serde_json::Value;
 use crate::error::CommandError;
 
 pub use narrowing::{Narrowing, narrow_comparison};
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::renames::{described_renames, with_present_names};
+}
 
 /// Returns a source connector's include and exclude lists for a kind of name, such as `table`.
 pub fn name_filter(config: &Value, kind: &str) -> Result<NameFilter, CommandError> {

@@ -34,7 +34,10 @@ fn selection_of(sink: &Value) -> Result<Selection, CommandError> {
 }
 
 /// Reads every version of a source's tables. A source that does not exist yet has none.
-async fn versions(api: &dyn Server, source: &str) -> Result<Vec<TableDescription>, CommandError> {
+pub(super) async fn versions(
+    api: &dyn Server,
+    source: &str,
+) -> Result<Vec<TableDescription>, CommandError> {
     let answer = existing(api.get(&own_path(source, "/tables?versions=true")).await)?;
     let Some(answer) = answer else { return Ok(Vec::new()) };
     decode(&json!(decode::<SourceTables>(&answer)?.versions.unwrap_or_default()))

@@ -126,6 +126,7 @@ impl Narrower {
         }
         self.refusals = selector.refusals();
         self.warnings = selector.warnings();
+        self.warnings.extend(selector.outdated_names());
         let departed =
             selector.current().filter(|it| !it.is_selected && self.copies.contains(it.id()));
         let departed = Arc::new(departed.map(|it| it.table.table.clone()).collect());

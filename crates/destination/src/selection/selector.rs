@@ -291,6 +291,21 @@ impl Selector {
         self.current().filter(is_former).map(|verdict| verdict.table.table.as_str())
     }
 
+    /// Returns a warning for each table that the list selects by a name that no table has any more.
+    pub(super) fn outdated_names(&self) -> Vec<String> {
+        let present: BTreeSet<_> = self.current().flat_map(|it| own_names(&it.table)).collect();
+        let warning = |table: &str| {
+            let mut former = self.named(table)?.former_names.difference(&present);
+            let listed = former.find(|name| self.selection.selects(std::slice::from_ref(*name)))?;
+            Some(format!(
+                "table {table} stays selected by the former name {listed}; update the name in the \
+                 pipeline file, or in {INCLUDED_TABLES}"
+            ))
+        };
+
+        self.selected_by_former_names().filter_map(warning).collect()
+    }
+
     /// Returns the names of a described table's hidden columns.
     pub fn hidden_columns(&self, table: &str) -> impl Iterator<Item = &str> {
         self.named(table).into_iter().flat_map(|it| &it.hidden).map(|column| column.name.as_str())

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::internal::add_later_names;
 use highwater_cdc::rules::{self, Aliases, Lineage, TOMBSTONES, version_of};
 use highwater_connector::{ConnectorError, OwnRecord, SideTopics, TableKey, schema_topic};
 
@@ -88,7 +89,8 @@ impl Schemas {
             self.load(&prefixes, topics).await?;
         }
 
-        let aliases = self.lineage(&prefixes).and_then(|lineage| match name {
+        let lineage = self.lineage(&prefixes);
+        let mut aliases = lineage.and_then(|lineage| match name {
             TOMBSTONES => Some(lineage.merged_aliases()),
             _ if matches!(
                 change.operation,
@@ -99,6 +101,10 @@ impl Schemas {
             }
             _ => lineage.aliases(&lookup.table),
         });
+        if let Some((lineage, aliases)) = lineage.zip(aliases.as_mut()) {
+            add_later_names(&self.settings.rules, lineage, aliases);
+        }
+
         Ok(self.cache.entry(lookup).or_insert(aliases.map(Arc::new)).clone())
     }
 

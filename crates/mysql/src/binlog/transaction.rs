@@ -222,6 +222,7 @@ impl Assembler {
         let query = Query::read(&event)?;
         open.transaction.thread =
             query.as_ref().map(|query| query.thread).or(open.transaction.thread);
+        let is_statement = query.is_some();
         let mut ending = None;
         match query.and_then(|query| query.control()) {
             Some(Control::Begin) => open.is_explicit = true,
@@ -244,6 +245,9 @@ impl Assembler {
                 if (is_of_rows || Action::of(event.kind).is_some()) && !open.is_explicit {
                     return Err(Malformed("it belongs to a transaction whose start was not read"));
                 }
+                if is_statement {
+                    self.forget_answers();
+                }
                 if !open.is_void && self.is_wanted(&event, &mut open.tables)? {
                     body.keep(event.clone());
                 }
@@ -252,6 +256,11 @@ impl Assembler {
         }
         self.open = Some(open);
         Ok(ending.map_or(Step::Inside, |ending| self.end(&event, ending)))
+    }
+
+    /// Asks again which tables are wanted, because a rename may have changed that.
+    pub(crate) fn forget_answers(&mut self) {
+        self.answers.clear();
     }
 
     fn is_wanted(&mut self, event: &Event, tables: &mut Vec<u64>) -> Parsed<bool> {

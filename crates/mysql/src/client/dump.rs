@@ -96,6 +96,7 @@ impl Dump {
                 .ok_or_else(|| self::connection("the server sent no binary log"))?;
             dump.assemble(event)?;
         }
+        dump.assembler.forget_answers();
 
         match start {
             Start::File(location, Some(created))

@@ -112,7 +112,9 @@ impl<'a> Shape<'a> {
                 .unwrap_or_default(),
             ..ColumnName::default()
         });
-        let related = related_tables(name, definition);
+        let mut related = related_tables(name, definition);
+        // The column rules call a renamed table what the include list calls it.
+        related.extend(settings.filter.listed.renames().other_names(&plain).map(str::to_owned));
         let table = SourceTable {
             table: &name.to_string(),
             names: std::slice::from_ref(&plain),

@@ -89,7 +89,13 @@ async fn patterns(
     let filter = &endpoint.settings.filter;
     let databases: Vec<String> =
         session.query("SHOW DATABASES").await?.iter().map(|row| row.text(0).to_owned()).collect();
-    let names: Vec<String> = visible.iter().map(TableName::plain).collect();
+    let mut names: Vec<String> = visible.iter().map(TableName::plain).collect();
+    for (listed, name) in filter.listed.renames().pairs() {
+        if names.iter().any(|visible| visible == name) {
+            names.push(listed.to_owned());
+        }
+    }
+
     let lists = [
         ("database.include.list", filter.databases.include.unmatched(&databases)),
         ("table.include.list", filter.tables.include.unmatched(&names)),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
+use highwater_cdc::internal::ListedTables;
 use highwater_cdc::source::{Name as _, name_filter};
 use highwater_connector::{Config, Problem};
 
@@ -16,6 +17,7 @@ const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance
 pub(crate) struct Filter {
     pub(crate) databases: NameFilter,
     pub(crate) tables: NameFilter,
+    pub(crate) listed: ListedTables,
     /// The configured text of `table.exclude.list`. Error messages use it to suggest a longer list.
     pub(crate) exclude_list: String,
     /// The tables that are ignored because `snapshot.mode=initial_only` has finished with them.
@@ -30,6 +32,7 @@ impl Filter {
         Ok(Self {
             databases: name_filter(config, "database")?,
             tables: name_filter(config, "table")?,
+            listed: ListedTables::read(config),
             exclude_list: config.text("table.exclude.list").to_owned(),
             finished: BTreeSet::new(),
             signals,
@@ -45,7 +48,14 @@ impl Filter {
     }
 
     fn is_listed(&self, name: &TableName) -> bool {
-        self.has_database(&name.database) && self.tables.accepts(&name.plain())
+        let plain = name.plain();
+        self.has_database(&name.database)
+            && (self.tables.accepts(&plain) || self.listed.is_renamed(&plain))
+    }
+
+    /// Returns true if a listed table stays captured after a rename to `name`.
+    pub(crate) fn may_follow(&self, name: &TableName) -> bool {
+        self.has_database(&name.database) && !self.is_work_table(name)
     }
 
     pub(crate) fn is_work_table(&self, name: &TableName) -> bool {

@@ -37,6 +37,7 @@ const SWITCHED: &str = "gtid_mode was changed, so changes without a GTID may be 
 pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Result<MySqlSource> {
     let settings = Arc::clone(&cx.settings);
     let stored = preflight::stored_offset(&settings, stored)?;
+    settings.filter.listed.recall(&cx.output.history);
     let mut session = settings.login.connect().await?;
     let occasion = if stored.is_none() { Occasion::FirstStart } else { Occasion::Restart };
     let mut report = preflight::inspect(&settings, &mut session, occasion).await?;

@@ -83,6 +83,8 @@ pub(super) fn described_table(cx: &Context, name: &TableName) -> Definition {
 impl Tracker {
     /// Reconciles the stored tables with the settings and the dictionary when the task starts.
     pub(crate) async fn open(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
+        self.recall_renames(cx, vantage).await?;
+
         let is_relisted = cx.state.header().own.fingerprint != cx.settings.fingerprint;
         if is_relisted || cx.offset.is_moved {
             cx.state.header_mut().own.fingerprint.clone_from(&cx.settings.fingerprint);
@@ -134,6 +136,12 @@ impl Tracker {
         let mut names = BTreeSet::from_iter(self.catalog.tables().await?);
         self.work_tables.clear();
         names.iter().for_each(|name| self.note_work_table(cx, name));
+        // A listed name that stands for another table gets its own only by a statement in the log.
+        let renames = cx.settings.filter.listed.renames();
+        if !vantage.is_current {
+            names.retain(|name| renames.pairs().all(|(listed, _)| listed != name.plain()));
+        }
+
         names.extend(cx.state.tables().keys().cloned());
         names.retain(|name| cx.settings.filter.matches(name));
         let (stored, new): (Vec<_>, Vec<_>) =

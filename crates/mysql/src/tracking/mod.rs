@@ -4,6 +4,7 @@
 //! `statements` applies logged DDL, `maps` finds the columns of row events, and `listing` compares
 //! the stored tables with the dictionary. `known` and `plan` hold their decisions. `describe` and
 //! `stale` tell consumers about the results. `restore` recognizes the statements of a dump.
+//! `renames` keeps a listed table captured under a new name.
 
 mod cascades;
 mod describe;
@@ -12,6 +13,7 @@ mod known;
 mod listing;
 mod maps;
 mod plan;
+mod renames;
 mod renewal;
 mod restore;
 mod stale;
@@ -83,6 +85,9 @@ impl Tracker {
     /// Raises and clears the warnings about tables.
     pub(crate) fn update_warnings(&mut self, cx: &mut Context) {
         cx.warnings.replace("work tables", work_table_notice(&self.work_tables));
+        let renamed = renames::warnings(cx);
+        cx.warnings.replace("renamed tables", renamed);
+
         let now = Instant::now();
         while let Some(notice) = self.notices.pop_front_if(|notice| notice.until <= now) {
             cx.warnings.clear(notice.code, notice.subject);

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_cdc::internal::TableRenames;
 use highwater_cdc::source::{self, SourceSettings, TableRead};
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,9 @@ pub struct Header {
     /// for all consumers began.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) cascaded: BTreeSet<String>,
+    /// The names that renamed tables of the include list have at the offset.
+    #[serde(default, skip_serializing_if = "TableRenames::is_empty")]
+    pub(crate) renames: TableRenames,
 }
 
 /// The range of primary keys for which a table's binlog changes are delivered. Changes to other

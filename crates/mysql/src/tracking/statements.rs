@@ -11,6 +11,7 @@ use highwater_connector::TableDescription;
 use super::known::Settled;
 use super::listing::described_table;
 use super::plan::{Consumers, DdlOutcome, Plan, TableChange};
+use super::renames::follow_renames;
 use super::restore::{restored, sign_of_restore};
 use super::stale::{Stale, end_jobs, is_withheld, note_merged, queue_first};
 use super::{Cursor, Known, Tracker, restart};
@@ -80,6 +81,10 @@ impl Tracker {
         }
 
         let statement = &mut Statement { open, event, text: &text, has_values };
+        for name in follow_renames(cx, &plan) {
+            self.displace(cx, statement, &name)?;
+        }
+
         // In a swap, each name is both taken and given, so all tables are looked up first.
         let predecessors: Vec<_> =
             plan.0.iter().map(|change| predecessor(cx, &plan, change)).collect();
@@ -358,6 +363,35 @@ impl Tracker {
             open.emit_ddl(cx, &table, &ddl, event)?;
         }
         let stale = Stale::changed(cx, name, &statement.open.end, "it was dropped or renamed");
+        self.vacate(cx, name, Some(stale))
+    }
+
+    /// Stops capturing a renamed table whose listed name another table has taken. Its copies would
+    /// become stale, so consumers are told to discard them, as after an online rebuild.
+    fn displace(
+        &mut self,
+        cx: &mut Context,
+        statement: &mut Statement<'_>,
+        name: &TableName,
+    ) -> Result<()> {
+        let known = cx.state.tables().get(name).cloned();
+        if let Some(old) = known.as_ref().and_then(Known::definition)
+            && let Some(change) = self.describe_drop(cx, statement.open, name, old, true)
+        {
+            let table = Table::without_columns(cx, name)?;
+            let ddl = Ddl { logged: None, change: Some(&change) };
+            statement.open.emit_ddl(cx, &table, &ddl, statement.event)?;
+
+            // It can return only as a new table, in which its columns must stay hidden.
+            if !old.restricted.is_empty() {
+                let id = Some(new_id(&[&statement.open.id_origin(name)]));
+                let departed = Definition { id, former_name: Some(name.plain()), ..old.clone() };
+                cx.state.header_mut().own.departed.insert(name.to_string(), departed);
+            }
+        }
+
+        let reason = "another table took its listed name, so it is no longer captured";
+        let stale = Stale::changed(cx, name, &statement.open.end, reason);
         self.vacate(cx, name, Some(stale))
     }
 

@@ -455,6 +455,7 @@ impl Stream {
         let delivery = &mut self.engine.delivery;
         let before: Vec<u32> = delivery.tracker.tables().map(|(oid, _)| oid).collect();
         let families = delivery.tracker.families().clone();
+        let is_renamed = delivery.tracker.header().renames != survey.inventory.renames;
         let outputs: HashSet<_> = survey.inventory.outputs().map(|it| &it.name).collect();
         let names =
             delivery.tracker.tables().filter(|(_, it)| it.is_output() && it.first_seen.is_none());
@@ -497,6 +498,7 @@ impl Stream {
         // The set of tables decides how events are numbered, so a restart must find the same one.
         delivery.must_store |= !delivery.tracker.tables().map(|(oid, _)| oid).eq(before)
             || !revised.is_empty()
+            || is_renamed
             || *delivery.tracker.families() != families
             || !delivery.tracker.jobs.is_idle() && has_changes;
         if has_changes {

@@ -6,13 +6,14 @@ mod publication;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use highwater_cdc::columns::ColumnRules;
+use highwater_cdc::internal::TableRenames;
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use sha2::{Digest as _, Sha256};
 
 use crate::name::{TableName, rule_names};
 use crate::offset::xid::Visibility;
 use crate::pgoutput::ReplicaIdentity;
-use crate::schema::lineage::{Families, Lineage};
+use crate::schema::lineage::{Families, Lineage, listed_names};
 use crate::schema::partition::Place;
 use crate::schema::relation::MissingValue;
 use crate::settings::filter::{Filter, LeftOut};
@@ -163,6 +164,8 @@ pub(crate) struct Inventory {
     ///
     /// Empty until [`Self::set_families`] is called.
     pub(crate) families: Families,
+    /// The present names of the listed tables that were renamed.
+    pub(crate) renames: TableRenames,
     /// The missing values of recently added columns, by table OID. Only a catalog check under
     /// `consumers.apply.defaults` reads them.
     pub(crate) missing_values: HashMap<u32, Vec<MissingValue>>,
@@ -204,7 +207,11 @@ impl Inventory {
         }
     }
 
-    fn select(&mut self, filter: &Filter) {
+    /// Determines which tables are captured.
+    pub(crate) fn select(&mut self, filter: &Filter) {
+        let filter = &filter.for_catalog(self.tables.values().map(|it| (it.oid, &it.name)));
+        self.renames = filter.listed.renames();
+
         let is_selected = |table: &&Table| {
             filter.captures(&table.name, &self.ancestors(table))
                 && self.left_out(table, filter).is_none()
@@ -266,11 +273,14 @@ impl Inventory {
     pub(crate) fn rule_lineage(&self, table: &Table) -> Lineage {
         let is_below = |other: &&Table| self.lineage(other).skip(1).any(|up| up.oid == table.oid);
         let partitions = table.partitioned.then(|| self.tables.values().filter(is_below));
+        let partitions = partitions.into_iter().flatten().map(|below| below.name.clone());
+        let listed = self.lineage(table).flat_map(|it| listed_names(&self.renames, &it.name));
+
         Lineage {
             oids: self.lineage(table).map(|level| level.oid).collect(),
             ancestors: self.ancestors(table),
             inherited: self.inherited(table).iter().map(|up| (up.oid, up.name.clone())).collect(),
-            related: partitions.into_iter().flatten().map(|below| below.name.clone()).collect(),
+            related: partitions.chain(listed).collect(),
         }
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod survey;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::source::Warnings;
 use highwater_connector::{ConnectorError, Fact, Finding, Hold, TaskStore};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -35,6 +36,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// The state that the background checks share with the task.
 #[derive(Debug, Default)]
 struct Shared {
+    /// The requests to update the names of renamed tables in the include list.
+    renamed: Warnings,
     /// The slot's WAL retention; `None` if the slot does not exist.
     holding: Option<WalRetention>,
     /// The time at which the slot's retained WAL rose above the warning threshold.
@@ -171,7 +174,11 @@ impl Watch {
         let failure =
             shared.failure.iter().map(|it| format!("the last check of the tables failed: {it}"));
         let stall = shared.stall.iter().map(sentence);
-        stall.chain(shared.warnings.iter().cloned()).chain(failure).collect()
+        stall
+            .chain(shared.warnings.iter().cloned())
+            .chain(shared.renamed.texts())
+            .chain(failure)
+            .collect()
     }
 
     /// Returns the report of the WAL that the slot retains.
@@ -248,10 +255,13 @@ async fn check(
         survey::add_missing_values(&catalog, &mut inventory, &files).await?;
     }
 
+    let renamed =
+        inventory.renames.warnings(|name| inventory.captured().any(|it| it.name.plain() == name));
     let survey = survey::survey(&catalog, inventory, point, &files).await?;
     let survey = Survey { barriers, has_unpublished, ..survey };
     let mut shared = shared.lock();
     shared.warn(findings);
+    shared.renamed.replace(code::TABLE, renamed);
     (shared.files, shared.survey) = (None, Some(Box::new(survey)));
     Ok(())
 }

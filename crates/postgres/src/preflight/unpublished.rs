@@ -11,6 +11,7 @@ use super::sql_list;
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
 use crate::name::{TableName, list, quoted};
+use crate::schema::lineage::listed_names;
 use crate::settings::{Autocreate, Settings};
 
 /// The reason that the connector does not publish a table.
@@ -68,7 +69,8 @@ pub(crate) fn blocked(settings: &Settings, inventory: &Inventory) -> HashSet<u32
 /// Returns the items of `table.include.list` that match no table.
 pub(super) fn unmatched<'a>(settings: &'a Settings, inventory: &Inventory) -> Vec<&'a str> {
     let selected = inventory.tables.values().filter(|it| settings.filter.selects(&it.name));
-    let names: Vec<TableName> = selected.map(|table| table.name.clone()).collect();
+    let listed = inventory.captured().flat_map(|it| listed_names(&inventory.renames, &it.name));
+    let names: Vec<TableName> = selected.map(|table| table.name.clone()).chain(listed).collect();
     settings.filter.unmatched(&names)
 }
 

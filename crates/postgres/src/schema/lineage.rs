@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use highwater_cdc::internal::TableRenames;
 use serde::{Deserialize, Serialize};
 
 use crate::name::TableName;
@@ -24,6 +25,15 @@ pub(crate) struct Lineage {
     /// Other tables whose column exclusions and masks apply to this table: its former parents, and
     /// any partitions published under its name.
     pub(crate) related: BTreeSet<TableName>,
+}
+
+/// Returns the names by which the include list has the renamed table `name`. The column rules of
+/// the same configuration use them too.
+pub(crate) fn listed_names(renames: &TableRenames, name: &TableName) -> Vec<TableName> {
+    let plain = name.plain();
+    let names = renames.other_names(&plain).filter_map(|listed| listed.split_once('.'));
+
+    names.map(|(schema, table)| TableName::new(schema, table)).collect()
 }
 
 /// The current and former children of a parent table that is excluded, or that has excluded or

@@ -1,8 +1,13 @@
 //! Selects the captured tables by include and exclude lists, as Debezium does.
 
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
 use highwater_cdc::debezium::Options;
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
-use highwater_connector::patterns;
+use highwater_cdc::internal::ListedTables;
+use highwater_connector::{Config, patterns};
+use parking_lot::Mutex;
 
 use crate::name::TableName;
 
@@ -28,6 +33,9 @@ pub(crate) struct Filter {
     extra: Option<String>,
     /// Whether PostGIS's `spatial_ref_sys` counts as a system table, as in Debezium.
     ignores_postgis: bool,
+    pub(crate) listed: ListedTables,
+    /// The names in the task's stored state by OID, from which a catalog query detects renames.
+    stored_names: Arc<Mutex<HashMap<u32, TableName>>>,
 }
 
 impl Filter {
@@ -54,6 +62,58 @@ impl Filter {
         Self { extra, ignores_postgis: options.has_defaults, ..self }
     }
 
+    /// Returns this filter, which follows renamed tables if `config` is that of a pipeline.
+    pub(crate) fn following_renames(self, config: &Config) -> Self {
+        Self { listed: ListedTables::read(config), ..self }
+    }
+
+    /// Records the name that a table has in the stored state.
+    pub(crate) fn note_stored(&self, oid: u32, name: Option<&TableName>) {
+        match name {
+            _ if self.listed.is_empty() => None,
+            Some(name) => self.stored_names.lock().insert(oid, name.clone()),
+            None => self.stored_names.lock().remove(&oid),
+        };
+    }
+
+    /// Forgets the state of an earlier attempt to start.
+    pub(crate) fn forget_stored(&self) {
+        self.stored_names.lock().clear();
+        self.listed.set(Default::default());
+    }
+
+    /// Returns the filter for a catalog in which the tables have these OIDs and names.
+    pub(crate) fn for_catalog<'a>(
+        &self,
+        tables: impl Iterator<Item = (u32, &'a TableName)>,
+    ) -> Self {
+        if self.listed.is_empty() {
+            return self.clone();
+        }
+
+        let stored = self.stored_names.lock().clone();
+        let mut names = HashSet::new();
+        let mut moves = BTreeMap::new();
+        for (oid, name) in tables {
+            names.insert(name.plain());
+            if let Some(old) = stored.get(&oid)
+                && old != name
+                && self.may_follow(name)
+            {
+                moves.insert(old.plain(), name.plain());
+            }
+        }
+
+        Self { listed: self.listed.after(&moves, |name| names.contains(name)), ..self.clone() }
+    }
+
+    /// Returns true if a listed table stays captured after a rename to `name`.
+    pub(crate) fn may_follow(&self, name: &TableName) -> bool {
+        self.schemas.accepts(&name.schema)
+            && !self.excludes(name)
+            && !self.is_work_table(name, |_| false)
+    }
+
     pub(crate) fn is_extra(&self, name: &TableName) -> bool {
         self.extra.as_ref().is_some_and(|extra| extra.eq_ignore_ascii_case(&name.plain()))
     }
@@ -65,8 +125,10 @@ impl Filter {
         let system = SYSTEM_SCHEMAS.contains(&schema)
             || schema.starts_with("pg_temp")
             || self.ignores_postgis && name.table == "spatial_ref_sys";
-        !system && self.schemas.accepts(schema) && self.tables.accepts(&name.plain())
-            || self.is_extra(name)
+        let plain = name.plain();
+        let is_listed = self.tables.accepts(&plain) || self.listed.is_renamed(&plain);
+
+        !system && self.schemas.accepts(schema) && is_listed || self.is_extra(name)
     }
 
     /// Returns true if an exclude list names a table or its schema.

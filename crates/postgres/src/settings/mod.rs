@@ -176,7 +176,7 @@ impl Settings {
             },
             via_root: config.flag("publish.via.partition.root"),
             wants_generated: config.flag("publish.generated.columns"),
-            filter: filter(config)?.with(&source.options),
+            filter: filter(config)?.with(&source.options).following_renames(config),
             snapshot_threads: size(config, "snapshot.max.threads"),
             read_order: match config.text("snapshot.read.order") {
                 "page" => ReadOrder::Page,

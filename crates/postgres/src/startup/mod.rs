@@ -121,6 +121,13 @@ pub(crate) async fn open(
     let (mut starter, action) = Box::pin(starter.prove_history(action, slot.as_ref())).await?;
     let is_first = matches!(action, Action::Begin | Action::DropAndBegin);
     preflight::check_server(settings, &starter.capacity, i64::from(action == Action::Begin))?;
+
+    // Without table state, only the descriptions show which listed tables were renamed.
+    settings.filter.forget_stored();
+    if is_first || stored.as_ref().is_none_or(|offset| offset.tables.is_none()) {
+        settings.filter.listed.recall(&SchemaHistory::new(start.tables.clone()));
+    }
+
     let (mut inventory, _) = starter.connections.catalog.inventory(settings, None).await?;
     let plan = preflight::check(settings, &inventory, is_first)?;
     let mut output =

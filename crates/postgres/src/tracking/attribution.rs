@@ -50,7 +50,10 @@ impl Tracker {
         if self.is_withheld(name, relation, facts) {
             return false;
         }
-        if filter.captures(name, &facts.table.lineage.ancestors) {
+        let lineage = &facts.table.lineage;
+        if filter.captures(name, &lineage.ancestors)
+            || !self.names_before_rename(relation.oid, name, lineage).is_empty()
+        {
             return true;
         }
 
@@ -177,6 +180,9 @@ impl Tracker {
             .related
             .extend(self.possible_families(relation, facts).map(|(name, _)| name.clone()));
         lineage.related.extend(self.namesakes(relation, facts));
+
+        let name = TableName::new(&*relation.schema, &*relation.table);
+        lineage.related.extend(self.names_before_rename(relation.oid, &name, &facts.table.lineage));
         self.with_former_parents(&lineage)
     }
 
@@ -247,6 +253,13 @@ impl Tracker {
             // The latest mark of a name is kept until a comparison has seen all that preceded it.
             state.other_names.retain(|(other, _)| other != output);
             state.other_names.push((output.clone(), commit));
+        }
+
+        if is_other
+            && is_followed
+            && !self.settings.filter.captures(output, &state.ancestor_names())
+        {
+            state.followed_to = Some(output.clone());
         }
 
         state.is_empty = false;

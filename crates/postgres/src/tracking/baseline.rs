@@ -25,6 +25,7 @@ impl Tracker {
         }
         self.horizon = Some(inventory.visibility.horizon);
         self.header_mut().fingerprint = self.settings.fingerprint.clone();
+        self.keep_renames(inventory);
         self.accept_publication(inventory);
     }
 

@@ -31,6 +31,8 @@ use crate::settings::ChangeHandling;
 const UNPUBLISHED: &str =
     "was unlogged or outside the publication for a while, or its row filter or column list changed";
 
+const DISPLACED: &str = "is no longer captured, because another table has taken its listed name";
+
 /// The result of one catalog check: the table definitions, and the results of querying the tables
 /// that are new or have a new data file.
 #[derive(Clone, Debug, Default)]
@@ -536,6 +538,13 @@ impl Comparer<'_> {
             )?;
         }
 
+        // The stream could not know that another table had taken the listed name.
+        if let Some(name) = &old.followed_to
+            && now.is_some()
+        {
+            self.lose(name, format!("{name} {DISPLACED}"), DriftKind::Removed)?;
+        }
+
         self.leave(
             old,
             self.survey
@@ -560,9 +569,12 @@ impl Comparer<'_> {
             return Ok(());
         }
 
+        let is_displaced = self.tracker.settings.filter.listed.is_renamed(&old.name.plain())
+            && self.survey.inventory.renames.other_names(&old.name.plain()).next().is_none();
         let cause = match new {
             None => "was dropped".to_owned(),
             Some(new) if new.name != old.name => format!("was renamed to {}", new.name),
+            Some(_) if is_displaced => DISPLACED.to_owned(),
             Some(_) => "was attached or detached, or its partitioned table was renamed".to_owned(),
         };
         // A table that only the stream has shown was a partition if its own name is not captured.

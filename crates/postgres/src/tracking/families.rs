@@ -14,7 +14,7 @@ use crate::error::code;
 use crate::inventory::{Inventory, Table};
 use crate::name::TableName;
 use crate::offset::xid::precedes;
-use crate::schema::lineage::{Families, Family, Lineage};
+use crate::schema::lineage::{Families, Family, Lineage, listed_names};
 use crate::settings::Settings;
 
 fn is_restricted(settings: &Settings, name: &TableName, columns: &[String]) -> bool {
@@ -99,6 +99,8 @@ impl Tracker {
     ///
     /// Children that no longer exist are kept, because the stream may still send their changes.
     pub(crate) fn recall(&mut self, inventory: &mut Inventory) {
+        self.recall_renames(inventory);
+
         let mut files = self.files();
         // The rule may be newer than the last comparison, or release 0.2.0 may have stored the state.
         for (oid, table) in self.tables() {
@@ -136,9 +138,13 @@ impl Tracker {
     }
 
     /// Returns a copy of `lineage` that also lists the remembered former parents of the table and
-    /// of its ancestors, so that their exclusions and masks apply.
+    /// of its ancestors, and their listed names, so that their exclusions and masks apply.
     pub(crate) fn with_former_parents(&self, lineage: &Lineage) -> Lineage {
         let mut lineage = lineage.clone();
+        let renames = self.settings.filter.listed.renames();
+        let stored = lineage.oids.iter().filter_map(|oid| self.table(*oid));
+        lineage.related.extend(stored.flat_map(|state| listed_names(&renames, &state.name)));
+
         if self.families.0.is_empty() {
             return lineage;
         }

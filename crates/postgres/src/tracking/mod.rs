@@ -8,6 +8,7 @@
 //! parents of partitions. `evidence` and `numbering` assign ids to the columns of streamed tables.
 //! `checked` assigns ids to columns that are read from the catalog. `restart` handles a first
 //! snapshot that cannot be resumed, and `restore` recognizes tables that a dump has replaced.
+//! `renames` keeps a listed table captured under a new name.
 //!
 //! See rule R7 in `docs/reference/invariants.md`.
 
@@ -22,6 +23,7 @@ mod families;
 mod follow;
 pub(crate) mod job;
 mod numbering;
+mod renames;
 mod renewal;
 mod response;
 pub(crate) mod restart;
@@ -236,6 +238,7 @@ impl Tracker {
             return;
         }
         self.changed.insert(EntryId::Table(oid));
+        self.settings.filter.note_stored(oid, state.as_ref().map(|state| &state.name));
         match state {
             Some(state) => drop(self.tables.insert(oid, state)),
             None => drop((self.tables.remove(&oid), self.written.remove(&oid))),

@@ -62,6 +62,7 @@ impl Tracker {
         }
 
         self.keep_families(inventory);
+        self.keep_renames(inventory);
         self.forget_unused_names();
         // The whole table comes first, and makes reading a partition unnecessary.
         drifts.sort_by_key(|it| (!it.scope.replaces(), it.kind != DriftKind::Changed));

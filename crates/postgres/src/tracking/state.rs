@@ -1,6 +1,7 @@
 //! The per-table and connector-wide state that is stored as JSON in the state topic. To stay
 //! compatible with stored data, fields may only be added.
 
+use highwater_cdc::internal::TableRenames;
 use serde::{Deserialize, Serialize};
 
 use crate::inventory::{Attribute, Inventory, Table};
@@ -41,6 +42,9 @@ pub(crate) struct Header {
     /// The prefix of table ids. It is stored, so that ids survive an upgrade of the server.
     #[serde(skip_serializing_if = "IdPrefix::is_empty")]
     pub(crate) id_prefix: IdPrefix,
+    /// The names that renamed tables of the include list had at the last catalog check.
+    #[serde(skip_serializing_if = "TableRenames::is_empty")]
+    pub(crate) renames: TableRenames,
 }
 
 /// The publication's owner and options at the last catalog check, such as the operations that it
@@ -175,6 +179,10 @@ pub(crate) struct TableState {
     pub(crate) doubt: Option<Doubt>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) used_labels: Vec<UsedLabel>,
+    /// The name outside the include list to which consumers have followed the table since the last
+    /// catalog check.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) followed_to: Option<TableName>,
 }
 
 impl TableState {

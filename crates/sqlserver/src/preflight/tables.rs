@@ -37,10 +37,16 @@ pub(crate) fn missing(
     database: &Database,
     all: &[UserTable],
 ) -> Option<ConnectorError> {
+    let renames = settings.listed.renames();
     let names = |only_tracked: bool| -> Vec<String> {
         let tables =
             all.iter().filter(|table| table.is_tracked || !only_tracked).map(|table| &table.name);
-        tables.filter(|name| settings.selects(name, all)).map(TableName::plain).collect()
+        let mut names = Vec::new();
+        for name in tables.filter(|name| settings.selects(name, all)).map(TableName::plain) {
+            names.extend(renames.other_names(&name).map(str::to_owned));
+            names.push(name);
+        }
+        names
     };
     // With several databases, a pattern may be meant for another one.
     let include = Some(&settings.tables.include).filter(|_| settings.version_base == 0);

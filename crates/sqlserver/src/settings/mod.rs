@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use highwater_cdc::debezium::{Options, SKIP_UNCHANGED};
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
+use highwater_cdc::internal::ListedTables;
 use highwater_cdc::schema::{ColumnSchema, LogicalType, new_id};
 use highwater_cdc::settings as shared;
 use highwater_cdc::source::{Dialect, Name as _, SourceSettings, name_filter};
@@ -63,6 +64,7 @@ pub struct Settings {
     /// The databases of all readers of the connector.
     all_databases: Vec<String>,
     pub(crate) tables: NameFilter,
+    pub(crate) listed: ListedTables,
     /// Whether the operator has confirmed that row-level security hides no row from the user.
     pub(crate) is_policy_exempt: bool,
     /// Whether the first snapshots replace changes that were lost with a data folder.
@@ -102,6 +104,7 @@ impl Settings {
             version_base: if all_databases.len() > 1 { version_base(database) } else { 0 },
             all_databases,
             tables,
+            listed: ListedTables::read(config),
             is_policy_exempt: config.flag(POLICY_EXEMPT),
             recovers: config.given(RECOVERY_POLICY).is_some_and(|policy| policy != "manual"),
             follows_loss: config.given("recovery.gap.enabled") == Some("true"),
@@ -133,7 +136,9 @@ impl Settings {
     /// Returns true if the settings select the table for capture. `all` lists the database's
     /// tables, and is used to recognize the work tables of table-rebuild tools.
     pub(crate) fn selects(&self, name: &TableName, all: &[UserTable]) -> bool {
-        self.tables.accepts(&name.plain()) && !self.is_work_table(name, all)
+        let plain = name.plain();
+        (self.tables.accepts(&plain) || self.listed.is_renamed(&plain))
+            && !self.is_work_table(name, all)
             || self.is_signal_table(name)
     }
 

@@ -31,6 +31,7 @@ impl SqlServer {
         stored: Option<&SourceOffset>,
     ) -> Result<Self> {
         let settings = Arc::clone(&context.settings);
+        settings.listed.recall(&context.output.history);
         let mut source = Self {
             session: Session::open(&settings).await?,
             settings: Arc::clone(&settings),

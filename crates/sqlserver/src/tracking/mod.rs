@@ -3,6 +3,7 @@
 mod departures;
 mod drift;
 mod notices;
+mod renames;
 pub(crate) mod state;
 mod switches;
 
@@ -181,6 +182,7 @@ impl SqlServer {
     /// Updates the captured tables to match the current capture instances and offset. Returns true
     /// if any table changed. Call [`Self::announce`] afterwards, before writing any row.
     pub(crate) async fn adopt_tables(&mut self, is_changed: bool) -> Result<bool> {
+        let former = if is_changed { self.follow_listed().await? } else { Vec::new() };
         if is_changed && self.settings.source.follows_ids {
             self.follow_renames();
         }
@@ -193,7 +195,9 @@ impl SqlServer {
         let all = user_tables(&mut self.session.connection).await?;
         let mut departed = self.forget_untracked(&all);
         for (name, capture) in self.vanished() {
-            departed.extend(self.forget(&name, capture, &all)?.then_some(name));
+            if self.forget(&name, capture, &all)? || former.contains(&name) {
+                departed.push(name);
+            }
         }
 
         if self.context.offset.is_first {

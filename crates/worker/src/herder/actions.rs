@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::baseline;
+use highwater_cdc::internal::{ListedTables, ReadReason};
 use highwater_connector::text::shell_word;
 use highwater_connector::{
-    ActionWrite, ConnectorError, ErrorKind, Generation, OperatorAction, Outcome, Retry,
+    ActionWrite, Config, ConnectorError, ErrorKind, Generation, OperatorAction, Outcome, Retry,
 };
 use highwater_kafka::OutgoingRecord;
 use serde_json::{Value, json};
@@ -17,6 +18,7 @@ use super::{Herder, OffsetChangeOptions};
 use crate::plan::SourcePipeline;
 use crate::plugins::silent;
 use crate::storage::{PartitionMove, TargetState, topics};
+use crate::task::table_descriptions;
 
 impl Herder {
     /// Returns a named report from a connector's source.
@@ -39,7 +41,12 @@ impl Herder {
         let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
         let offset = self.offset_of(&pipeline).await?;
         let SourcePipeline { connector, config, .. } = pipeline.as_ref();
-        let asked = connector.report(config, report, offset.as_ref(), &self.shared.cluster);
+        // The frequent reports on snapshots come from the task's state, which has the present names.
+        let config = match report {
+            "snapshot" | baseline::REPORT => config.clone(),
+            _ => self.with_present_names(&pipeline).await,
+        };
+        let asked = connector.report(&config, report, offset.as_ref(), &self.shared.cluster);
         let answer = self.answer(&pipeline, report, asked).await?.ok_or_else(unknown)?;
         Ok((pipeline, answer))
     }
@@ -128,9 +135,28 @@ impl Herder {
         let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
         let offset = self.offset_of(&pipeline).await?;
         let given = OperatorAction { name: order.to_owned(), arguments: arguments.clone(), offset };
-        let asked = pipeline.connector.order(&pipeline.config, &given);
+        let config = self.with_present_names(&pipeline).await;
+        let asked = pipeline.connector.order(&config, &given);
         let outcome = self.answer(&pipeline, order, asked).await?.ok_or_else(unknown)?;
         Ok((pipeline, outcome))
+    }
+
+    /// Returns a source's configuration with the present names of its renamed tables. A request runs
+    /// outside the task, which alone follows the renames.
+    pub(super) async fn with_present_names(&self, source: &SourcePipeline) -> Config {
+        let config = source.config.clone();
+        let listed = ListedTables::read(&config);
+
+        // A source that has not started has no schema topic.
+        if !listed.is_empty()
+            && let Some(topic) = &source.topics.schema
+            && let Ok(Some(_)) = self.shared.cluster.admin.describe_topic(topic).await
+            && let Ok(versions) = Box::pin(table_descriptions(&self.shared.cluster, topic)).await
+            && let Some(list) = listed.updated_list(versions)
+        {
+            return config.with("table.include.list", &list);
+        }
+        config
     }
 
     /// Returns the pipeline of a source connector that reads exactly one source partition. Only

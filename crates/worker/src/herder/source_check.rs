@@ -80,8 +80,8 @@ impl Herder {
         offset: Option<SourceOffset>,
     ) -> Result<Vec<Finding>, ConnectorError> {
         let reader = reader.fresh(&self.config).await?;
-        let findings =
-            reader.redacted(reader.connector.examine(&reader.config, offset.as_ref())).await?;
+        let config = self.with_present_names(&reader).await;
+        let findings = reader.redacted(reader.connector.examine(&config, offset.as_ref())).await?;
         Ok(findings.into_iter().map(|finding| reader.redactor.finding(finding)).collect())
     }
 }

@@ -144,13 +144,19 @@ impl<O: RecordOutput> Engine<O> {
 
         if self.migrations.rereads && !self.settings.output.debezium.skips_deletes() {
             let table = &before.table;
-            let warning = format!(
+            let mut warning = format!(
                 "{table} was renamed to {to}, and copies cannot follow that rename: they keep an \
                  empty table, which becomes {}__old_HASH if another table is renamed to {table}; \
                  in each copy, recreate its views and grants on the table that replaces it, then \
                  drop the empty table",
                 table.table
             );
+            if !self.settings.tables.captures(to) {
+                warning += &format!(
+                    ". The changes of {to} are not captured; to capture them, update the name in the \
+                     pipeline file, or in cdc.tables.include"
+                );
+            }
             self.warnings.raise(UNFOLLOWED, table, warning);
         }
     }
