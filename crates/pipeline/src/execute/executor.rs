@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_api::lifecycle::Phase;
 use highwater_control::error::CommandError;
+use highwater_control::internal::ConnectorState;
 use highwater_control::internal::{SnapshotCause, request_automatic_snapshots};
 use highwater_control::remedy::RETRY;
 use highwater_control::server::Server;
@@ -13,6 +14,7 @@ use super::removal::remove_member;
 use super::{connectors, overwrite, webhooks};
 use crate::file::PipelineSpec;
 use crate::model::intent::{PartIntent, PipelineIntent};
+use crate::model::pipeline::{Kind, Member};
 use crate::model::record::Record;
 use crate::model::step::{PipelineStep, StepPlan};
 use crate::model::{Context, refused};
@@ -152,6 +154,13 @@ impl<'a> StepExecutor<'a> {
         record
             .starting
             .extend(intent.connectors().filter(|it| it.is_new()).map(|it| it.name.clone()));
+        // A removal stops its sink first. If it is interrupted, a file that has the sink starts it again.
+        for (Member { kind, stored, .. }, _) in &intent.removed {
+            if *kind != Kind::Stream && !ConnectorState::from(stored.state.as_str()).is_inactive() {
+                record.starting.insert(stored.name.clone());
+            }
+        }
+
         record.is_source_changed |= source.is_changed();
         record.reads.clone_from(&intent.reads);
         let rebuilt = intent.destinations.iter().filter(|it| !it.rebuilds.is_empty());

@@ -108,6 +108,7 @@ impl<'a> FileChange<'a> {
         add_findings_of_targets(&mut intent, &changes, &checked);
 
         note_kept_settings(context, wanted, pipeline, &changes);
+        warn_of_interrupted_removals(context, &pipeline.record, &intent);
         Box::pin(recovery::warn_of_unrecorded(context, pipeline, &changes)).await;
         Ok(Self { context, pipeline, wanted, changes, checked, intent })
     }
@@ -202,6 +203,18 @@ fn add_findings_of_targets(intent: &mut PipelineIntent, changes: &Changes<'_>, c
             let sentence =
                 format!("Send {} to {key}, whose existing copy lacks that.", listed(missing));
             copy.part.consequences.push(step(Effect::Reveal, sink, missing.clone(), sentence));
+        }
+    }
+}
+
+fn warn_of_interrupted_removals(context: Context<'_>, record: &Record, intent: &PipelineIntent) {
+    for sink in intent.connectors().filter(|it| it.is_unfinished) {
+        if record.approved.iter().any(|it| it.effect == Effect::Delete && it.part == sink.name) {
+            context.api.operator().warn(&format!(
+                "the removal of {} was interrupted. If its position is already deleted, it begins \
+                 like a new destination, so a webhook can miss or repeat changes",
+                sink.name
+            ));
         }
     }
 }

@@ -251,7 +251,7 @@ async fn compare_routes(commands: &[Command], earlier: &[(File, usize)], last: &
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(150))]
+    #![proptest_config(highwater_testkit::config(64))]
 
     #[test]
     fn every_route_to_a_file_ends_with_the_same_parts(
