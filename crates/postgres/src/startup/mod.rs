@@ -280,8 +280,14 @@ impl Starter<'_> {
                     return Ok(first);
                 }
 
-                let export =
-                    slot::create(&mut self.connections, settings, name, Purpose::Stream).await?;
+                let export = slot::create(
+                    &mut self.connections,
+                    settings,
+                    name,
+                    Purpose::Stream,
+                    self.store,
+                )
+                .await?;
                 let state =
                     if settings.snapshot.reads_data() { State::Snapshot } else { State::Streaming };
                 let point = self.export.insert(export).1;
@@ -377,8 +383,16 @@ impl Starter<'_> {
         if is_read && is_resumed {
             preflight::check_server(settings, &self.capacity, 1)?;
             let name = temporary.insert(format!("hw_{:016x}", rand::random::<u64>()));
-            self.export =
-                Some(slot::create(&mut self.connections, settings, name, Purpose::Snapshot).await?);
+            self.export = Some(
+                slot::create(
+                    &mut self.connections,
+                    settings,
+                    name,
+                    Purpose::Snapshot,
+                    self.store,
+                )
+                .await?,
+            );
         }
 
         let Connections { session, catalog, .. } = self.connections;

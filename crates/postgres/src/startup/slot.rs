@@ -1,8 +1,9 @@
 //! Creates, awaits and drops replication slots.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, TaskStore};
 use tokio::time::timeout;
 
 use super::connections::Connections;
@@ -18,6 +19,9 @@ use crate::settings::Settings;
 /// is usually held by this connector's previous connection.
 const ACTIVE_TRIES: u32 = 20;
 const ACTIVE_PAUSE: Duration = Duration::from_millis(250);
+
+/// The interval at which the status names the transactions that a new slot waits for.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The name of an exported snapshot, and the slot's consistent point.
 pub(super) type Export = (String, Lsn);
@@ -37,6 +41,7 @@ pub(super) async fn create(
     settings: &Settings,
     name: &str,
     purpose: Purpose,
+    store: &dyn TaskStore,
 ) -> Result<Export, ConnectorError> {
     let Connections { session, catalog, .. } = connections;
     let limit = settings.slot_timeout;
@@ -51,22 +56,74 @@ pub(super) async fn create(
     };
     let sql = format!("CREATE_REPLICATION_SLOT {} {kind}", quoted(name));
     tracing::info!(slot = name, "creating the slot; open transactions must end first");
-    match timeout(limit * 2 + Duration::from_secs(30), session.query_unbounded(&sql)).await {
+
+    let own = session.query("SELECT pg_backend_pid()").await?;
+    let pid = own.first().and_then(|row| row.first()?.as_deref()?.parse().ok());
+    let mut pending = PendingSlot { settings, pid };
+    let answer = tokio::select! {
+        answer = timeout(limit * 2 + Duration::from_secs(30), session.query_unbounded(&sql)) => answer,
+        never = report_waiting(catalog, name, store) => match never {},
+    };
+    if answer.is_ok() {
+        pending.pid = None;
+    }
+
+    store.report_start("Opening the source");
+    match answer {
         Ok(Ok(rows)) => return created(&rows),
         Ok(Err(QueryError::Refused(error))) if error.sqlstate == sqlstate::LOCK_NOT_AVAILABLE => {}
         Ok(Err(error)) => return Err(error.into()),
         Err(_) => {}
     }
 
-    let open = catalog.open_transactions().await.unwrap_or_default();
-    let cause = match open.is_empty() {
-        true => "open transactions, or an idle primary: run SELECT pg_log_standby_snapshot() there"
-            .to_owned(),
-        false => open.join(", "),
-    };
+    let cause = obstacles(catalog).await;
     let what =
         format!("slot {name} could not be created within {} s because of {cause}", limit.as_secs());
     Err(ConnectorError::again(code::SLOT_WAITS, ErrorKind::Source, what))
+}
+
+async fn obstacles(catalog: &Catalog) -> String {
+    let open = catalog.open_transactions().await.unwrap_or_default();
+    if open.is_empty() {
+        return "open transactions, or an idle primary: run SELECT pg_log_standby_snapshot() there"
+            .to_owned();
+    }
+    open.join(", ")
+}
+
+async fn report_waiting(catalog: &Catalog, name: &str, store: &dyn TaskStore) -> Infallible {
+    loop {
+        tokio::time::sleep(REPORT_INTERVAL).await;
+        let cause = obstacles(catalog).await;
+        store.report_start(&format!("Creating slot {name}, which waits for {cause}"));
+    }
+}
+
+/// Cancels the creation of a slot when its task stops. A server process that waits for a transaction
+/// does not notice a closed connection, and would keep the slot and its WAL.
+struct PendingSlot<'a> {
+    settings: &'a Settings,
+    /// The server process, until it has answered.
+    pid: Option<i32>,
+}
+
+impl Drop for PendingSlot<'_> {
+    fn drop(&mut self) {
+        let Some(pid) = self.pid else { return };
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let login = self.settings.login.clone();
+        let sql = format!(
+            "SELECT pg_cancel_backend(active_pid) FROM pg_replication_slots \
+             WHERE active_pid = {pid} AND confirmed_flush_lsn IS NULL"
+        );
+
+        runtime.spawn(async move {
+            let cancel = async { Catalog::connect(&login).await?.statement("cancelling the new slot", &sql).await };
+            if let Err(error) = Box::pin(cancel).await {
+                tracing::warn!(code = %error.code, pid, "the creation of the slot was not cancelled");
+            }
+        });
+    }
 }
 
 pub(crate) async fn drop_slot(catalog: &Catalog, slot: &str) -> Result<(), ConnectorError> {

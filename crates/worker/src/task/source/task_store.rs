@@ -142,6 +142,10 @@ impl TaskStore for WriterStore {
         self.skipper.transforms.hides_fields()
     }
 
+    fn report_start(&self, activity: &str) {
+        self.status.send_modify(|status| activity.clone_into(&mut status.activity));
+    }
+
     fn count_dead_letter(&self) {
         self.skipper.count();
     }
