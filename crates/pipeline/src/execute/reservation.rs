@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_api::lifecycle::DeleteRequest;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator;
 use highwater_control::remedy::RETRY;
@@ -13,7 +14,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::model::refused;
+use crate::model::record::applied_files;
+use crate::model::{Context, refused};
 
 /// The names of the pipelines that this server is creating.
 static RESERVED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -91,6 +93,22 @@ pub(crate) async fn take_over(name: &str) -> Result<PriorityReservation, Command
             }
         }
     }
+}
+
+/// Takes a pipeline over for its deletion. A request that can only be planned or refused interrupts
+/// nothing.
+pub(crate) async fn reserve_deletion(
+    context: Context<'_>,
+    name: &str,
+    request: &DeleteRequest,
+) -> Result<Option<PriorityReservation>, CommandError> {
+    let file = applied_files(&context.platform.records()).remove(name);
+    if let Some(file) = file.filter(|file| context.platform.follows(file)) {
+        let what = format!("the followed folder would create pipeline {name} again from {file}");
+        return Err(refused(what, format!("remove the file, then {RETRY}")));
+    }
+
+    if request.yes || request.approve.is_some() { take_over(name).await.map(Some) } else { Ok(None) }
 }
 
 /// Returns true while a deletion or a newer file has priority over other changes of a pipeline.

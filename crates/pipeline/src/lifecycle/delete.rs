@@ -11,7 +11,7 @@ use highwater_control::text::shell_word;
 use http::Method;
 
 use crate::execute::removal::{remove_member, require_unmanaged, resolved};
-use crate::execute::reservation::reserve;
+use crate::execute::reservation::reserve_deletion;
 use crate::model::pipeline::{Observed, Pipeline, form_of, prefix_of};
 use crate::model::record::Removal;
 use crate::model::{Context, listed, refused};
@@ -29,15 +29,11 @@ pub async fn delete(
     name: &str,
     request: &DeleteRequest,
 ) -> Result<PipelinePlan> {
-    let _reservation = reserve(name)?;
+    let _reservation = reserve_deletion(context, name, request).await?;
     let observed = Observed::read(context).await?;
     let pipeline = observed.named(name)?;
     let mut record = pipeline.record.clone();
     record.require_known(name)?;
-    if let Some(file) = record.file.as_ref().filter(|file| context.platform.follows(file)) {
-        let what = format!("the followed folder would create pipeline {name} again from {file}");
-        return Err(refused(what, format!("remove the file, then {RETRY}")));
-    }
 
     require_unmanaged(context, pipeline.connectors().map(|connector| &connector.name)).await?;
 
