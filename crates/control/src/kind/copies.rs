@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::connector::{Connectors, has_snapshot_rows, is_history};
 use crate::error::{CommandError, Exit};
 use crate::refill::{kept_rows_error, request_automatic_snapshots};
+use crate::selection::internal::with_present_names;
 use crate::selection::{Narrowing, qualified, selected};
 use crate::server::tables::described_tables;
 use crate::server::{Server, path};
@@ -180,7 +181,8 @@ impl TargetCheck for Refill<'_> {
             problems.retain(|table, _| narrowing.selects(table));
         }
         if let Some(source) = source.filter(|_| !problems.is_empty()) {
-            let tables = selected(self.source_config, &source.tables().await?)?;
+            let config = with_present_names(api, names.source, self.source_config).await?;
+            let tables = selected(&config, &source.tables().await?)?;
             let captured: BTreeSet<_> = tables.iter().map(|table| qualified(&table.name)).collect();
             problems.retain(|table, _| captured.contains(table));
         }

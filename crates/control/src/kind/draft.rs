@@ -11,6 +11,7 @@ use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 use crate::remedy;
 use crate::remedy::{RENAME, RETRY, Remedy};
+use crate::selection::internal::with_present_names;
 use crate::selection::{Narrowing, selected};
 use crate::server::findings::prerequisites_of;
 use crate::server::{Server, configs};
@@ -163,7 +164,12 @@ impl Draft {
         &mut self,
         api: &dyn Server,
     ) -> Result<Option<Database>, CommandError> {
-        let mut source = self.list_tables(api.operator()).await?;
+        let mut source = self.connect_source(api.operator()).await?;
+        if let Some(database) = &mut source {
+            let config = with_present_names(api, &self.name, &self.source_config).await?;
+            self.tables = Some(selected(&config, &database.tables().await?)?);
+        }
+
         let narrowing = self.narrowing(api).await?;
         narrowing.check(api.operator(), self, source.as_mut()).await?;
         self.tables = self.tables.take().map(|tables| narrowing.tables(tables));

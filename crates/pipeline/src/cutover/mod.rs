@@ -27,6 +27,7 @@ use highwater_control::kind::{
     CUTOVER_REFUSED, CutoverLog, CutoverTarget, Kinds, Marker, Phase, SinkMatch, Target, refused,
 };
 use highwater_control::selection::Narrowing;
+use highwater_control::selection::internal::with_present_names;
 use highwater_control::server::{Server, url_flag};
 use highwater_control::text::shell_word;
 
@@ -124,6 +125,10 @@ impl<'a> Cutover<'a> {
         let Self { kinds, options, source, target, databases, log } = self;
         let connectors = Client::new(api).connectors().await?;
         let mut pipelines = between(&connectors, &source, &*target);
+        for Pipeline { source, .. } in &mut pipelines {
+            source.config = with_present_names(api, &source.name, &source.config).await?;
+        }
+
         // Both databases often have one name. Swapped URLs must not select the pipeline by it.
         if let Ok(new) = Endpoint::new("target", &databases.url(), &|_| None) {
             let writes = |own: &Pipeline| target.sink_match(&own.sink.config) == SinkMatch::Exact;

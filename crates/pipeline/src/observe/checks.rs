@@ -8,6 +8,7 @@ use highwater_control::kind::{DefinitionReader, REJECTED, Settings, setting};
 use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::Narrowing;
+use highwater_control::selection::internal::with_present_names;
 use highwater_control::server::findings::prerequisites;
 use highwater_control::server::{Server, configs, fetch, url_flag};
 use highwater_control::text::shell_word;
@@ -15,6 +16,7 @@ use serde_json::json;
 
 use super::catalog::Catalog as Offered;
 use super::copy::CheckedCopy;
+use super::renames;
 use crate::model::pipeline::{Kind, Pipeline};
 use crate::model::selection::Lists;
 use crate::model::{Context, refused, settings_of};
@@ -82,6 +84,11 @@ impl Checks<'_> {
         if needs_catalog {
             endpoint = self.endpoint(&changes.source.after)?;
             checked.catalog = self.catalog(endpoint.clone(), changes).await?;
+            let catalog = checked.catalog.as_ref();
+            let renames =
+                Box::pin(renames::read(self.context.api, &self.pipeline.name, changes, catalog))
+                    .await?;
+            changes.renames = renames;
         }
         if let Some(catalog) = &checked.catalog {
             confirm(self.wanted, changes, catalog)?;
@@ -249,8 +256,9 @@ impl Checks<'_> {
         let operator = self.context.api.operator();
         let read = async {
             let tables = endpoint.connect(operator, STATEMENT_TIMEOUT).await?.tables().await?;
-            let offered =
-                Offered::read(operator, &mut endpoint, &json!(changes.source.after)).await?;
+            let config = json!(changes.source.after);
+            let config = with_present_names(self.context.api, &self.pipeline.name, &config).await?;
+            let offered = Offered::read(operator, &mut endpoint, &config).await?;
             let columns = offered.into_iter().flat_map(|it| it.tables).flat_map(|table| {
                 let column = |it: &highwater_api::pipelines::OfferedColumn| Column {
                     table: table.name.clone(),

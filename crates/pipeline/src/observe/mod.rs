@@ -5,6 +5,7 @@ pub(crate) mod checks;
 pub(crate) mod command;
 pub(crate) mod copy;
 pub(crate) mod removal;
+mod renames;
 pub(crate) mod replication;
 pub(crate) mod row_rules;
 mod state;

@@ -5,20 +5,25 @@
 
 use std::collections::BTreeSet;
 
+use highwater_cdc::internal::TableRenames;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::{UrlForm, mask_url_passwords, patterns};
 use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Settings, SinkMatch, setting};
+use highwater_control::selection::selected;
 use highwater_control::text::shell_word;
+use highwater_verify::Listed;
 use serde_json::{Map, Value, json};
 
 use super::defaults::webhook_begin;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
 use crate::file::MASK;
 use crate::model::pipeline::{Kind, Member, Observed, Pipeline, attributes, form_of, prefix_of};
+use crate::model::selection::Lists;
 use crate::model::selection::{WEBHOOK_KEYS, list_keys, missing_from};
 use crate::model::{Context, StoredConnector, refused};
+use crate::source::plan::TABLES;
 use crate::source::plan::{TRAIL, writes_trail};
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -61,6 +66,8 @@ impl DestinationChange<'_> {
 
 /// Everything that a file changes.
 pub(crate) struct Changes<'a> {
+    /// The present names of renamed tables. The checks fill them in.
+    pub(crate) renames: TableRenames,
     pub(crate) source: Change,
     pub(crate) form: Option<&'static dyn UrlForm>,
     pub(crate) trail: Option<String>,
@@ -69,6 +76,24 @@ pub(crate) struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
+    /// Reads a part's lists with the tables' present names, so that updating a name changes nothing.
+    pub(crate) fn present_lists(&self, config: &Settings, form: Option<&dyn UrlForm>) -> Lists {
+        let mut lists = Lists::of(config, form);
+        for entry in lists.tables.iter_mut().chain(&mut lists.columns) {
+            *entry = self.renames.update_entry(entry);
+        }
+        lists
+    }
+
+    /// Returns the tables among `all` that the source captures with `config`.
+    pub(crate) fn captured(&self, config: &Settings, all: &[Listed]) -> Result<Vec<Listed>> {
+        let tables = self.present_lists(config, None).tables;
+        let mut config = config.clone();
+        config.insert(TABLES.to_owned(), tables.join(","));
+
+        selected(&serde_json::json!(config), all)
+    }
+
     pub(crate) fn between(
         context: Context<'_>,
         wanted: &'a Wanted<'a>,
@@ -79,8 +104,14 @@ impl<'a> Changes<'a> {
         let source = comparison.source()?;
         let form = form_of(context.kinds, &source.after);
         let trail = prefix_of(context.kinds, &source.after);
-        let mut changes =
-            Self { source, form, trail, destinations: Vec::new(), removed: Vec::new() };
+        let mut changes = Self {
+            source,
+            form,
+            trail,
+            destinations: Vec::new(),
+            removed: Vec::new(),
+            renames: TableRenames::default(),
+        };
         for destination in &wanted.destinations {
             let change = comparison.destination(destination, &changes)?;
             changes.destinations.push(change);

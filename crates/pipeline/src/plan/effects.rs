@@ -10,7 +10,6 @@ use highwater_api::lifecycle::{Effect, PipelinePlan, PlanState, PlanStep};
 use highwater_connector::{name_pattern, patterns};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Settings, origin, setting};
-use highwater_control::selection::selected;
 use highwater_control::text::safe;
 use highwater_verify::{Listed, TableName};
 use serde_json::json;
@@ -153,7 +152,7 @@ impl Effects {
     ) -> Result<Self, CommandError> {
         let captured = |config: &Settings| -> Result<BTreeSet<TableName>, CommandError> {
             let all = catalog.map_or(&[][..], |catalog| &catalog.tables);
-            Ok(selected(&json!(config), all)?.into_iter().map(|table| table.name).collect())
+            Ok(changes.captured(config, all)?.into_iter().map(|table| table.name).collect())
         };
         let source = &changes.source;
         let before = source.before.as_ref().map(captured).transpose()?.unwrap_or_default();
@@ -197,7 +196,7 @@ impl Planner<'_> {
     fn source(&mut self) {
         let name = self.name;
         let Changes { source, form, destinations, .. } = self.changes;
-        let after = Lists::of(&source.after, *form);
+        let after = self.changes.present_lists(&source.after, *form);
         let Some(stored) = &source.before else {
             let sentence = format!("Create the source connector {name}.");
             self.effects.steps.push(step(Effect::Create, name, Vec::new(), sentence));
@@ -215,7 +214,7 @@ impl Planner<'_> {
             return;
         };
 
-        let before = Lists::of(stored, *form);
+        let before = self.changes.present_lists(stored, *form);
         let existing: Vec<_> =
             destinations.iter().filter(|it| it.change.before.is_some()).collect();
         let keys: Vec<_> = existing.iter().map(|it| it.wanted.spec.key.as_str()).collect();
@@ -346,9 +345,9 @@ impl Planner<'_> {
         let key = &wanted.spec.key;
         let part = wanted.part.name.as_str();
         let kind = wanted.kind;
-        let after = Lists::of(&change.after, None);
+        let after = self.changes.present_lists(&change.after, None);
         let Some(stored) = &change.before else { return self.creation(destination, &after) };
-        let before = Lists::of(stored, None);
+        let before = self.changes.present_lists(stored, None);
         let own = members.iter().chain(outdated).map(|member| (*member).to_owned());
         let keys: Vec<_> = own.chain(change.keys()).collect();
         self.say(Effect::Change, part, keys.clone(), |list| {

@@ -8,9 +8,8 @@ use std::collections::BTreeSet;
 use highwater_cdc::filter::Patterns;
 use highwater_connector::{nearest, patterns};
 use highwater_control::error::CommandError;
-use highwater_control::selection::{qualified, selected};
+use highwater_control::selection::qualified;
 use highwater_verify::{Listed, TableName};
-use serde_json::json;
 
 use super::changes::{Change, Changes};
 use super::wanted::Wanted;
@@ -52,7 +51,7 @@ pub(crate) fn confirm(
     catalog: &Catalog,
 ) -> Result<(), CommandError> {
     let Some(spelling) = &wanted.spelling else { return Ok(()) };
-    let captured = selected(&json!(changes.source.after), &catalog.tables)?;
+    let captured = changes.captured(&changes.source.after, &catalog.tables)?;
     let before = |change: &Change, form| {
         change.before.as_ref().map(|config| Lists::of(config, form)).unwrap_or_default()
     };

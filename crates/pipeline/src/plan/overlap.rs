@@ -33,8 +33,9 @@ pub(crate) fn refuse_overlap(
     for (index, (copy, lists)) in copies.iter().enumerate() {
         let tables = match catalog {
             Some(catalog) => {
-                let captured =
-                    Lists::of(&changes.source.after, changes.form).choose(&catalog.tables)?;
+                let captured = changes
+                    .present_lists(&changes.source.after, changes.form)
+                    .choose(&catalog.tables)?;
                 (&captured & &lists.choose(&catalog.tables)?)
                     .iter()
                     .map(ToString::to_string)

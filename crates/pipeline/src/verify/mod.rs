@@ -22,6 +22,7 @@ use highwater_control::kind::{
     Comparison, INCOMPLETE, Kinds, SourceTables, VerifyOptions, recheck_for,
 };
 use highwater_control::operator::Operator;
+use highwater_control::selection::internal::with_present_names;
 use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::{Server, fetch, own_path};
 use highwater_control::text::safe;
@@ -82,7 +83,12 @@ impl Verification {
         {
             let mut candidates = between(&connectors, &source, &*target);
             candidates.retain(|candidate| verifier.may_be_writer(&candidate.sink));
-            if let Some(found) = only_pipeline(candidates, options.connector.as_deref()) {
+            if let Some(mut found) = only_pipeline(candidates, options.connector.as_deref()) {
+                if let Ok(config) =
+                    with_present_names(&api, &found.source.name, &found.source.config).await
+                {
+                    found.source.config = config;
+                }
                 verifier.configure(&found.sink, &mut options.copy);
                 narrow_comparison(&api, &found, &mut tables, &mut options.copy).await?;
                 match ignore_hidden_columns(&api, &found.source.name, &all, &mut options.copy).await

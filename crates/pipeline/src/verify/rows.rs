@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use highwater_api::topics;
+use highwater_cdc::internal::ListedTables;
 use highwater_connector::rows::ReadContext;
-use highwater_connector::{SourceConnector, TableDescription, UrlForm};
+use highwater_connector::{Config, RECOVERY_POLICY, SourceConnector, TableDescription, UrlForm};
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::invalid_url;
 use highwater_control::error::{CommandError, Exit, listed};
@@ -20,6 +21,7 @@ use serde_json::json;
 
 use super::{Verification, ignore_hidden_columns, only_pipeline, unknown};
 use crate::membership::{feeding, writes_to};
+use crate::source::plan::TABLES;
 use crate::source::plan::table_lists;
 use crate::waiting::wait_for_pipeline;
 
@@ -40,6 +42,11 @@ impl RowLogin<'_> {
         let invalid = |what| Error { cause: Cause::Statement, code: "CONFIG_INVALID", what };
         let definition = self.connector.config();
         let mut settings = self.settings.clone();
+        let given = settings.iter().fold(Config::default(), |all, (key, it)| all.with(key, it));
+        if let Some(list) = ListedTables::read(&given).updated_list(self.descriptions.to_vec()) {
+            settings.insert(TABLES.to_owned(), list);
+        }
+
         settings.retain(|name, _| definition.keys().iter().any(|key| key.covers(name)));
         let config = definition.parse(&settings, &[]).map_err(|all| invalid(listed(&all)))?;
         let reader =
@@ -92,6 +99,7 @@ impl<'a> UrlSource<'a> {
         self.descriptions = decode(&json!(described.versions.unwrap_or_default()))?;
         let is_selecting = |key: &str| {
             key.split('.').any(|part| SELECTING_WORDS.iter().any(|word| part.starts_with(word)))
+                || key == RECOVERY_POLICY
                 || key.starts_with("schema.") && key.ends_with(".list")
         };
         // A setting that the connector lacks has the connector's default, not that of a new pipeline.

@@ -17,6 +17,7 @@ use highwater_control::internal::reads_only;
 use highwater_control::kind::{
     Comparison, INCOMPLETE, Kinds, Settings, SourceRows, SourceTables, TargetKind, Verifier,
 };
+use highwater_control::selection::internal::with_present_names;
 use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::Server;
 use highwater_database::Address;
@@ -174,7 +175,7 @@ impl StoredPipeline {
         recheck: Option<Duration>,
         redact: &dyn Fn(&str) -> String,
     ) -> Result<(FinishedComparison, Findings), CommandError> {
-        let pipeline = self.connectors(settings);
+        let mut pipeline = self.connectors(settings);
         let compared = Box::pin(self.compare(api, host, &pipeline, settings, recheck)).await;
         let (mut comparison, all) = compared.map_err(|mut error| {
             error.what = redact(&error.what);
@@ -184,6 +185,9 @@ impl StoredPipeline {
         for error in comparison.reports.iter_mut().filter_map(|report| report.error.as_mut()) {
             error.what = redact(&error.what);
         }
+
+        pipeline.source.config =
+            with_present_names(api, &self.source, &pipeline.source.config).await?;
         Ok((result(&comparison, &pipeline, &all), Findings { comparison, all }))
     }
 
@@ -244,7 +248,8 @@ impl StoredPipeline {
         all: &[Listed],
         options: &mut CopyOptions,
     ) -> Result<Vec<Listed>, CommandError> {
-        let mut tables = selected(&pipeline.source.config, all)?;
+        let config = with_present_names(api, &self.source, &pipeline.source.config).await?;
+        let mut tables = selected(&config, all)?;
         narrow_comparison(api, pipeline, &mut tables, options).await?;
         verifier.configure(&pipeline.sink, options);
         ignore_hidden_columns(api, &self.source, all, options).await?;

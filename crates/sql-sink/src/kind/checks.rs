@@ -171,8 +171,8 @@ pub(super) async fn target(
     found.extend(features.unwritable());
 
     let mut joining = copies.keys().filter(|copy| !written.contains(*copy)).collect();
-    // A table that returns to the sink's selection still has the sink's rows.
-    if !setup.earlier_narrowing.is_empty() {
+    // A table that returns to the source's or the sink's selection still has the sink's rows.
+    if setup.earlier.is_some() || !setup.earlier_narrowing.is_empty() {
         remove_written(target, setup.sink, &mut joining).await?;
     }
 

@@ -13,6 +13,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::{SnapshotCause, kept_rows_error, request_automatic_snapshots};
 use highwater_control::kind::{TargetCheck, TargetState, incomplete};
 use highwater_control::remedy::RETRY;
+use highwater_control::selection::internal::with_present_names;
 use highwater_control::selection::{Narrowing, selected};
 use highwater_control::server::tables::described_tables;
 use highwater_control::server::{Server, path};
@@ -250,7 +251,7 @@ impl<'a> Copies<'a> {
         source: &mut Database,
         target: &mut Database,
     ) -> Result<Vec<Expected>, CommandError> {
-        let config = self.source_config;
+        let config = &with_present_names(api, connector, self.source_config).await?;
         let settings = self.sink_config;
         let described = BTreeSet::from_iter(described_tables(api, connector).await?);
         let names = target.target_names(source, table_format(settings).as_deref()).await?;

@@ -16,6 +16,7 @@ use highwater_control::kind::{
 };
 use highwater_control::operator::Operator;
 use highwater_control::selection::Narrowing;
+use highwater_control::selection::internal::with_present_names;
 use highwater_control::server::Server;
 use highwater_control::server::configs::changed_keys;
 use highwater_control::text::{plain, safe, shell_word};
@@ -80,16 +81,11 @@ impl SqlTarget {
         }
     }
 
-    fn schema_of(&self, draft: &Draft, sink: &Value) -> Option<Schema> {
+    fn schema_of(&self, draft: &Draft, configs: [&Value; 2]) -> Option<Schema> {
         if let Some(reader) = &draft.definitions {
-            let configs = [&draft.source_config, sink];
             return Schema::of_connector(reader, &self.endpoint, configs, &self.narrowing);
         }
-        Schema::of(
-            [draft.source.as_ref()?, &self.endpoint],
-            [&draft.source_config, sink],
-            &self.narrowing,
-        )
+        Schema::of([draft.source.as_ref()?, &self.endpoint], configs, &self.narrowing)
     }
 
     /// Returns true if the source's definitions can be given lower-case names.
@@ -292,7 +288,7 @@ impl Target for SqlTarget {
         self.evolution = Some(Evolution { sets_sink: true, ..Evolution::default() });
         let sink = self.config(draft)?;
         self.narrowing = Narrowing::new(&sink, &[])?;
-        match self.schema_of(draft, &sink) {
+        match self.schema_of(draft, [&draft.source_config, &sink]) {
             Some(schema) => schema.preview(operator).await.map(Some),
             None => Ok(None),
         }
@@ -447,9 +443,10 @@ impl Target for SqlTarget {
 
         if is_examined || draft.options.until_caught_up {
             self.narrowing = draft.narrowing(api).await?;
-            self.schema = self.schema_of(draft, &draft.sink_config);
+            let source_config = with_present_names(api, &draft.name, &draft.source_config).await?;
+            self.schema = self.schema_of(draft, [&source_config, &draft.sink_config]);
             let pipeline = Pipeline::new(
-                Connector::new(&draft.name, draft.source_config.clone()),
+                Connector::new(&draft.name, source_config),
                 Connector::new(&draft.sink, draft.sink_config.clone()),
             );
             self.observed = draft.source.clone().map(|source| (source, pipeline));
