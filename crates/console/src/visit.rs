@@ -78,6 +78,13 @@ pub(super) fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
     fields.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
+/// Returns the columns that are typed below a list of tables, each with the mark of one that need not
+/// exist yet.
+pub(super) fn future_columns(fields: &Map<String, Value>) -> Vec<String> {
+    let names = text(fields, "future_columns").split(',').map(|it| it.trim().trim_end_matches('?'));
+    names.filter(|name| !name.is_empty()).map(|name| format!("{name}?")).collect()
+}
+
 impl FromRequest<Arc<Console>> for Visit {
     type Rejection = Response;
 

@@ -47,4 +47,5 @@ pub mod internal {
     pub use crate::model::platform::with_log_inspector;
     pub use crate::model::record::pipelines_of_file;
     pub use crate::plan::exclusions::PartName;
+    pub use crate::plan::url_references::referenced_login;
 }

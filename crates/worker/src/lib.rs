@@ -103,6 +103,7 @@ pub mod internal {
         FileProblem, deleted_sink_offset, file_errors, file_problem, hold_tasks, is_folder_read,
         start_held, topic_creators,
     };
+    pub use crate::secrets::providers::read_logins_with;
 }
 
 /// The former name of [`ValidationPool`].

@@ -7,7 +7,7 @@ use highwater_api::pipeline_edits::{EditRequest, NewDestination, SelectableTable
 use highwater_control::kind::Form;
 use serde_json::{Map, Value};
 
-use crate::visit::text;
+use crate::visit::{future_columns, text};
 
 type Fields = Map<String, Value>;
 
@@ -26,7 +26,7 @@ pub(super) fn ticked(listed: &SelectableTables, fields: &Fields) -> SelectableTa
     ticked
 }
 
-/// Returns `None` if no box has changed.
+/// Returns `None` if no box has changed, and no column is typed.
 fn difference(
     listed: &SelectableTables,
     fields: &Fields,
@@ -34,7 +34,12 @@ fn difference(
 ) -> Result<Option<SelectionEdit>, &'static str> {
     let ticked = ticked(listed, fields);
     let mut edit = SelectionEdit::default();
-    if ticked == *listed {
+    for entry in future_columns(fields) {
+        let (table, column) = entry.rsplit_once('.').unwrap_or(("", &entry));
+        edit.remove_columns.push([table, column].map(str::to_owned));
+    }
+
+    if ticked == *listed && edit.remove_columns.is_empty() {
         return Ok(None);
     } else if !ticked.tables.iter().any(|table| table.is_selected) {
         return Err("no table is ticked");

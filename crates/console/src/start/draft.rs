@@ -9,7 +9,7 @@ use highwater_control::text::{items, plain};
 use highwater_pipeline::guided::PipelineRequest;
 use serde_json::{Map, Value, json};
 
-use crate::visit::text;
+use crate::visit::{future_columns, text};
 
 const MASK: &str = "********";
 
@@ -144,7 +144,7 @@ impl Draft {
         };
 
         let mut tables = Vec::new();
-        let mut excluded = Vec::new();
+        let mut excluded = future_columns(fields);
         for (row, table) in catalog.iter().enumerate() {
             if fields.contains_key(&format!("t{row}")) {
                 tables.push(plain(&table["argument"]));
@@ -244,6 +244,7 @@ impl Draft {
             "catalog": if self.step == Step::Tables { self.ticked_catalog() } else { Value::Null },
             "tables": self.tables,
             "excluded_columns": self.effective_exclusions(),
+            "future_columns": Vec::from_iter(self.excluded_columns.iter().filter(|it| it.ends_with('?'))),
             "kind": self.kind,
             "overwrite": self.overwrite,
             "mode": self.mode,

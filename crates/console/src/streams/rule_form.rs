@@ -210,13 +210,20 @@ pub(super) struct MaskForm {
     column: String,
     keep_last: String,
     remove: bool,
+    optional: bool,
 }
 
 impl MaskForm {
     pub(super) fn of(mask: &Value) -> Self {
         let [table, column, keep_last] =
             ["table", "column", "keepLast"].map(|it| Name.write(&mask[it]));
-        Self { table, column, keep_last, remove: mask["remove"] == true }
+        Self {
+            table,
+            column,
+            keep_last,
+            remove: mask["remove"] == true,
+            optional: mask["optional"] == true,
+        }
     }
 
     pub(super) fn read(fields: &Map<String, Value>, prefix: &str) -> Self {
@@ -226,6 +233,7 @@ impl MaskForm {
             column: field("column"),
             keep_last: field("keep_last"),
             remove: !field("remove").is_empty(),
+            optional: !field("optional").is_empty(),
         }
     }
 
@@ -251,6 +259,9 @@ impl MaskForm {
         });
         if self.remove {
             mask["remove"] = true.into();
+        }
+        if self.optional {
+            mask["optional"] = true.into();
         }
         Ok(Some(mask))
     }

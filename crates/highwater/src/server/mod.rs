@@ -232,8 +232,15 @@ impl Server {
         let streams_config = watched(&gate, streams_config(settings, &bootstrap)).await?;
         let connectors = registry.connectors(settings, &bootstrap);
         let registry = &registry.sharing(&connectors);
-        let worker =
-            start_worker(settings, connectors, log_levels, &bootstrap, http_address, runs_file);
+        let worker = start_worker(
+            settings,
+            registry,
+            connectors,
+            log_levels,
+            &bootstrap,
+            http_address,
+            runs_file,
+        );
         let worker = watched(&gate, worker).await?;
         gate.measure_tasks(worker.clone());
         gate.readiness.enter(Phase::Streams);
@@ -368,13 +375,14 @@ async fn listen_http(address: SocketAddr) -> Result<TcpListener, CommandError> {
 
 async fn start_worker(
     settings: &Settings,
+    registry: &Registry,
     connectors: Vec<highwater_worker::Plugin>,
     log_levels: Arc<LogLevels>,
     bootstrap: &Bootstrap,
     http: SocketAddr,
     runs_file: bool,
 ) -> Result<Worker, CommandError> {
-    let mut config = worker_config(settings, bootstrap, http);
+    let mut config = worker_config(settings, &registry.kinds, bootstrap, http);
     config.loggers = log_levels;
     if settings.apache.is_some() {
         settings.sharing.check_files()?;

@@ -24,9 +24,12 @@ use highwater_connector::{
 use highwater_control::cluster;
 use highwater_control::error::CommandError;
 use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
+use highwater_control::kind::Kinds;
 use highwater_http_sink::{ALLOWED_URLS, AllowedUrls};
 use highwater_kafka::Bootstrap;
 use highwater_log::{ArchiveConfig, CompactionConfig};
+use highwater_pipeline::internal::referenced_login;
+use highwater_worker::internal::read_logins_with;
 use highwater_worker::{ExactlyOnceSupport, WorkerConfig};
 
 use crate::host::DiskQuota;
@@ -648,6 +651,7 @@ fn guard_it(flag: &str) -> &'static str {
 /// Builds the worker configuration with which connectors are validated and run.
 pub(crate) fn worker_config(
     settings: &Settings,
+    kinds: &Kinds,
     bootstrap: &Bootstrap,
     http: SocketAddr,
 ) -> WorkerConfig {
@@ -657,6 +661,13 @@ pub(crate) fn worker_config(
     config.exactly_once = settings.exactly_once;
     config.group_id.clone_from(&settings.worker_group);
     settings.worker.apply(settings.allowed_paths(), &mut config);
+
+    let kinds = kinds.clone();
+    let paths = settings.allowed_paths();
+    read_logins_with(&mut config.secrets, move |key, url, connector| {
+        referenced_login(&kinds, &paths, key, url, connector)
+    });
+
     if settings.apache.is_some() {
         settings.sharing.apply(&mut config, http);
     }

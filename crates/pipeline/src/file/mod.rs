@@ -1,10 +1,12 @@
 //! The pipeline file: one source and its destinations, in YAML or JSON. No I/O.
 //!
 //! `tree` parses the text, and `fields` reads the tree into a [`PipelineSpec`]. `reach` finds the
-//! paths, variables and URLs that a file names, and `write` formats a file.
+//! paths, variables and URLs that a file names, `shell_variables` those without a provider, and `write`
+//! formats a file.
 
 mod fields;
 mod reach;
+mod shell_variables;
 #[cfg(test)]
 mod tests;
 mod tree;

@@ -48,7 +48,7 @@ impl PartSpec {
 }
 
 impl PipelineSpec {
-    fn parts(&self) -> impl Iterator<Item = &PartSpec> {
+    pub(super) fn parts(&self) -> impl Iterator<Item = &PartSpec> {
         [&self.source].into_iter().chain(self.destinations.iter().map(|it| &it.part))
     }
 

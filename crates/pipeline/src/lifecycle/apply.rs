@@ -24,6 +24,7 @@ use crate::observe::checks::{Checked, Checks};
 use crate::plan::changes::{Change, Changes};
 use crate::plan::effects::{Effects, planned, step};
 use crate::plan::steps::plan_steps;
+use crate::plan::url_references::record_urls;
 use crate::plan::wanted::{Wanted, WantedPart};
 use crate::plan::{export, intent};
 use crate::recovery;
@@ -144,6 +145,7 @@ impl<'a> FileChange<'a> {
         let mut record = self.pipeline.record.clone();
         record.approved = risky_steps(plan);
         record.trail.clone_from(&self.changes.trail);
+        record_urls(self.wanted.spec, &mut record.urls);
 
         // An edit repeats every stored setting, so a later file must not take them for its own.
         if !self.wanted.spec.is_edit {

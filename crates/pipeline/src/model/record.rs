@@ -34,6 +34,9 @@ pub(crate) struct Record {
     pub(crate) keys: Keys,
     /// All settings after the last change. A plan mentions others that the file lacks.
     pub(crate) known_keys: Keys,
+    /// The URLs that have references, as they were written, by the names of their connectors.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) urls: BTreeMap<String, String>,
     /// The connectors that an unfinished change has yet to start.
     pub(crate) starting: BTreeSet<String>,
     /// The sinks whose targets have recorded that the file's `overwrite: true` is used.
@@ -115,6 +118,7 @@ impl Default for Record {
             trail: None,
             keys: Keys::new(),
             known_keys: Keys::new(),
+            urls: BTreeMap::new(),
             starting: BTreeSet::new(),
             overwrites: BTreeSet::new(),
             finishing: BTreeSet::new(),

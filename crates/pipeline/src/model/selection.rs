@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_cdc::filter::internal::{as_required, optional_column};
 use highwater_connector::{UrlForm, patterns, wildcard_pattern};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Settings, setting};
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::file::{Selection, Text};
 use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, TABLES, tables_of};
-use crate::source::spelling::{Spelling, split_column};
+use crate::source::spelling::{Spelling, is_optional, split_column};
 
 /// The keys of a webhook's rules and masks, and those of a stream's.
 pub(crate) const WEBHOOK_KEYS: [&str; 2] = ["http.rules", "http.masks"];
@@ -44,7 +45,7 @@ impl Lists {
             tables.extend(included.iter().map(|name| wildcard_pattern(name)));
             exclude_tables.extend(excluded.iter().map(|name| wildcard_pattern(name)));
             let removed = removed_columns(setting(config, masks)).unwrap_or_default();
-            columns.extend(removed.iter().map(|parts| wildcard_pattern(&parts.join("."))));
+            columns.extend(removed.iter().map(RemovedColumn::pattern));
         }
         if tables.iter().any(|pattern| pattern == ".*") {
             tables.clear();
@@ -73,10 +74,20 @@ pub(crate) fn is_opaque(config: &Settings, key: &str) -> bool {
     }
 }
 
-/// Returns the patterns of `list` that `other` lacks. Connectors ignore case.
+/// Returns the patterns of `list` that `other` lacks. Connectors ignore case, and an optional column
+/// hides the same values as a required one.
 pub(crate) fn missing_from(other: &[String], list: &[String]) -> Vec<String> {
-    let known: BTreeSet<_> = other.iter().map(|pattern| pattern.to_lowercase()).collect();
-    list.iter().filter(|pattern| !known.contains(&pattern.to_lowercase())).cloned().collect()
+    let required: Vec<_> = other.iter().map(|pattern| as_required(pattern)).collect();
+    unconfirmed(&required, list)
+}
+
+/// Does what [`missing_from`] does, but also returns a required column that was optional in `earlier`,
+/// because nothing has shown that it exists.
+pub(crate) fn unconfirmed(earlier: &[String], list: &[String]) -> Vec<String> {
+    let known: BTreeSet<_> = earlier.iter().map(|pattern| pattern.to_lowercase()).collect();
+    let is_known =
+        |pattern: String| known.contains(&pattern) || known.contains(&as_required(&pattern));
+    list.iter().filter(|pattern| !is_known(pattern.to_lowercase())).cloned().collect()
 }
 
 pub(crate) fn names_of(patterns: &[String]) -> Vec<String> {
@@ -115,7 +126,13 @@ pub(crate) fn to_rules(spelling: &Spelling, selection: &Selection) -> [Vec<Value
     let masks = selection.exclude_columns.iter().flat_map(|entry| {
         let (table, column) = split_column(&entry.value);
         let tables = table.map_or_else(|| vec!["*".to_owned()], |it| rule_names(spelling, it));
-        tables.into_iter().map(move |it| json!({ "table": it, "column": column, "remove": true }))
+        tables.into_iter().map(move |table| {
+            let mut mask = json!({ "table": table, "column": column, "remove": true });
+            if is_optional(&entry.value) {
+                mask["optional"] = true.into();
+            }
+            mask
+        })
     });
     [lists.into_iter().filter_map(rule).collect(), masks.collect()]
 }
@@ -135,11 +152,38 @@ pub(crate) fn named_tables(rules: &str) -> Option<[Vec<String>; 2]> {
     Some(lists)
 }
 
+/// A mask that removes a column.
+pub(crate) struct RemovedColumn {
+    pub(crate) table: String,
+    column: String,
+    is_optional: bool,
+}
+
+impl RemovedColumn {
+    fn pattern(&self) -> String {
+        let [table, column] = [&self.table, &self.column].map(|name| wildcard_pattern(name));
+        if self.is_optional {
+            optional_column(&table, &column)
+        } else {
+            format!(r"{table}\.{column}")
+        }
+    }
+
+    /// Returns the column as a file spells it, without its table.
+    pub(crate) fn entry(&self) -> String {
+        self.column.clone() + if self.is_optional { "?" } else { "" }
+    }
+}
+
 /// Returns the table and the column of each mask, if the masks do nothing but remove columns.
-pub(crate) fn removed_columns(masks: &str) -> Option<Vec<[String; 2]>> {
+pub(crate) fn removed_columns(masks: &str) -> Option<Vec<RemovedColumn>> {
     let removed = |mask: &Value| {
         let column = mask["column"].as_str().filter(|_| mask["remove"] == true)?;
-        Some([mask["table"].as_str().unwrap_or("*"), column].map(str::to_owned))
+        Some(RemovedColumn {
+            table: mask["table"].as_str().unwrap_or("*").to_owned(),
+            column: column.to_owned(),
+            is_optional: mask["optional"] == true,
+        })
     };
     json_list(masks)?.iter().map(removed).collect()
 }

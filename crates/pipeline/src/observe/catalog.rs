@@ -5,17 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_api::build;
 use highwater_api::pipelines::{OfferedColumn, OfferedTable};
 use highwater_cdc::filter::NameFilter;
+use highwater_cdc::filter::internal::is_optional_column;
 use highwater_connector::definitions::{Column, Delivery, Detail, Table};
 use highwater_connector::{UrlForm, patterns};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::DefinitionReader;
 use highwater_control::operator::Operator;
-use highwater_control::selection::{name_filter, selected};
+use highwater_control::selection::selected;
 use highwater_verify::{Engine, Listed, ListedColumn, TableName};
 use serde_json::Value;
 
-use crate::source::plan::{EXCLUDED_TABLES, TABLES};
+use crate::plan::names::compiled;
+use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, TABLES};
+use crate::source::spelling::is_optional;
 
 const MAX_TABLES: usize = 1_000;
 const MAX_COLUMNS: usize = 20_000;
@@ -138,7 +141,12 @@ impl Catalog {
         tables: &[String],
         columns: &[String],
     ) -> Result<(), CommandError> {
-        let excluded = name_filter(config, "column")?.exclude;
+        // An optional column is typed, and not chosen from the list.
+        let columns: Vec<_> = columns.iter().filter(|name| !is_optional(name)).cloned().collect();
+        let mut excluded = patterns(config[EXCLUDED_COLUMNS].as_str().unwrap_or_default());
+        excluded.retain(|pattern| !is_optional_column(pattern));
+        let excluded = compiled(&excluded);
+
         let mut matched_tables = Vec::new();
         let mut matched_columns = Vec::new();
         for table in self.captured(config)? {
@@ -151,7 +159,7 @@ impl Catalog {
         if !tables.is_empty() {
             require_same("table", tables, &matched_tables)?;
         }
-        require_same("column", columns, &matched_columns)
+        require_same("column", &columns, &matched_columns)
     }
 }
 

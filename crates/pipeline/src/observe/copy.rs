@@ -120,7 +120,9 @@ impl Checks<'_> {
         })?;
 
         // The checks log in with the secrets, and the sink stores the references to them.
-        let resolved = self.resolve(&change.after)?;
+        let mut current = change.after.clone();
+        current.retain(|key, _| !outdated.contains(&key.as_str()));
+        let resolved = self.resolve(&current)?;
         let password_key = kind.target(&wanted.url, &())?.password_key();
         let login = TargetLogin {
             operator: api.operator(),
@@ -152,7 +154,8 @@ impl Checks<'_> {
             config.retain(|key, _| !emptied.contains(key));
             for (key, value) in change.after.iter().filter(|(key, _)| !dropped.contains(key)) {
                 let shown = member.and_then(|it| it.stored.shown.get(key));
-                let mut passed = [resolved.get(key), shown].into_iter().flatten();
+                let secret = if value.contains("${") { resolved.get(key) } else { None };
+                let mut passed = [secret, shown].into_iter().flatten();
                 if config.get(key).is_some_and(|own| passed.any(|it| own == it)) {
                     config.insert(key.clone(), json!(value));
                 }

@@ -17,14 +17,13 @@ use highwater_verify::Listed;
 use serde_json::{Map, Value, json};
 
 use super::defaults::webhook_begin;
+use super::url_references::default_port;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
 use crate::file::MASK;
 use crate::model::pipeline::{Kind, Member, Observed, Pipeline, attributes, form_of, prefix_of};
-use crate::model::selection::Lists;
-use crate::model::selection::{WEBHOOK_KEYS, list_keys, missing_from};
+use crate::model::selection::{Lists, WEBHOOK_KEYS, list_keys, unconfirmed};
 use crate::model::{Context, StoredConnector, refused};
-use crate::source::plan::TABLES;
-use crate::source::plan::{TRAIL, writes_trail};
+use crate::source::plan::{TABLES, TRAIL, writes_trail};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -381,19 +380,17 @@ impl<'a> Comparison<'a, '_> {
             key.starts_with("database.") && form.is_none_or(|form| key != form.database_key())
                 || form.is_some_and(|form| key == form.key(PASSWORD))
         };
-        if changes.source.keys().iter().any(is_login) {
+        // After the source has moved, its referenced URL no longer fits the sink's copy of the address.
+        let problems = self.context.platform.resolve(&stored.config).err().unwrap_or_default();
+        let is_unusable =
+            problems.iter().any(|it| described.source_login_keys.contains(&it.key.as_str()));
+        if is_unusable || changes.source.keys().iter().any(is_login) {
             let is_derived =
                 |key: &&str| stored.config.contains_key(*key) && !part.keys.contains_key(*key);
             result.outdated.extend(described.source_login_keys.into_iter().filter(is_derived));
         }
         Ok(())
     }
-}
-
-/// Returns the port of a URL that names none.
-pub(crate) fn default_port(form: &dyn UrlForm) -> Option<String> {
-    let url = format!("{}://user@host/database", form.schemes().first()?);
-    form.settings(&url, &|_| None).ok()?.connection.remove(form.key("database.port"))
 }
 
 /// Returns true if a file's value means the same as the stored one.
@@ -409,8 +406,8 @@ fn is_stored(stored: &StoredConnector, key: &str, value: &str) -> bool {
     } else {
         let [own, value] = [own.as_str(), value].map(patterns);
         list_keys(None).contains(&key)
-            && missing_from(&own, &value).is_empty()
-            && missing_from(&value, &own).is_empty()
+            && unconfirmed(&own, &value).is_empty()
+            && unconfirmed(&value, &own).is_empty()
     }
 }
 
@@ -428,13 +425,26 @@ pub(crate) fn shown_url(url: &str) -> String {
     let is_token = |part: &str| {
         part.len() >= TOKEN_LENGTH
             && !part.contains("${")
+            && !part.ends_with('}')
             && part.contains(|letter: char| letter.is_ascii_digit() || letter.is_ascii_uppercase())
     };
     // The scheme, an empty part and the host come first.
     let parts = address.split('/').enumerate();
     let parts: Vec<_> =
         parts.map(|(at, part)| if at > 2 && is_token(part) { MASK } else { part }).collect();
-    parts.join("/") + &query.map(|_| format!("?{MASK}")).unwrap_or_default()
+    parts.join("/") + &query.map(|query| format!("?{}", shown_query(query))).unwrap_or_default()
+}
+
+/// Masks a query, apart from the parameters whose values are references.
+fn shown_query(query: &str) -> String {
+    let is_reference = |pair: &str| {
+        let value = pair.split_once('=').map_or(pair, |(_, value)| value);
+        value.starts_with("${") && value.find('}') == Some(value.len() - 1)
+    };
+    let mut pairs: Vec<_> =
+        query.split('&').map(|pair| if is_reference(pair) { pair } else { MASK }).collect();
+    pairs.dedup();
+    pairs.join("&")
 }
 
 #[cfg(test)]
@@ -450,6 +460,10 @@ mod tests {
                 "https://ann:********@a.example/h?********",
             ),
             ("https://a.example/T01/xoxb1s3cretS3CRETs3cret", "https://a.example/T01/********"),
+            (
+                "https://a.example/h?a=${env:A}&b=s3cret&c",
+                "https://a.example/h?a=${env:A}&********",
+            ),
             ("${env:HOOK}", "${env:HOOK}"),
         ] {
             assert_eq!(shown_url(url), expected);

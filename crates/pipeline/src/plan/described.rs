@@ -14,8 +14,10 @@ use super::changes::Changes;
 use super::names::compiled;
 use crate::file::{PipelineSpec, Selection, Text};
 use crate::model::pipeline::Kind;
-use crate::model::selection::{Lists, STREAM_KEYS, list_keys, missing_from, to_lists, to_rules};
-use crate::source::spelling::{Spelling, split_column};
+use crate::model::selection::{
+    Lists, STREAM_KEYS, list_keys, missing_from, to_lists, to_rules, unconfirmed,
+};
+use crate::source::spelling::{Spelling, is_optional, split_column, with_optional_hint};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum List {
@@ -107,7 +109,7 @@ impl Name<'_> {
         let own = Lists::of(&settings, None);
         missing_from(&earlier.tables, &own.tables).is_empty()
             && missing_from(&earlier.exclude_tables, &own.exclude_tables).is_empty()
-            && missing_from(&earlier.columns, &own.columns).is_empty()
+            && unconfirmed(&earlier.columns, &own.columns).is_empty()
     }
 
     /// Fails unless the name applies to some of `tables`, and to all that it seems to name.
@@ -157,13 +159,18 @@ impl Name<'_> {
         let columns = || tables.iter().flat_map(|it| it.columns.iter().map(move |own| (it, own)));
         let named: Vec<_> =
             columns().filter(|(table, column)| own.matches(&full_name(table, column))).collect();
-        if named.is_empty() {
+        if named.is_empty() && is_optional(&self.text.value) {
+            let table = Text::from(split_column(&self.text.value).0?);
+            return Name { text: &table, ..*self }.table_mismatch(spelling, tables);
+        } else if named.is_empty() {
             let is_qualified = split_column(&self.text.value).0.is_some();
             let spell = |(table, column): (&Table, &Column)| match is_qualified {
                 true => format!("{}.{}", table.name.name, column.name),
                 false => column.name.clone(),
             };
-            return Some(self.unknown("column", columns().map(spell).collect()));
+            let mut unknown = self.unknown("column", columns().map(spell).collect());
+            unknown.suggestion = with_optional_hint(&unknown.suggestion, &self.text.value);
+            return Some(unknown);
         }
 
         if let Some((table, key)) = named.iter().find(|(table, it)| table.key.contains(&it.name)) {
@@ -280,6 +287,11 @@ mod tests {
             (List::ExcludedColumns, "hr.a.b.pay", true, "would not match"),
             (List::ExcludedColumns, "hr.emp.id", false, "key"),
             (List::ExcludedColumns, "pays", false, "has no column pays"),
+            (List::ExcludedColumns, "hr.emp.bonus", false, "question mark: hr.emp.bonus?"),
+            (List::ExcludedColumns, "hr.emp.bonus?", true, ""),
+            (List::ExcludedColumns, "hr.empp.bonus?", true, "has no table hr.empp"),
+            (List::ExcludedColumns, "hr.a.b.bonus?", true, "would not match"),
+            (List::ExcludedColumns, "hr.emp.id?", false, "key"),
         ] {
             let text = Text::from(written);
             let found = Name { text: &text, list, is_rule }.mismatch(&spelling, &tables);

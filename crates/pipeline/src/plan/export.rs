@@ -1,21 +1,27 @@
 //! Describes a stored pipeline as a file whose plan is empty. No I/O but for the resolution of paths.
 //!
-//! Only masked settings are read, so the file holds no secret. Whatever a file's own members cannot
+//! Only masked settings are written, so the file holds no secret. Whatever a file's own members cannot
 //! express exactly goes into `settings`.
 
+use highwater_api::build;
 use highwater_cdc::defaults;
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
-use highwater_connector::{UrlForm, mask_url_passwords, patterns};
+use highwater_connector::{UrlForm, mask_url_passwords, patterns, url_passwords};
 use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::Endpoint;
-use highwater_control::kind::{SchemaLevel, Settings, literal_setting, setting};
+use highwater_control::kind::{
+    DestinationRequest, SchemaLevel, Settings, TargetKind, literal_setting, setting,
+};
 use highwater_control::text::segment;
 use serde_json::{Map, Value, json};
 
-use super::changes::{default_port, shown_url};
+use super::changes::shown_url;
 use super::defaults::{CODEC, COMPRESSION};
+use super::url_references::{
+    URL_LOGIN, URL_PASSWORD, USER, default_port, password_reference, resolve_url,
+};
 use super::wanted::{AUDIT, CLASS, WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL, Wanted};
-use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
+use crate::file::{DestinationSpec, MASK, PartSpec, PipelineSpec, Selection, Text};
 use crate::model::pipeline::{Kind, Member, Pipeline, definition, form_of, prefix_of};
 use crate::model::selection::{
     STREAM_KEYS, WEBHOOK_KEYS, list_keys, named_tables, removed_columns, to_rules,
@@ -31,10 +37,13 @@ pub(crate) fn spec(
     source: &StoredConnector,
 ) -> PipelineSpec {
     let mut spec = PipelineSpec { name: (&*pipeline.name).into(), ..PipelineSpec::default() };
-    let (part, spelling) = with_url(context, &spec, source).unzip();
+    let urls = &pipeline.record.urls;
+    let referenced =
+        urls.get(&source.name).and_then(|url| with_reference(context, &spec, source, url));
+    let (part, spelling) = referenced.or_else(|| with_url(context, &spec, source, None)).unzip();
     spec.source = part.unwrap_or_else(|| settings_only(source.shown.clone()));
     let trail = prefix_of(context.kinds, &source.shown);
-    let exporter = Exporter { context, spelling: spelling.as_ref(), trail: trail.as_deref() };
+    let exporter = Exporter { context, spelling: spelling.as_ref(), trail: trail.as_deref(), urls };
     for member in &pipeline.members {
         let mut destination = exporter.destination(member);
         destination.key.clone_from(&member.key);
@@ -96,16 +105,43 @@ pub(crate) fn source_url(
     Some(mask_url_passwords(&url))
 }
 
-/// Describes a source by its URL, unless that would change a setting.
+/// Describes a source by the URL that its file has `written` with references.
+fn with_reference(
+    context: Context<'_>,
+    empty: &PipelineSpec,
+    source: &StoredConnector,
+    written: &str,
+) -> Option<(PartSpec, Spelling)> {
+    let (mut part, spelling) = with_url(context, empty, source, Some(written))?;
+    let key = spelling.form.key(PASSWORD);
+    if setting(&source.config, key).starts_with(URL_LOGIN) {
+        // The connector already follows the URL's user.
+        part.settings.remove(spelling.form.key(USER));
+    }
+
+    let mut spec = empty.clone();
+    spec.source = PartSpec { password: None, ..part.clone() };
+    let implied = Wanted::of(context, &spec, true).ok()?.source.keys.remove(key);
+    if [&source.config, &source.shown].iter().any(|stored| stored.get(key) == implied.as_ref()) {
+        return Some((spec.source, spelling));
+    }
+
+    // A file cannot have two passwords.
+    url_passwords(written).is_empty().then_some((part, spelling))
+}
+
+/// Describes a source by its URL, or by the `written` one, unless that would change a setting.
 fn with_url(
     context: Context<'_>,
     empty: &PipelineSpec,
     source: &StoredConnector,
+    written: Option<&str>,
 ) -> Option<(PartSpec, Spelling)> {
     let form = form_of(context.kinds, &source.shown)?;
     let is_adopted = name_for(empty.name()) != empty.name();
     let mut spec = empty.clone();
-    spec.source.url = Some(source_url(context, form, source)?.into());
+    spec.source.url =
+        Some(written.map(str::to_owned).or_else(|| source_url(context, form, source))?.into());
     let spelling = Wanted::of(context, &spec, is_adopted).ok()?.spelling?;
     let mut rest = source.shown.clone();
     spec.source.password =
@@ -172,6 +208,8 @@ struct Exporter<'a> {
     context: Context<'a>,
     spelling: Option<&'a Spelling>,
     trail: Option<&'a str>,
+    /// The URLs that were written with references, by the names of their connectors.
+    urls: &'a Settings,
 }
 
 impl Exporter<'_> {
@@ -200,7 +238,19 @@ impl Exporter<'_> {
         let kind = self.context.kinds.target_of_class(&stored.class)?;
         let described = kind.url_of(&stored.shown).filter(|_| !rest.contains_key("topics"))?;
         let password_key = kind.target(&described.url, &()).ok()?.password_key();
-        let password = password_key.and_then(|key| rest.remove(key)).map(Text::from);
+        let mut password = password_key.and_then(|key| rest.remove(key));
+        let written = self.written_url(&*kind, stored);
+        if let Some(url) = written {
+            let implied = [URL_LOGIN, URL_PASSWORD].map(|it| password_reference(url, true, it));
+            if implied.contains(&password)
+                || url.contains(MASK) && password.as_deref() == Some(MASK)
+            {
+                password = None;
+            }
+        }
+
+        // A file cannot have two passwords.
+        let written = written.filter(|url| password.is_none() || url_passwords(url).is_empty());
         for key in described.implied_keys.iter().chain(&described.source_login_keys).chain(&[CLASS])
         {
             rest.remove(*key);
@@ -213,8 +263,8 @@ impl Exporter<'_> {
             is_audited.then(|| rest.remove(AUDIT).is_some_and(|value| value.trim() == "true"));
         Some(DestinationSpec {
             part: PartSpec {
-                url: Some(described.url.into()),
-                password,
+                url: Some(written.unwrap_or(&described.url).into()),
+                password: password.map(Text::from),
                 selection,
                 ..settings_only(rest)
             },
@@ -224,6 +274,19 @@ impl Exporter<'_> {
             audit,
             ..DestinationSpec::default()
         })
+    }
+
+    /// Returns the URL that a copy's file has written with references, if it still names that target.
+    fn written_url(&self, kind: &dyn TargetKind, stored: &StoredConnector) -> Option<&String> {
+        let written = self.urls.get(&stored.name)?;
+        let request = build!(DestinationRequest { url: resolve_url(self.context, written).ok()? });
+        let wanted = kind.admit(&request, self.context.allowed_paths).ok()?.url;
+        // The user may have been rotated.
+        let resolved = self.context.platform.resolve(&stored.config);
+        let actual = kind.url_of(resolved.as_ref().unwrap_or(&stored.shown))?.url;
+
+        let canonical = |url: &str| kind.target(url, &()).ok().map(|target| target.url());
+        (canonical(&wanted)? == canonical(&actual)?).then_some(written)
     }
 
     fn webhook(&self, mut rest: Settings) -> Option<DestinationSpec> {
@@ -293,7 +356,7 @@ impl Exporter<'_> {
         let [tables, exclude_tables] =
             named_tables(setting(rest, rules)).unwrap_or_default().map(texts);
         let removed = removed_columns(setting(rest, masks)).unwrap_or_default().into_iter();
-        let removed = removed.filter_map(|[table, column]| Some([written(&table)?, column]));
+        let removed = removed.filter_map(|it| Some([written(&it.table)?, it.entry()]));
         let mut selection =
             Selection { tables, exclude_tables, exclude_columns: removed.map(column).collect() };
         let is_writable = |list: &[Text]| list.iter().all(|name| !name.value.contains(','));

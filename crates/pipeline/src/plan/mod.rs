@@ -3,6 +3,7 @@
 //! | Module | Decides |
 //! |---|---|
 //! | `wanted` | the settings that a file stands for |
+//! | `url_references` | what is stored for a `url` with references |
 //! | `changes` | their difference from the stored settings |
 //! | `names`, `described` | whether the file's tables and columns exist |
 //! | `overlap` | whether two copies would write one table |
@@ -32,4 +33,5 @@ pub(crate) mod picker;
 pub(crate) mod removal;
 pub(crate) mod steps;
 pub(crate) mod table_changes;
+pub(crate) mod url_references;
 pub(crate) mod wanted;

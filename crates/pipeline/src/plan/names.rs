@@ -15,8 +15,8 @@ use super::changes::{Change, Changes};
 use super::wanted::Wanted;
 use crate::file::{PipelineSpec, Selection, Text};
 use crate::model::pipeline::Kind;
-use crate::model::selection::{Lists, missing_from};
-use crate::source::spelling::{Spelling, split_column};
+use crate::model::selection::{Lists, missing_from, unconfirmed};
+use crate::source::spelling::{Spelling, is_optional, split_column, with_optional_hint};
 
 /// The tables of a source database, and the columns of those that are captured.
 #[derive(Default)]
@@ -94,18 +94,30 @@ impl Scope<'_> {
     }
 
     fn unknown(&self, entry: &Text, noun: &str, known: BTreeSet<String>) -> CommandError {
-        let suggestion = match nearest(&entry.value, known.iter().map(String::as_str)) {
+        let mut suggestion = match nearest(&entry.value, known.iter().map(String::as_str)) {
             Some(near) => format!("did you mean {near}?"),
             None if self.owner == "the source" => {
                 "correct the name; add its schema if that is not the default".to_owned()
             }
             None => "correct the name, or add its table to those of the source".to_owned(),
         };
+        if noun == "column" {
+            suggestion = with_optional_hint(&suggestion, &entry.value);
+        }
+
         self.spec.mistake(
             entry.line,
             format!("{} has no {noun} {}", self.owner, entry.value),
             suggestion,
         )
+    }
+
+    fn unknown_table(&self, entry: &Text) -> CommandError {
+        let is_qualified = entry.value.contains('.');
+        let spell =
+            |it: &Listed| if is_qualified { it.name.to_string() } else { it.name.table.clone() };
+        let others = self.tables.iter().map(spell).filter(|name| *name != entry.value);
+        self.unknown(entry, "table", others.collect())
     }
 
     fn confirm_tables(&self, selection: &Selection, earlier: &Lists) -> Result<(), CommandError> {
@@ -123,12 +135,7 @@ impl Scope<'_> {
             }
             let own = compiled(&own);
             if !names.iter().any(|name| own.matches(name)) {
-                let is_qualified = entry.value.contains('.');
-                let spell = |it: &Listed| {
-                    if is_qualified { it.name.to_string() } else { it.name.table.clone() }
-                };
-                let others = self.tables.iter().map(spell).filter(|name| *name != entry.value);
-                return Err(self.unknown(entry, "table", others.collect()));
+                return Err(self.unknown_table(entry));
             }
         }
         Ok(())
@@ -143,7 +150,7 @@ impl Scope<'_> {
         let listed: BTreeSet<_> = columns.iter().map(|column| &column.table).collect();
         for entry in &selection.exclude_columns {
             let own = Vec::from_iter(self.spelling.column(&entry.value));
-            if missing_from(&earlier.columns, &own).is_empty() {
+            if unconfirmed(&earlier.columns, &own).is_empty() {
                 continue;
             }
 
@@ -166,6 +173,17 @@ impl Scope<'_> {
             let of_table = compiled(
                 &table.map_or(vec![".*".to_owned()], |it| patterns(&self.spelling.table(it))),
             );
+            if is_optional(&entry.value) {
+                if let Some(table) = table
+                    && !tables.iter().any(|it| of_table.matches(it))
+                {
+                    return Err(
+                        self.unknown_table(&Text { value: table.to_owned(), line: entry.line })
+                    );
+                }
+                continue;
+            }
+
             // The connector's own check covers a table whose columns are not listed.
             let is_unlisted = tables.iter().any(|it| of_table.matches(it) && !listed.contains(it));
             if matched.is_empty() && (self.has_rules || !is_unlisted) {

@@ -11,7 +11,7 @@ use highwater_connector::patterns;
 
 use super::names::compiled;
 use crate::file::{Selection, Text};
-use crate::source::spelling::{Spelling, split_column};
+use crate::source::spelling::{Spelling, is_optional, split_column};
 
 pub(crate) struct Picker<'a> {
     pub(crate) spelling: &'a Spelling,
@@ -129,6 +129,15 @@ impl Picker<'_> {
 
         let known = self.matcher(kind, &kept);
         for name in joining.iter().filter(|name| !known.matches(name)) {
+            if kind == Kind::Column && is_optional(name) && item(name).is_err() {
+                // Without a table, the entry applies to all of them.
+                let entry = name.trim_start_matches('.');
+                let pattern = self.spelling.column(entry);
+                kept.retain(|own| self.spelling.column(&own.value) != pattern);
+                kept.push(entry.into());
+                continue;
+            }
+
             let entry = Text::from(item(name)?.argument);
             let own = self.matcher(kind, std::slice::from_ref(&entry));
             // A connector ignores case, and an entry has `*` for a character that it cannot express.
@@ -184,6 +193,15 @@ mod tests {
         for general in ["card", "a.c*", "*.card"] {
             assert!(edited([&[], &[], &[general]], &reveal).is_err(), "{general}");
         }
+    }
+
+    #[test]
+    fn an_optional_column_is_added_by_name_and_revealed_by_its_tick() {
+        let column = |name: &str| vec![["public.a".to_owned(), name.to_owned()]];
+        let edit =
+            build!(SelectionEdit { add_columns: column("card"), remove_columns: column("pin?") });
+        let lists = edited([&[], &[], &["a.card?", "b.later?"]], &edit).unwrap();
+        assert_eq!(lists[2], ["b.later?", "public.a.pin?"]);
     }
 
     #[test]

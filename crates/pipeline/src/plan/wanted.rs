@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use highwater_api::build;
-use highwater_connector::RECOVERY_POLICY;
+use highwater_connector::{RECOVERY_POLICY, UrlForm};
 use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::TARGET_PASSWORD;
 use highwater_control::error::CommandError;
@@ -14,6 +14,9 @@ use highwater_control::text::plain;
 use serde_json::{Map, Value, json};
 
 use super::defaults::{TrailReader, of_new_source};
+use super::url_references::{
+    URL_LOGIN, URL_PASSWORD, USER, moved_keys, password_reference, resolve_url,
+};
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Text};
 use crate::model::Context;
 use crate::model::pipeline::Kind;
@@ -27,6 +30,9 @@ use crate::source::spelling::Spelling;
 
 pub(crate) const CLASS: &str = "connector.class";
 pub(crate) const AUDIT: &str = crate::audit::ENABLED;
+
+/// The settings that override the user or the address in a copy's URL.
+const SINK_LOGIN_KEYS: [&str; 3] = ["connection.url", "connection.username", "connection.user"];
 
 /// The settings that a file gives one connector or stream.
 #[derive(Clone, Default)]
@@ -96,6 +102,8 @@ impl<'a> Wanted<'a> {
             ));
         }
 
+        spec.require_providers()?;
+
         let mut reader = Reader { context, spec, spelling: None };
         let mut source = reader.source(exists)?;
         let mut destinations: Vec<WantedDestination<'a>> = Vec::new();
@@ -142,18 +150,11 @@ impl<'a> Reader<'a, '_> {
         Ok(())
     }
 
-    /// Resolves a URL's references. One that stands for the password is returned unresolved, so that
-    /// the connector stores only the reference.
-    fn url(&self, url: &Text) -> Result<(String, Option<Text>)> {
-        let (address, password) = split_password(&url.value);
-        let resolved =
-            self.context.platform.resolve(&Settings::from([("url".to_owned(), address)]));
-        let mut resolved = resolved.map_err(|problems| {
+    fn url(&self, url: &Text) -> Result<String> {
+        resolve_url(self.context, &url.value).map_err(|problems| {
             let cause = highwater_control::error::listed(&problems);
             self.spec.mistake(url.line, cause, "correct the reference, or let the server read it")
-        })?;
-        let password = password.map(|value| Text { value, line: url.line });
-        Ok((resolved.remove("url").unwrap_or_default().trim().to_owned(), password))
+        })
     }
 
     /// Fails if the file gives a member that does not apply.
@@ -180,7 +181,7 @@ impl<'a> Reader<'a, '_> {
         };
 
         let located = |error| spec.locate(text.line, error);
-        let (url, referenced) = self.url(text)?;
+        let url = self.url(text)?;
         let form = context.kinds.source(&url).map_err(located)?;
         let login = Login::source(form, &url, "", context.allowed_paths).map_err(located)?;
         login.report_warnings(context.api.operator());
@@ -217,23 +218,41 @@ impl<'a> Reader<'a, '_> {
 
         part.defaults.insert(RECOVERY_POLICY.to_owned(), DEFAULT_POLICY.to_owned());
         part.cleared = keys.into_iter().filter(|key| !part.keys.contains_key(*key)).collect();
-        let in_url = login.variables.get(form.password_variable()).filter(|it| !it.is_empty());
-        let password_key = form.key(PASSWORD);
-        if let Some(password) = given.password.as_ref().or(referenced.as_ref()) {
-            if !given.settings.contains_key(password_key) {
-                part.keys.remove(password_key);
-            }
-            self.set(&mut part, password_key, &password.value, password.line)?;
-        } else if let Some(password) = in_url {
-            part.keys.entry(password_key.to_owned()).or_insert_with(|| password.clone());
-        }
+        self.source_password(&mut part, form, text, &login)?;
         self.spelling = Some(Spelling::new(form, &plan.database, &login.url, &|_| None));
         Ok(part)
     }
 
+    fn source_password(
+        &self,
+        part: &mut WantedPart,
+        form: &dyn UrlForm,
+        url: &Text,
+        login: &Login,
+    ) -> Result<()> {
+        let given = &self.spec.source;
+        let key = form.key(PASSWORD);
+        let mut in_url = login.variables.get(form.password_variable()).filter(|it| !it.is_empty());
+        if given.settings.contains_key(key) {
+            in_url = None;
+        } else {
+            part.keys.remove(key);
+        }
+
+        // A setting overrides the URL's user or address, also after a rotation.
+        let of_url = form.settings(&login.url, &|_| None).unwrap_or_default().connection;
+        let is_overridden = given.settings.contains_key(form.key(USER))
+            || !moved_keys(form, &of_url, &part.keys).is_empty();
+        let start = if is_overridden { URL_PASSWORD } else { URL_LOGIN };
+        match password_of(given, url, in_url, start) {
+            Some(password) => self.set(part, key, &password.value, password.line),
+            None => Ok(()),
+        }
+    }
+
     fn destination(&self, spec: &'a DestinationSpec) -> Result<WantedDestination<'a>> {
         let part = WantedPart::new(self.spec.part_name(spec), &spec.part);
-        let (url, referenced) = spec.part.url.as_ref().map(|it| self.url(it)).transpose()?.unzip();
+        let url = spec.part.url.as_ref().map(|it| self.url(it)).transpose()?;
         let scheme = url.as_ref().and_then(|url| url.split_once("://")).map(|(scheme, _)| scheme);
         let kind = match (&url, scheme.map(str::to_lowercase).as_deref()) {
             _ if spec.stream.is_some() => Kind::Stream,
@@ -246,7 +265,7 @@ impl<'a> Reader<'a, '_> {
         let stream = spec.stream.clone().unwrap_or_default();
         let mut wanted = WantedDestination { spec, kind, url, part, stream };
         match kind {
-            Kind::Copy => self.copy(&mut wanted, referenced.flatten())?,
+            Kind::Copy => self.copy(&mut wanted)?,
             Kind::Webhook => self.webhook(&mut wanted)?,
             Kind::Stream => {
                 for (key, list) in STREAM_KEYS.into_iter().zip(self.rules(spec)) {
@@ -317,18 +336,19 @@ impl<'a> Reader<'a, '_> {
         self.spelling.as_ref().map(|it| to_rules(it, &spec.part.selection)).unwrap_or_default()
     }
 
-    fn copy(&self, wanted: &mut WantedDestination<'_>, referenced: Option<Text>) -> Result<()> {
+    fn copy(&self, wanted: &mut WantedDestination<'_>) -> Result<()> {
         let WantedDestination { spec, url, part, .. } = wanted;
-        let line = spec.part.url.as_ref().map_or(part.line, |url| url.line);
-        let located = |error| self.spec.locate(line, error);
+        let written = spec.part.url.clone().unwrap_or_default();
+        let located = |error| self.spec.locate(written.line, error);
         let kind = self.context.kinds.target(url).map_err(located)?;
         let request = build!(DestinationRequest { url: url.clone() });
         let login = kind.admit(&request, self.context.allowed_paths).map_err(located)?;
         login.report_warnings(self.context.api.operator());
         *url = login.url;
         let in_url = login.variables.get(TARGET_PASSWORD).filter(|it| !it.is_empty());
-        let in_url = in_url.map(|value| Text { value: value.clone(), line });
-        if let Some(password) = spec.part.password.clone().or(referenced).or(in_url) {
+        let is_overridden = SINK_LOGIN_KEYS.iter().any(|key| part.keys.contains_key(*key));
+        let start = if is_overridden { URL_PASSWORD } else { URL_LOGIN };
+        if let Some(password) = password_of(&spec.part, &written, in_url, start) {
             match kind.target(url, &()).map_err(located)?.password_key() {
                 Some(key) => self.set(part, key, &password.value, password.line)?,
                 None => self.forbid("this target", &[("password", Some(password.line))])?,
@@ -386,13 +406,8 @@ impl<'a> Reader<'a, '_> {
     }
 }
 
-/// Splits `SCHEME://USER:${…}@HOST` into the URL without a password, and the reference.
-fn split_password(url: &str) -> (String, Option<String>) {
-    let split = || {
-        let (login, host) = url.split_once("}@")?;
-        let (user, reference) =
-            login.rsplit_once(":${").filter(|(user, _)| user.contains("://"))?;
-        (!reference.contains('}')).then(|| (format!("{user}@{host}"), format!("${{{reference}}}")))
-    };
-    split().map_or((url.to_owned(), None), |(url, reference)| (url, Some(reference)))
+/// Returns the value of a part's password setting. `in_url` is the password of the resolved `url`.
+fn password_of(part: &PartSpec, url: &Text, in_url: Option<&String>, start: &str) -> Option<Text> {
+    let of_url = password_reference(&url.value, in_url.is_some(), start).or(in_url.cloned());
+    part.password.clone().or(of_url.map(|value| Text { value, line: url.line }))
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::filter::Patterns;
+use highwater_cdc::filter::internal::as_required;
 use highwater_connector::{TableDescription, UrlForm, name_pattern, patterns, wildcard_pattern};
 use highwater_control::kind::{Settings, setting};
 use serde::{Deserialize, Serialize};
@@ -296,7 +297,8 @@ fn is_literal(pattern: &str) -> bool {
 
 /// Returns true if `list` has `pattern`, or matches the one name that `pattern` stands for.
 fn covers(list: &[String], pattern: &str) -> bool {
-    list.iter().any(|own| own.eq_ignore_ascii_case(pattern))
+    let pattern = &as_required(pattern);
+    list.iter().any(|own| as_required(own).eq_ignore_ascii_case(pattern))
         || is_literal(pattern) && compiled(list).matches(&tables_of(pattern))
 }
 

@@ -12,6 +12,7 @@ use highwater_control::text::{plain, safe};
 use serde_json::Value;
 
 use super::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, Plan, TABLES};
+use super::spelling::OPTIONAL_HINT;
 
 /// The findings as they count for a requested configuration.
 pub(super) struct Review {
@@ -128,7 +129,7 @@ fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
         if is_about(finding, EXCLUDED_COLUMNS).unwrap_or_else(|| is_unmatched_in_0_3(finding, list))
         {
             finding["severity"] = "error".into();
-            finding["do"] = "correct --exclude-columns, which takes TABLE.COLUMN".into();
+            finding["do"] = format!("correct --exclude-columns, which takes TABLE.COLUMN. {OPTIONAL_HINT}; its table must exist").into();
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Combines a request's include and exclude lists with those of an existing connector. No I/O.
 
+use highwater_cdc::filter::internal::as_required;
 use highwater_connector::patterns;
 use highwater_control::text::safe;
 
@@ -7,13 +8,22 @@ use super::plan::tables_of;
 
 /// Returns the patterns of `list` that `other` lacks.
 pub(crate) fn difference(list: &str, other: &str) -> Vec<String> {
-    let known = patterns(other);
-    patterns(list).into_iter().filter(|pattern| !known.contains(pattern)).collect()
+    let known: Vec<_> = patterns(other).iter().map(|pattern| as_required(pattern)).collect();
+    patterns(list).into_iter().filter(|pattern| !known.contains(&as_required(pattern))).collect()
 }
 
 /// Appends the patterns that `stored` lacks. Its own text stays, so that a repeated command restarts nothing.
 pub(crate) fn union(stored: &str, requested: &str) -> String {
-    let own = Some(stored.to_owned()).filter(|list| !list.trim().is_empty());
+    // The request decides whether a column is optional.
+    let wanted = patterns(requested);
+    let respell = |own: &String| {
+        wanted.iter().find(|it| as_required(it) == as_required(own)).unwrap_or(own).clone()
+    };
+    let earlier = patterns(stored);
+    let respelled: Vec<_> = earlier.iter().map(respell).collect();
+    let own = if respelled == earlier { stored.to_owned() } else { respelled.join(",") };
+
+    let own = Some(own).filter(|list| !list.trim().is_empty());
     own.into_iter().chain(difference(requested, stored)).collect::<Vec<_>>().join(",")
 }
 
@@ -33,9 +43,9 @@ pub(super) struct Revealed {
 impl Revealed {
     /// Only a whole entry can be removed, so a name never reveals more than it spells out.
     pub(super) fn is_entry(&self, entry: &str) -> bool {
-        let entry = tables_of(entry);
+        let entry = tables_of(&as_required(entry));
         entry.eq_ignore_ascii_case(&self.name)
-            || entry.eq_ignore_ascii_case(&tables_of(&self.pattern))
+            || entry.eq_ignore_ascii_case(&tables_of(&as_required(&self.pattern)))
     }
 }
 
@@ -70,6 +80,8 @@ mod tests {
             (&["--exclude-columns", "t.name,pin"], "public.t.card, *.pin, public.t.name"),
             (&["--set", "column.exclude.list=s.t.a"], "s.t.a"),
             (&["--set", "column.exclude.list="], ""),
+            (&["--exclude-columns", "t.card?"], "public.t.card?, *.pin"),
+            (&["--reveal-columns", "t.card?"], "*.pin"),
             (&["--reveal-columns", "t.card"], "*.pin"),
             (&["--reveal-columns", "public.t.CARD,*.pin"], ""),
             (

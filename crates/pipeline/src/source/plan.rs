@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::filter::internal::{as_required, is_optional_column};
 use highwater_connector::{UrlForm, UrlSettings, patterns};
 use highwater_control::endpoint::invalid_url;
 use highwater_control::error::{CommandError, Exit};
@@ -214,7 +215,10 @@ impl Plan {
     /// Returns the patterns of `--exclude-columns` that the `stored` configuration lacks.
     pub(super) fn new_exclusions(&self, stored: Option<&Value>) -> Vec<String> {
         let requested = if self.excludes_columns { exclusions(&self.given) } else { "" };
-        lists::difference(requested, stored.and_then(Value::as_object).map_or("", exclusions))
+        let known = patterns(stored.and_then(Value::as_object).map_or("", exclusions));
+        let is_known =
+            |pattern: &String| known.contains(pattern) || known.contains(&as_required(pattern));
+        patterns(requested).into_iter().filter(|pattern| !is_known(pattern)).collect()
     }
 
     /// Returns the connector's complete configuration. `stored` is the configuration of an existing
@@ -396,6 +400,10 @@ fn column_list(
 /// Converts the regular expressions of a connector's table include list back into the value of
 /// `--tables`.
 pub(crate) fn tables_of(list: &str) -> String {
+    if is_optional_column(list) {
+        return tables_of(&as_required(list)) + "?";
+    }
+
     // A source without a default schema lets any qualifiers precede a name.
     let list = list.replace(r"([^.]*\.)?", "").replace(r"[^.]*\.", "");
     let mut letters = list.chars().peekable();
@@ -477,12 +485,13 @@ mod tests {
             ("postgres://u@h/d", "t.a,s.t.b,c", r"public\.t\.a,s\.t\.b,.*\.c"),
             ("postgres://u@h/d?schema=app", r#"t."a.b""#, r"app\.t\.a\.b"),
             ("mysql://u@h/d", "t.`a b`,t.x*", r"d\.t\.a b,d\.t\.x.*"),
+            ("mysql://u@h/d", "t.a?,`b`?,t.`c?`", r"d\.t\.(?:a\??)?,.*\.(?:b\??)?,d\.t\.c\?"),
             ("sqlserver://u@h/d", "t.[a]", r"dbo\.t\.a"),
         ] {
             let plan = plan(&[url, "--exclude-columns", columns]).unwrap();
             assert_eq!(plan.config(None).unwrap()[EXCLUDED_COLUMNS], expected);
         }
-        for flags in [&["t."][..], &[".a"], &["t.a", "--set", "column.exclude.list=x"]] {
+        for flags in [&["t."][..], &["t.?"], &[".a"], &["t.a", "--set", "column.exclude.list=x"]] {
             assert!(plan(&[&["postgres://u@h/d", "--exclude-columns"], flags].concat()).is_err());
         }
     }

@@ -1,10 +1,15 @@
 //! Converts the names of tables and columns, as flags and files spell them, into a connector's
 //! regular expressions. No I/O.
 
+use highwater_cdc::filter::internal::optional_column;
 use highwater_connector::{UrlForm, wildcard_pattern};
 use highwater_control::endpoint::Endpoint;
 
 use super::plan::TABLES;
+
+/// The end of the remedy for an unknown column.
+pub(crate) const OPTIONAL_HINT: &str =
+    "To exclude a column before it exists, end its name with a question mark";
 
 /// The rules by which one source completes a name.
 #[derive(Clone)]
@@ -55,13 +60,31 @@ pub(super) fn column_pattern(text: &str, table_pattern: impl Fn(&str) -> String)
         (Some(""), _) | (_, "") => None,
         (table, column) => {
             let table = table.map_or_else(|| ".*".to_owned(), table_pattern);
-            Some(format!(r"{table}\.{}", wildcard_pattern(column)))
+            let column = wildcard_pattern(column);
+            Some(if is_optional(text) {
+                optional_column(&table, &column)
+            } else {
+                format!(r"{table}\.{column}")
+            })
         }
     }
 }
 
-/// Splits `[TABLE.]COLUMN`. A column's name that contains a dot must be in quotes.
+/// Returns true for `[TABLE.]COLUMN?`, whose column need not exist.
+pub(crate) fn is_optional(text: &str) -> bool {
+    text.trim_end().ends_with('?')
+}
+
+/// Returns the remedy for an entry that matches no column.
+pub(crate) fn with_optional_hint(suggestion: &str, entry: &str) -> String {
+    let period = if suggestion.ends_with('?') { "" } else { "." };
+    format!("{suggestion}{period} {OPTIONAL_HINT}: {entry}?")
+}
+
+/// Splits `[TABLE.]COLUMN[?]`, and drops the mark. A column's name that contains a dot, or ends with a
+/// question mark, must be in quotes.
 pub(crate) fn split_column(text: &str) -> (Option<&str>, &str) {
+    let text = text.strip_suffix('?').map_or(text, str::trim_end);
     let unquoted = |[open, close]: [char; 2]| match text.strip_suffix(close)?.rsplit_once(open)? {
         ("", column) => Some((None, column)),
         (table, column) => Some((Some(table.strip_suffix('.')?), column)),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::filter::Patterns;
+use highwater_cdc::filter::internal::as_required;
 use highwater_connector::{TableDescription, patterns};
 
 use crate::plugins::Properties;
@@ -72,8 +73,8 @@ impl Reconfiguration<'_> {
     }
 
     fn drops_pattern(self, key: &str) -> bool {
-        let after = list(self.after, key);
-        list(self.before, key).iter().any(|pattern| !after.contains(pattern))
+        let after: Vec<_> = list(self.after, key).iter().map(|it| as_required(it)).collect();
+        list(self.before, key).iter().any(|pattern| !after.contains(&as_required(pattern)))
     }
 
     /// Returns true if an include list may accept more. An empty list accepts everything.

@@ -9,4 +9,4 @@ mod references;
 
 pub(crate) use providers::{Resolved, SecretProviders};
 pub(crate) use redact::{MASK, Redactor};
-pub(crate) use references::{has_reference, is_reference};
+pub(crate) use references::{UrlReference, has_reference, is_reference};

@@ -6,15 +6,16 @@ use std::collections::btree_map::Entry;
 use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::io::{self, Read as _};
+use std::panic::{AssertUnwindSafe, RefUnwindSafe};
 use std::path::{Component, Path};
 use std::sync::Arc;
 use std::{env, fmt};
 
-use highwater_connector::{AllowedPaths, Problem, files, url_passwords};
+use highwater_connector::{AllowedPaths, Problem, files, mask_connection_string, url_passwords};
 use highwater_kafka::properties;
 
 use super::redact::Redactor;
-use super::references::{Piece, Provider, Reference, has_reference, pieces};
+use super::references::{Piece, Provider, Reference, UrlReference, has_reference, pieces};
 use crate::plugins::Properties;
 
 /// Maximum size of a referenced file, in bytes.
@@ -25,6 +26,26 @@ const MAX_FILE: u64 = 1 << 20;
 const NAMES: [&str; 4] =
     ["transforms", "predicates", "topic.creation.groups", "offsets.storage.topic"];
 
+/// Takes the key of a password, a database's URL and, for a whole login, the connector's
+/// configuration. Returns the settings that the URL gives.
+type LoginReader = Arc<
+    dyn Fn(&str, &str, Option<&Properties>) -> Result<Properties, String>
+        + Send
+        + Sync
+        + RefUnwindSafe,
+>;
+
+/// Lets `providers` resolve `${url-login:…}` and `${url-password:…}`. The worker knows no database, so
+/// `read` parses the URL.
+pub fn read_logins_with(
+    providers: &mut SecretProviders,
+    read: impl Fn(&str, &str, Option<&Properties>) -> Result<Properties, String> + Send + Sync + 'static,
+) {
+    // The providers are unwind safe in the released API.
+    let read = AssertUnwindSafe(read);
+    providers.logins = Some(Arc::new(move |key, url, config| (*read)(key, url, config)));
+}
+
 /// The allowed sources of secrets: files below certain folders, and listed environment variables.
 /// Nothing is cached between resolutions.
 #[derive(Clone)]
@@ -34,6 +55,7 @@ pub struct SecretProviders {
     setting: &'static str,
     names: Arc<[String]>,
     environment: fn(&str) -> Option<OsString>,
+    logins: Option<LoginReader>,
 }
 
 impl SecretProviders {
@@ -45,7 +67,7 @@ impl SecretProviders {
         names: impl IntoIterator<Item = String>,
     ) -> Self {
         let environment = |name: &str| env::var_os(name);
-        Self { paths, setting, names: names.into_iter().collect(), environment }
+        Self { paths, setting, names: names.into_iter().collect(), environment, logins: None }
     }
 
     /// Replaces the lookup of environment variables.
@@ -77,11 +99,22 @@ impl SecretProviders {
             let resolved = if NAMES.contains(&key.as_str()) {
                 Err("cannot be a reference, because it names keys or a topic, which are displayed; specify \
                      the value directly".to_owned())
+            } else if UrlReference::parse(value).is_some() {
+                continue;
             } else {
                 look.value(value)
             };
             match resolved {
                 Ok(resolved) => *value = resolved,
+                Err(message) => problems.push(Problem { key: key.clone(), message }),
+            }
+        }
+
+        // These come last, because a login is compared with the resolved address.
+        for (key, value) in given {
+            let Some(reference) = UrlReference::parse(value) else { continue };
+            match look.login(key, &reference, &properties) {
+                Ok(login) => properties.extend(login),
                 Err(message) => problems.push(Problem { key: key.clone(), message }),
             }
         }
@@ -124,15 +157,58 @@ impl SecretResolver<'_> {
             match piece {
                 Piece::Text(text) => resolved.push_str(text),
                 Piece::Reference(reference) => {
-                    let found = self.find(&reference).map_err(|why| {
-                        format!("refers to {}, which cannot be resolved: {why}", reference.text)
-                    })?;
+                    let found = self.require(&reference)?;
                     resolved.push_str(&found);
                     self.found.push(found);
                 }
             }
         }
         Ok(resolved)
+    }
+
+    /// Returns the settings that a referenced URL gives to the connector with `config`.
+    fn login(
+        &mut self,
+        key: &str,
+        reference: &UrlReference<'_>,
+        config: &Properties,
+    ) -> Result<Properties, String> {
+        let url = self.url(reference.url)?;
+        let read = self.providers.logins.as_ref().ok_or("can be resolved only by a server")?;
+        let login = read(key, url.trim(), reference.is_login.then_some(config)).map_err(|why| {
+            format!("refers to {}, but {why}", mask_connection_string(reference.url))
+        })?;
+
+        // The other parts of the URL are stored and shown, so they are not masked.
+        self.found.extend(login.get(key).cloned());
+        self.found.push(url);
+        Ok(login)
+    }
+
+    /// Resolves a URL. A reference that stands for the password alone needs no percent-encoding.
+    fn url(&mut self, written: &str) -> Result<String, String> {
+        let mut url = String::new();
+        let mut rest = pieces(written).into_iter().peekable();
+        while let Some(piece) = rest.next() {
+            let is_password = url.contains("://")
+                && url.ends_with(':')
+                && matches!(rest.peek(), Some(Piece::Text(next)) if next.starts_with('@'));
+            match piece {
+                Piece::Text(text) => url.push_str(text),
+                Piece::Reference(reference) if is_password => {
+                    url.extend(
+                        self.require(&reference)?.bytes().map(|byte| format!("%{byte:02X}")),
+                    );
+                }
+                Piece::Reference(reference) => url.push_str(&self.require(&reference)?),
+            }
+        }
+        Ok(url)
+    }
+
+    fn require(&mut self, reference: &Reference<'_>) -> Result<String, String> {
+        self.find(reference)
+            .map_err(|why| format!("refers to {}, which cannot be resolved: {why}", reference.text))
     }
 
     fn find(&mut self, reference: &Reference<'_>) -> Result<String, String> {

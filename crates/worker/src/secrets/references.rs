@@ -1,5 +1,7 @@
 //! Parses Kafka Connect's `${provider:path:key}` references in configuration values.
 
+use highwater_connector::url_passwords;
+
 /// The provider that resolves a reference.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Provider {
@@ -78,6 +80,22 @@ fn reference(text: &str) -> Option<Reference<'_>> {
     Some(Reference { provider, path, key, text: &text[..=end] })
 }
 
+/// A value of the form `${url-login:URL}` or `${url-password:URL}`, whose URL has references. It stands
+/// for the password in that URL.
+pub(crate) struct UrlReference<'a> {
+    pub(crate) url: &'a str,
+    /// Whether the URL also gives the user, and must name the connector's database.
+    pub(crate) is_login: bool,
+}
+
+impl<'a> UrlReference<'a> {
+    pub(crate) fn parse(value: &'a str) -> Option<Self> {
+        let (part, url) = value.strip_prefix("${url-")?.strip_suffix('}')?.split_once(':')?;
+        let is_known = matches!(part, "login" | "password") && has_reference(url);
+        is_known.then_some(Self { url, is_login: part == "login" })
+    }
+}
+
 /// Returns true if the value contains a reference.
 pub(crate) fn has_reference(value: &str) -> bool {
     pieces(value).iter().any(|piece| matches!(piece, Piece::Reference(_)))
@@ -85,6 +103,10 @@ pub(crate) fn has_reference(value: &str) -> bool {
 
 /// Returns true if the value consists of references, with no letters or digits around them.
 pub(crate) fn is_reference(value: &str) -> bool {
+    if let Some(reference) = UrlReference::parse(value) {
+        return url_passwords(reference.url).is_empty();
+    }
+
     let silent = |piece: &Piece<'_>| match piece {
         Piece::Text(text) => !text.contains(char::is_alphanumeric),
         Piece::Reference(_) => true,
@@ -132,10 +154,18 @@ mod tests {
 
     #[test]
     fn value_of_only_references_is_not_a_literal() {
-        for alone in ["${env:A}", "${env:A}:${env:B}", " ${dir:/a:b}"] {
+        for alone in ["${env:A}", "${env:A}:${env:B}", " ${dir:/a:b}", "${url-login:${env:A}}"] {
             assert!(is_reference(alone), "{alone}");
         }
-        for literal in ["", ":", "s3cret", "${vault:a}", "s3cret${env:A}", "${env:A}x"] {
+        for literal in [
+            "",
+            ":",
+            "s3cret",
+            "${vault:a}",
+            "s3cret${env:A}",
+            "${env:A}x",
+            "${url-login:mysql://u:s3cret@${env:A}}",
+        ] {
             assert!(!is_reference(literal), "{literal}");
         }
     }

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_cdc::filter::internal::as_required;
 use highwater_connector::{SourceOffset, SourcePartition, patterns};
 use highwater_kafka::{KafkaError, OutgoingRecord};
 use serde::{Deserialize, Serialize};
@@ -37,7 +38,8 @@ impl Selection {
             let starts = |prefixes: &[&str]| prefixes.iter().any(|it| key.starts_with(it));
             let is_list =
                 |ends: [&str; 3]| starts(&LISTS) && ends.iter().any(|it| key.ends_with(it));
-            let entries = || patterns(value).into_iter().map(|pattern| digest(key, &pattern));
+            let entries =
+                || patterns(value).into_iter().map(|pattern| digest(key, &as_required(&pattern)));
             if is_list([".include.list", ".include", ".whitelist"]) || key == "cdc.database.pdbs" {
                 selection.including.insert(key.to_owned(), entries().collect());
             } else if is_list([".exclude.list", ".exclude", ".blacklist"])

@@ -73,7 +73,8 @@ pub(crate) struct ReplicateArguments {
     #[arg(long, value_delimiter = ',', value_name = "TABLES", conflicts_with = "tables")]
     pub(crate) exclude_tables: Vec<String>,
     /// Columns whose values never leave the source connector, as TABLE.COLUMN or, for every table,
-    /// COLUMN, separated by commas. Key columns cannot be excluded.
+    /// COLUMN, separated by commas. Key columns cannot be excluded. A column that does not exist yet
+    /// ends with a question mark, as in 'customers.tax_id?'.
     /// Columns that an earlier run excluded stay excluded.
     #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
     pub(crate) exclude_columns: Vec<String>,

@@ -27,7 +27,7 @@ fn of_connectors(folder: &Path, settings: &Settings, registry: &Registry) -> Vec
         |what: String| format!("warning CONNECTOR_FILE: {what}; the server starts without it");
     let log = || Bootstrap::from(&settings.kafka_listen.to_string());
     let log = settings.apache.clone().unwrap_or_else(log);
-    let config = worker_config(settings, &log, settings.http_listen);
+    let config = worker_config(settings, &registry.kinds, &log, settings.http_listen);
     let plugins = registry.connectors(settings, &log);
     let wrong = match highwater_worker::check_connector_files(folder, plugins, &config) {
         Ok(wrong) => wrong,

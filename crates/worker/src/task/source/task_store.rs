@@ -19,7 +19,7 @@ use super::record_writer::RecordWriter;
 use super::row_skipper::RowSkipper;
 use crate::config::WorkerConfig;
 use crate::plugins::Properties;
-use crate::secrets::has_reference;
+use crate::secrets::{UrlReference, has_reference};
 use crate::status::Status;
 use crate::storage::log_error;
 use crate::task::shared::SinkBaselines;
@@ -66,8 +66,14 @@ impl TaskStore for WriterStore {
     }
 
     async fn current_secret(&self, key: &str) -> Option<String> {
-        let reference = self.given.get(key).filter(|value| has_reference(value))?;
-        let given = Properties::from([(key.to_owned(), reference.clone())]);
+        // A referenced URL also gives the user, and needs the address.
+        let given = if self.given.values().any(|value| UrlReference::parse(value).is_some()) {
+            Properties::clone(&self.given)
+        } else {
+            let reference = self.given.get(key).filter(|value| has_reference(value))?;
+            Properties::from([(key.to_owned(), reference.clone())])
+        };
+
         let WorkerConfig { secrets, checks, source_timeout, .. } = &self.worker;
         let secrets = secrets.clone();
         // Reading a secret's file can block indefinitely.
