@@ -31,6 +31,8 @@ open_enum! {
         Table = "table",
         /// The table cannot be repaired.
         None = "none",
+        /// The table is stopped, and is read again without the record that stopped it.
+        Rebuild = "rebuild",
     }
 }
 
@@ -55,4 +57,23 @@ pub struct TableRepair {
 pub struct RepairRequest {
     /// The `comparison` of the plan.
     pub comparison: String,
+}
+
+/// The tables of a sink that need a rebuild, or are getting one.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RebuildStatus {
+    /// The source's names of the tables that an error has stopped, or whose rebuild has failed.
+    pub stopped: Vec<String>,
+    /// The tables whose requested read has not reached the sink completely.
+    pub pending: Vec<String>,
+}
+
+/// The consent to rebuild tables of one sink. Rows that only the target has are removed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RebuildRequest {
+    /// The tables' qualified names in the source.
+    pub tables: Vec<String>,
 }

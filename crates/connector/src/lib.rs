@@ -117,6 +117,14 @@ pub use url::{
 };
 pub use value_format::ValueFormat;
 
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::sink::rebuild_store::{
+        RebuildEdit, RebuildLedger, RebuildStore, SourceReads, TableRebuild,
+    };
+}
+
 // Former names.
 #[doc(hidden)]
 #[deprecated(since = "0.3.0", note = "renamed to `RedeliveryCount`")]

@@ -5,6 +5,7 @@
 //! durable records, so a crash can repeat records but cannot lose them.
 
 pub(crate) mod operations;
+pub(crate) mod rebuild_store;
 pub(crate) mod removal_evidence;
 
 use std::collections::BTreeMap;

@@ -35,6 +35,7 @@ mod policy;
 mod progress;
 mod queue;
 mod reader;
+mod rebuild;
 mod removal;
 mod round;
 pub mod selection;
@@ -57,6 +58,8 @@ pub use task::ApplyTask;
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::progress::rebuilds_of;
+    pub use crate::rebuild::Rebuilds;
     pub use crate::removal::{
         KeptRows, OtherWriter, REPAIRED_ROWS_FACT, Removal, ReplacingRead, SWEPT_ROWS_FACT,
         kept_rows_facts, review, review_truncation,

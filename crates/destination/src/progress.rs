@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 use tokio::sync::watch;
 
+use crate::rebuild::Rebuilds;
 use crate::removal::{REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT};
 use crate::selection::Omissions;
 use crate::{ErrorCodes, Result};
@@ -99,6 +100,12 @@ impl Progress {
 pub struct Reporter {
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) errors: ErrorCodes,
+    pub(crate) rebuilds: Arc<Rebuilds>,
+}
+
+/// Returns the rebuilds of the task to which a destination reports.
+pub fn rebuilds_of(reporter: &Reporter) -> Arc<Rebuilds> {
+    Arc::clone(&reporter.rebuilds)
 }
 
 impl Reporter {

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::progress::{Phase, Progress};
 use crate::queue::{Message, Queue};
+use crate::rebuild::{ReadRequester, Rebuilds};
 use crate::selection::{NarrowedContext, Narrower, Omission, Selector};
 use crate::sequencer::Sequencer;
 use crate::writer::Writer;
@@ -31,6 +32,9 @@ struct Run<T> {
     narrower: Option<Narrower>,
     queue: Queue<T>,
     writer: JoinHandle<()>,
+    rebuilds: Arc<Rebuilds>,
+    /// `None` if the run began without a request for a rebuild.
+    requester: Option<JoinHandle<()>>,
     /// Each run has its own channel, so that a late report cannot reach the next run.
     progress: watch::Receiver<Progress>,
     /// Whether the worker has more records than fit into the queue. If so, a commit that is waiting
@@ -47,6 +51,10 @@ impl<T: Default> Run<T> {
         record: &SinkRecord,
         entries: &mut Vec<Entry<T>>,
     ) -> Result<()> {
+        if self.requester.as_ref().is_some_and(|requester| !requester.is_finished()) {
+            Box::pin(self.rebuilds.observe(&record.original)).await?;
+        }
+
         let Some(narrower) = &mut self.narrower else {
             return self.sequencer.admit(reader, record, true, entries).await;
         };
@@ -71,6 +79,9 @@ impl<T> Drop for Run<T> {
     /// Aborts the writer, which drops the destination with its uncommitted work.
     fn drop(&mut self) {
         self.writer.abort();
+        if let Some(requester) = &self.requester {
+            requester.abort();
+        }
     }
 }
 
@@ -155,11 +166,16 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         // The group revokes all partitions before it assigns any.
         self.end_run();
         let (reports, progress) = watch::channel(self.earlier.clone().unwrap_or_default());
-        let reporter = Reporter { progress: reports, errors: S::ERRORS };
         let partitions: Vec<_> = partitions.keys().cloned().collect();
+        let rebuilds = Arc::new(Rebuilds::load(&context, &partitions).await?);
+        let reporter =
+            Reporter { progress: reports, errors: S::ERRORS, rebuilds: Arc::clone(&rebuilds) };
+
         let narrowed = self.narrowed(&context);
-        let Claim { destination, checkpoints, recreated, end_offset, omissions, copies } =
-            self.store.claim(&narrowed, &partitions, reporter.clone()).await?;
+        let claimed = self.store.claim(&narrowed, &partitions, reporter.clone()).await;
+        rebuilds.store_stops().await;
+        let Claim { destination, checkpoints, recreated, end_offset, omissions, copies } = claimed?;
+
         let omissions = Omission::parse_all(&omissions);
         reporter.progress.send_modify(|progress| progress.omissions.clone_from(&omissions));
         let narrower =
@@ -178,11 +194,16 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         let (queue, messages) = Queue::new(policy);
         let writer =
             tokio::spawn(Writer::new(destination, policy, round, reporter, messages).run());
+        let requester = rebuilds
+            .has_requests()
+            .then(|| tokio::spawn(ReadRequester::new(Arc::clone(&rebuilds)).run()));
         self.run = Some(Run {
             sequencer,
             narrower,
             queue,
             writer,
+            rebuilds,
+            requester,
             progress,
             has_backlog: false,
             end_offset,
@@ -251,7 +272,12 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         }
         entries.extend(run.sequencer.pass_offsets(accepted));
         run.queue.push(entries, None);
+
         let progress = run.progress.borrow();
+        if let Some((trail, offset)) = accepted.iter().next() {
+            run.rebuilds.note_offsets(*offset, progress.committed.get(trail).copied().unwrap_or(0));
+        }
+
         let durable = |(at, offset): (&TopicPartition, &i64)| {
             Some((at.clone(), *offset.min(progress.committed.get(at)?)))
         };
@@ -310,6 +336,9 @@ impl<S: Store> SinkTask for ApplyTask<S> {
             let mut facts = progress.facts(self.earlier_duplicates + duplicates);
             if let Some(narrower) = narrower {
                 narrower.add_facts(&progress.omissions, &mut facts);
+            }
+            if let Some(run) = &self.run {
+                run.rebuilds.add_facts(&mut facts);
             }
             facts
         };

@@ -38,6 +38,7 @@ impl<D: Destination> Writer<D> {
     pub(crate) async fn run(mut self) {
         let Err(error) = self.write_all().await else { return };
         let error = self.destination.fail(error).await;
+        self.reporter.rebuilds.store_stops().await;
         self.reporter.progress.send_modify(|progress| progress.failure = Some(error));
     }
 
@@ -66,6 +67,7 @@ impl<D: Destination> Writer<D> {
     /// Waits for the next message, and meanwhile does the work of an idle writer.
     async fn receive(&mut self) -> Result<Option<Message<D::Item>>> {
         loop {
+            self.reporter.rebuilds.store_stops().await;
             self.report_wait();
             if self.round.is_open() && self.policy.holds_locks() {
                 let what = "the rest of a source transaction did not arrive within 5 minutes, so it was rolled back";
@@ -143,6 +145,8 @@ impl<D: Destination> Writer<D> {
         self.pending.splice(..0, batch.drain(count..));
         let written = self.destination.write(batch, &mut self.round).await?;
         self.round.advance(batch);
+        self.reporter.rebuilds.store_stops().await;
+
         if let Written::Until(error) = written {
             return self.commit().await.and(Err(error));
         }

@@ -1,18 +1,22 @@
 //! The worker's part in the audit of sinks: it stores the state, says which server does the work,
-//! and sends the requests of repairs.
+//! and sends the requests of repairs and rebuilds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_api::build;
+use highwater_api::repair::RebuildStatus;
 use highwater_cdc::baseline::SourceTables;
 use highwater_cdc::internal::ExtraRowsFinding;
 use highwater_cdc::repair::Repair;
+use highwater_connector::internal::{RebuildLedger, TableRebuild};
 use highwater_connector::{ConnectorError, RecordPath};
 use serde_json::Value;
 
 use crate::Worker;
 use crate::distributed::Work;
 use crate::storage::{ExtraRows, log_error};
+use crate::task::SinkEvidence as _;
 
 impl Worker {
     /// Returns the settings that a connector was given, without defaults. They contain secrets.
@@ -66,6 +70,52 @@ impl Worker {
         repair: &Repair,
     ) -> Result<(), ConnectorError> {
         Box::pin(self.herder.signal(tables, repair.signal())).await
+    }
+
+    /// Returns the tables of a sink that need a rebuild, or are getting one.
+    ///
+    /// # Errors
+    /// The log cannot be read.
+    pub async fn rebuild_status(&self, sink: &str) -> Result<RebuildStatus, ConnectorError> {
+        let RebuildLedger { mut stopped, requests } =
+            self.herder.edit_rebuilds(sink, &|_| {}).await?;
+
+        let mut pending = Vec::new();
+        for (table, rebuild) in requests {
+            if rebuild.is_abandoned {
+                stopped.insert(table);
+            } else if rebuild.is_pending() {
+                pending.push(table);
+            }
+        }
+        Ok(build!(RebuildStatus { stopped: Vec::from_iter(stopped), pending }))
+    }
+
+    /// Stores an operator's request to rebuild tables. The sink's task reads it at its next start.
+    ///
+    /// # Errors
+    /// The log cannot be written or read.
+    pub async fn request_rebuild(
+        &self,
+        sink: &str,
+        trail: &str,
+        tables: &[String],
+    ) -> Result<(), ConnectorError> {
+        let topic = self.herder.shared.cluster.admin.describe_topic(trail).await;
+        let rebuild = TableRebuild {
+            requested_at_ms: jiff::Timestamp::now().as_millisecond(),
+            topic_id: topic.map_err(|error| log_error(&error))?.map(|topic| topic.id.to_string()),
+            from: self.herder.end_of_trail(trail).await?,
+            ..TableRebuild::default()
+        };
+
+        let add = |ledger: &mut RebuildLedger| {
+            for table in tables {
+                ledger.stopped.remove(table);
+                ledger.requests.insert(table.clone(), rebuild.clone());
+            }
+        };
+        self.herder.edit_rebuilds(sink, &add).await.map(drop)
     }
 
     /// Returns the stored state of a sink's audit.

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 
+use super::rebuild_store::RebuildStore;
 use crate::ConnectorError;
 
 /// The last move of a connector's offsets.
@@ -55,4 +56,10 @@ pub trait RemovalEvidence: Send + Sync {
 
     /// Returns true if the worker's cluster has a connector of this name.
     async fn has_connector(&self, name: &str) -> bool;
+
+    /// Returns the operators' requests to rebuild tables, unless this sink cannot follow them.
+    #[doc(hidden)]
+    fn rebuild_store(&self) -> Option<&dyn RebuildStore> {
+        None
+    }
 }

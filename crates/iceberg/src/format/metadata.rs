@@ -45,6 +45,11 @@ pub(crate) struct TableMetadata {
 }
 
 impl TableMetadata {
+    /// Returns false if the table's files must stay, because another table may use them.
+    pub(crate) fn allows_deletion(&self) -> bool {
+        self.properties.get("gc.enabled").is_none_or(|value| value.eq_ignore_ascii_case("true"))
+    }
+
     /// Describes an empty table.
     pub(crate) fn new(
         location: String,

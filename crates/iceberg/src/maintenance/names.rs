@@ -3,6 +3,7 @@
 //! Every name contains a UUID whose first half identifies the table. Manifests and their lists are
 //! otherwise named as in Iceberg's Java library, because SeaweedFS's table buckets require that.
 
+use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_128;
 use uuid::Uuid;
 use uuid::fmt::Hyphenated;
@@ -15,8 +16,8 @@ pub(super) fn base_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// Creates and recognises the names of one table's files.
-#[derive(Clone)]
+/// Creates and recognises the names of one table's files. Its JSON is a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct FileNames {
     pub(crate) data_folder: String,
     pub(crate) metadata_folder: String,

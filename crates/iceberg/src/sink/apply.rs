@@ -6,6 +6,7 @@ mod cascade;
 mod ddl;
 mod excluded;
 pub(super) mod inquiry;
+mod rebuild;
 mod removal;
 mod rename;
 pub(super) mod servicenow;
@@ -101,6 +102,11 @@ impl Applier {
             self.run_cascades()?;
         }
 
+        self.lake.position = record.offset;
+        if let Some(change) = change {
+            self.follow_rebuild(change)?;
+        }
+
         let code = event.envelope.code.as_deref();
         match (event.operation, change) {
             // The snapshot that follows has the effect of those changes.
@@ -140,7 +146,10 @@ impl Applier {
             "the record at offset {offset} of {from}{subject} cannot be written: {}",
             error.what
         );
-        self.runtime.block_on(self.context.report(&SinkRecord::raw(record.clone()), error))?;
+
+        let reported =
+            self.runtime.block_on(self.context.report(&SinkRecord::raw(record.clone()), error));
+        reported.or_else(|error| self.lake.rebuilds.excuse(record, error))?;
         self.note_skipped(record, table);
         Ok(())
     }

@@ -11,6 +11,7 @@ use super::evolve::Mapping;
 use crate::catalog::LoadedTable;
 use crate::error::{Error, Result};
 use crate::format::Properties;
+use crate::maintenance::FileNames;
 use crate::table::Incidents;
 
 const VERSION: u32 = 1;
@@ -130,6 +131,9 @@ pub(super) struct Checkpoint {
     /// The table name in the settings that shaped the table at its creation, and their text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) choice: Option<(String, String)>,
+    /// The files of the table that a rebuild has replaced with this one, until they are deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) predecessor: Option<FileNames>,
 }
 
 impl Stored for Checkpoint {

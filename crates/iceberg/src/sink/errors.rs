@@ -4,6 +4,7 @@ use highwater_cdc::apply::PositionLost;
 use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_destination::ErrorCodes;
+use highwater_destination::internal::Rebuilds;
 
 use crate::catalog::TableName;
 use crate::error::{INVALID, REJECTED, ROLLED_BACK, UNAVAILABLE};
@@ -63,30 +64,46 @@ pub(super) fn not_a_trail(what: String) -> ConnectorError {
     stop(NOT_A_TRAIL, what, remedy.to_owned())
 }
 
+/// Returns true if an error means that a table cannot be written as it is, but a new one could.
+pub(super) fn needs_new_table(error: &ConnectorError) -> bool {
+    [INVALID, ROLLED_BACK].contains(&error.code)
+}
+
 /// Returns true if an error can have its cause in one table.
 pub(super) fn concerns_table(error: &ConnectorError) -> bool {
     [RECORD, TAKEN, INVALID, REJECTED, UNAVAILABLE, ROLLED_BACK].contains(&error.code)
 }
 
+/// Returns the steps that replace the copy of `source`. A rebuild needs the source in this cluster.
+pub(super) fn replacement(source: &str, rebuilds: &Rebuilds) -> String {
+    match rebuilds.command() {
+        Some(command) => format!("rebuild the table: {command}"),
+        None => format!(
+            "drop the Iceberg table with all its rows, and run {RESTART}; then request a snapshot of {source}"
+        ),
+    }
+}
+
 /// Returns the error for a migration that would remove rows which must stay for this `reason`.
-pub(super) fn rows_at_risk(source: &str, reason: &str) -> ConnectorError {
+pub(super) fn rows_at_risk(source: &str, reason: &str, rebuilds: &Rebuilds) -> ConnectorError {
     let what = format!("a new key needs the copy of {source} to be read again, but {reason}");
     let remedy = format!(
-        "save the rows that the source does not have, drop the Iceberg table, and run {RESTART}; then request a snapshot of {source}"
+        "save the rows that the source does not have; then {}",
+        replacement(source, rebuilds)
     );
     stop(INVALID, what, remedy)
 }
 
 /// Returns the error for a partition column that loses its field, after which many readers could
 /// not open the table.
-pub(super) fn partition_lost(source: &str, field: &str) -> ConnectorError {
+pub(super) fn partition_lost(source: &str, field: &str, rebuilds: &Rebuilds) -> ConnectorError {
     let what = format!(
         "the copy of {source} is partitioned by {field}, whose column was dropped, excluded or retyped, or whose name another column has taken"
     );
     let remedy = format!(
-        "make {} name only columns that are still copied, drop the Iceberg table with all its rows, \
-         and run {RESTART}; then request a snapshot of {source}",
-        table_key(source, "partition.by")
+        "make {} name only columns that are still copied; then {}",
+        table_key(source, "partition.by"),
+        replacement(source, rebuilds)
     );
     stop(INVALID, what, remedy)
 }

@@ -1,15 +1,17 @@
 //! Opens the tables of one connector. `creation` designs new ones, `rounds` commits and maintains
-//! them, and `recovery` handles their failures.
+//! them, `recovery` handles their failures, and `replacement` recreates them for a rebuild.
 
 mod creation;
 mod recovery;
+mod replacement;
 mod rounds;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_connector::Parent;
 use highwater_connector::remedy::{Action, RESTART};
+use highwater_destination::internal::Rebuilds;
 
 use self::recovery::Stop;
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
@@ -31,6 +33,11 @@ pub(super) struct Lake {
     pub(super) counts: Counts,
     /// The tables that this task no longer writes.
     pub(super) stopped: BTreeMap<String, Stop>,
+    /// The tables that cannot be written, and wait for their rebuild. The ledger advances without them.
+    pub(super) set_aside: BTreeSet<String>,
+    pub(super) rebuilds: Arc<Rebuilds>,
+    /// The offset of the record that is being applied, or of the last one.
+    pub(super) position: i64,
     /// Whether the last request for stamps found no source to answer it.
     pub(super) lacks_source: bool,
     catalog: Arc<dyn Catalog>,
@@ -44,6 +51,9 @@ impl Lake {
         let state = State::open(&catalog, &settings)?;
         Ok(Self {
             settings,
+            set_aside: BTreeSet::new(),
+            rebuilds: Arc::default(),
+            position: -1,
             state,
             mirrors: BTreeMap::new(),
             counts: Counts::default(),
@@ -56,6 +66,7 @@ impl Lake {
 
     /// Opens the ledger's tables, which reveals those that are gone, and fences the previous task.
     pub(super) fn claim(&mut self) -> Result<()> {
+        self.position = self.state.ledger.next_offset.unwrap_or(0) - 1;
         self.state.commit()?;
         for (source, entry) in self.state.ledger.tables.clone() {
             if !entry.is_removed || entry.pending_since_ms.is_some() {
@@ -87,7 +98,10 @@ impl Lake {
 
     /// Adds a table to [`Self::mirrors`]. A missing table is created if there is a layout for it.
     pub(super) fn open(&mut self, source: &str, layout: Option<&Layout>) -> Result<()> {
-        if self.mirrors.contains_key(source) || self.stopped.contains_key(source) {
+        if self.mirrors.contains_key(source)
+            || self.stopped.contains_key(source)
+            || self.set_aside.contains(source)
+        {
             return Ok(());
         }
 
@@ -99,6 +113,8 @@ impl Lake {
         };
         let checkpoint = table.as_ref().map(|table| self.own_checkpoint(source, table));
         let mut checkpoint = checkpoint.transpose()?.unwrap_or_default();
+        self.erase_predecessor(&mut checkpoint);
+
         let ledger = &mut self.state.ledger;
         checkpoint.cluster = ledger.clusters.last().cloned();
         if checkpoint.pass != ledger.pass {
@@ -156,7 +172,8 @@ impl Lake {
             entry.note(Defect::ChangedOutside, last_offset);
         }
 
-        let mut mirror = Mirror::new(writer, checkpoint, Arc::clone(&self.settings));
+        let mut mirror =
+            Mirror::new(writer, checkpoint, Arc::clone(&self.settings), Arc::clone(&self.rebuilds));
         mirror.is_disposable =
             is_new && entry.defects.contains_key(&Defect::Lost) && !self.settings.is_history;
         // The lost draft of a dropped table had emptied it.

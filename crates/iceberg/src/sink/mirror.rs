@@ -8,6 +8,7 @@ use highwater_connector::remedy::Action;
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription};
+use highwater_destination::internal::Rebuilds;
 
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
 use super::errors::{Result, bad_record, partition_lost, position_lost};
@@ -55,6 +56,7 @@ pub(super) struct Mirror {
     /// The source table's version that the schema matches.
     layout: Option<Arc<Layout>>,
     settings: Arc<Settings>,
+    rebuilds: Arc<Rebuilds>,
     pub(super) counts: Counts,
 }
 
@@ -63,6 +65,7 @@ impl Mirror {
         writer: TableWriter,
         mut checkpoint: Checkpoint,
         settings: Arc<Settings>,
+        rebuilds: Arc<Rebuilds>,
     ) -> Self {
         checkpoint.mapping.last_field =
             checkpoint.mapping.last_field.max(writer.metadata().last_column_id);
@@ -81,6 +84,7 @@ impl Mirror {
             empty_snapshot: None,
             layout: None,
             settings,
+            rebuilds,
             counts: Counts::default(),
         }
     }
@@ -127,7 +131,9 @@ impl Mirror {
             schema.field(field.source_id).is_none()
                 || schema.field_named(&field.name).is_some_and(|other| other.id != field.source_id)
         });
-        lost.map_or(Ok(()), |field| Err(partition_lost(&self.checkpoint.source, &field.name)))
+        lost.map_or(Ok(()), |field| {
+            Err(partition_lost(&self.checkpoint.source, &field.name, &self.rebuilds))
+        })
     }
 
     /// Returns true if [`Self::follow`] would remove rows before a snapshot has replaced them.

@@ -99,6 +99,12 @@ impl State {
         Ok(since)
     }
 
+    /// Tells readers at once that a table is about to lose its rows.
+    pub(super) fn mark_incomplete(&mut self, table: &str) -> Result<()> {
+        self.stored.entry(table).pending_since_ms.get_or_insert_with(now_ms);
+        self.store()
+    }
+
     /// Notes that the tables are past an earlier task's failure.
     pub(super) fn forget_stop(&mut self) {
         if !self.is_frozen {

@@ -8,6 +8,7 @@ use highwater_destination::Reporter;
 use highwater_destination::internal::{SWEPT_ROWS_FACT, kept_rows_facts};
 
 use super::checkpoint::Defect;
+use super::errors::replacement;
 use super::lake::Lake;
 use crate::format::{Type, now_ms};
 use crate::settings::{DEFAULT_DECIMAL, ERASURE_AGE, STRING_COLUMNS, column_key, table_key};
@@ -206,7 +207,11 @@ fn idle_settings(lake: &Lake) -> impl Iterator<Item = String> {
             {
                 return None;
             }
-            true => "applies only at creation; drop the Iceberg table with all its rows, and request a snapshot",
+            true if lake.rebuilds.replaces(table, lake.position) => return None,
+            true => {
+                lake.rebuilds.note_stop(table);
+                &format!("applies only at creation; {}", replacement(table, &lake.rebuilds))
+            }
         };
         Some(format!("{} {problem}", table_key(table, "*")))
     });

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::remedy::Action;
 use highwater_connector::{SinkContext, TopicPartition};
+use highwater_destination::internal::{Rebuilds, rebuilds_of};
 use highwater_destination::selection::Selection;
 use highwater_destination::{Claim, CommitPolicy, ErrorCodes, Reporter, Store};
 use tokio::runtime::Handle;
@@ -57,8 +58,11 @@ fn claim(
     settings: Arc<Settings>,
     context: &dyn SinkContext,
     partition: &TopicPartition,
+    rebuilds: Arc<Rebuilds>,
 ) -> Result<Lake> {
     let mut lake = Lake::connect(settings)?;
+    lake.rebuilds = rebuilds;
+
     let ledger = &mut lake.state.ledger;
     let other = ledger
         .topic
@@ -124,7 +128,8 @@ impl Store for IcebergStore {
         let settings = Arc::clone(&self.settings);
         let shared = Arc::clone(context);
         let claimed = partition.clone();
-        let lake = blocking(move || claim(settings, &*shared, &claimed)).await?;
+        let rebuilds = rebuilds_of(&reporter);
+        let lake = blocking(move || claim(settings, &*shared, &claimed, rebuilds)).await?;
         let ledger = &lake.state.ledger;
         let checkpoints = [(partition.clone(), ledger.applied())].into();
         let omissions = ledger.omissions.values().cloned().collect();

@@ -138,18 +138,18 @@ impl Writer {
         event: &ChangeEvent<'_>,
     ) -> Result<Written> {
         let table = event.qualified_table();
-        let is_bad = error.code == RECORD;
-        if is_bad {
+        if error.code == RECORD {
             let Err(rejection) = self.applier.reject(record, table, error) else {
                 return Ok(Written::All);
             };
+            if table.is_none() || !self.applier.lake.settings.isolates_tables {
+                // A bad record changes no row, so the earlier ones can still commit.
+                return Ok(Written::Until(rejection));
+            }
             error = rejection;
         }
 
-        let Some(table) = table.filter(|_| self.applier.lake.settings.isolates_tables) else {
-            // A bad record changes no row, so the earlier ones can still commit.
-            return if is_bad { Ok(Written::Until(error)) } else { Err(error) };
-        };
+        let Some(table) = table else { return Err(error) };
 
         self.applier.lake.stop_table(table, error)?;
         // The record can also concern other tables, through a rename or a foreign key.

@@ -194,10 +194,7 @@ impl TableWriter {
 
     /// Reads Iceberg's standard property for tables whose files must never be deleted.
     pub(super) fn may_delete(&self) -> bool {
-        self.metadata()
-            .properties
-            .get("gc.enabled")
-            .is_none_or(|value| value.eq_ignore_ascii_case("true"))
+        self.metadata().allows_deletion()
     }
 
     pub(super) fn snapshots_to_expire(&self) -> Vec<i64> {

@@ -8,6 +8,7 @@ use highwater_cdc::decode::TABLE_HEADER;
 use highwater_connector::remedy;
 use highwater_connector::text::row_data;
 use highwater_connector::{LogRecord, Retry, SinkContext, SinkRecord, TopicPartition};
+use highwater_destination::internal::Rebuilds;
 
 use super::bulk_load::Load;
 use super::cascade::are_alike;
@@ -31,6 +32,7 @@ use crate::types::{Conversions, Engine};
 pub(super) struct Applier {
     pub(super) settings: Arc<Settings>,
     pub(super) context: Arc<dyn SinkContext>,
+    rebuilds: Arc<Rebuilds>,
     pub(super) target: Target,
     pub(super) tables: Tables,
     /// Whether a snapshot of each table is running, by the table's ID in `highwater_snapshot_keys`.
@@ -91,12 +93,14 @@ impl Applier {
     pub(super) fn new(
         settings: Arc<Settings>,
         context: Arc<dyn SinkContext>,
+        rebuilds: Arc<Rebuilds>,
         target: Target,
     ) -> Self {
         let (tables, snapshots, counts, mappings, last_checked, statements) = Default::default();
         Self {
             settings,
             context,
+            rebuilds,
             target,
             tables,
             snapshots,
@@ -474,7 +478,10 @@ impl Applier {
             return Err(error);
         }
 
-        self.context.report(&SinkRecord::raw(entry.record.clone()), error.into()).await?;
+        let reported =
+            self.context.report(&SinkRecord::raw(entry.record.clone()), error.into()).await;
+        reported.or_else(|error| self.rebuilds.excuse(&entry.record, error))?;
+
         self.note_skipped(entry).await?;
         match entry.binding.as_deref() {
             Some(binding) => match self.running_snapshot(binding).await? {

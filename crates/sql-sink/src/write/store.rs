@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_cdc::apply::Applied;
 use highwater_connector::{ConnectorError, SinkContext, TopicPartition};
+use highwater_destination::internal::rebuilds_of;
 use highwater_destination::selection::Selection;
 use highwater_destination::{Claim, CommitPolicy, ErrorCodes, Reporter, Store};
 use tokio::sync::watch;
@@ -139,7 +140,12 @@ impl Store for SqlStore {
         }
 
         let applied = checkpoints.iter().map(|(at, it)| (at.clone(), it.applied.clone())).collect();
-        let mut applier = Applier::new(Arc::clone(&self.settings), Arc::clone(context), target);
+        let mut applier = Applier::new(
+            Arc::clone(&self.settings),
+            Arc::clone(context),
+            rebuilds_of(&reporter),
+            target,
+        );
         applier.follower.trail = partitions
             .first()
             .map(|first| Trail { context: Arc::clone(context), topic: first.topic.to_string() });

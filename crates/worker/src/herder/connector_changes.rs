@@ -20,7 +20,7 @@ use crate::distributed::Work;
 use crate::plan::{Plan, SourcePipeline};
 use crate::plugins::{Properties, silent};
 use crate::status::{State, Status};
-use crate::storage::{ExtraRows, Mark, Restart, StoredStatuses, TargetState, config_records};
+use crate::storage::{Mark, Restart, StoredStatuses, TargetState, config_records};
 
 /// Extra time that a request waits for a connector to stop, in addition to the time that its tasks
 /// have to finish their transactions (the drain timeout).
@@ -138,7 +138,7 @@ impl Herder {
             self.store_audit(name, None).await.map_err(Refusal::Log)?;
         }
         if self.configs().properties(name).is_none() {
-            self.change_extra_rows(name, ExtraRows::clear).await.map_err(Refusal::Source)?;
+            self.forget_evidence(name).await.map_err(Refusal::Source)?;
         }
         let topic = &self.config.configs_topic;
         let tasks = wanted_tasks(target, &plan);

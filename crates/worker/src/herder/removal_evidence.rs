@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
+use highwater_connector::internal::{RebuildEdit, RebuildLedger};
 use highwater_connector::{
     ConnectorError, LastMove, RECOVERY_POLICY, RestartHistory, TableDescription, schema_topic,
 };
@@ -30,6 +31,14 @@ impl Herder {
 
         let record = Audits::extra_rows_record(&self.config.status_topic, sink, &changed);
         self.write_status(record).await.map_err(|error| log_error(&error))
+    }
+
+    /// Forgets the findings and the consent that concern an earlier sink of this name.
+    pub(super) async fn forget_evidence(&self, sink: &str) -> Result<(), ConnectorError> {
+        if self.shared.audits.rebuilds(sink) != RebuildLedger::default() {
+            self.edit_rebuilds(sink, &|ledger| *ledger = RebuildLedger::default()).await?;
+        }
+        self.change_extra_rows(sink, ExtraRows::clear).await
     }
 
     async fn last_move(&self, connector: &str) -> Result<Option<LastMove>, ConnectorError> {
@@ -110,6 +119,25 @@ impl SinkEvidence for Herder {
 
     fn has_connector(&self, name: &str) -> bool {
         self.properties(name).is_ok()
+    }
+
+    async fn edit_rebuilds(
+        &self,
+        sink: &str,
+        edit: RebuildEdit<'_>,
+    ) -> Result<RebuildLedger, ConnectorError> {
+        let _alone = self.shared.audits.changing_rebuilds.lock().await;
+        // Another server may have stored a request just now.
+        self.read_statuses().await.map_err(|error| log_error(&error))?;
+        let stored = self.shared.audits.rebuilds(sink);
+
+        let mut ledger = stored.clone();
+        edit(&mut ledger);
+        if ledger != stored {
+            let record = Audits::rebuilds_record(&self.config.status_topic, sink, &ledger);
+            self.write_status(record).await.map_err(|error| log_error(&error))?;
+        }
+        Ok(ledger)
     }
 }
 

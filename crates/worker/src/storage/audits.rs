@@ -3,10 +3,12 @@
 //! `highwater-audit-NAME` has the state of a sink's audit, which the worker does not interpret.
 //! `highwater-extra-rows-NAME` lists the tables whose copies have rows that the source lacks. That
 //! list outlives the audit's own results, which a stopped source or a new setting discards.
+//! `highwater-rebuilds-NAME` has the sink's stopped tables, and the requests to rebuild tables.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_connector::internal::RebuildLedger;
 use highwater_kafka::OutgoingRecord;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -16,6 +18,7 @@ use super::record::record;
 
 const STATE_PREFIX: &str = "highwater-audit-";
 const EXTRA_ROWS_PREFIX: &str = "highwater-extra-rows-";
+const REBUILDS_PREFIX: &str = "highwater-rebuilds-";
 
 /// The source's names of the tables with extra rows, each with the Unix milliseconds of the finding.
 pub(crate) type ExtraRows = BTreeMap<String, i64>;
@@ -27,6 +30,9 @@ pub(crate) struct Audits {
     extra_rows: Mutex<BTreeMap<String, ExtraRows>>,
     /// Held from the reading of a list of extra rows until its replacement is stored.
     pub(crate) changing_extra_rows: tokio::sync::Mutex<()>,
+    rebuilds: Mutex<BTreeMap<String, RebuildLedger>>,
+    /// Held from the reading of a sink's rebuilds until their replacement is stored.
+    pub(crate) changing_rebuilds: tokio::sync::Mutex<()>,
 }
 
 /// An unreadable value counts as a tombstone, so that an outdated result is not shown.
@@ -50,6 +56,8 @@ impl Audits {
             replace(&self.states, sink, parse(value).map(Arc::new));
         } else if let Some(sink) = key.strip_prefix(EXTRA_ROWS_PREFIX) {
             replace(&self.extra_rows, sink, parse(value));
+        } else if let Some(sink) = key.strip_prefix(REBUILDS_PREFIX) {
+            replace(&self.rebuilds, sink, parse(value));
         }
     }
 
@@ -63,6 +71,20 @@ impl Audits {
 
     pub(crate) fn extra_rows(&self, sink: &str) -> ExtraRows {
         self.extra_rows.lock().get(sink).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn rebuilds(&self, sink: &str) -> RebuildLedger {
+        self.rebuilds.lock().get(sink).cloned().unwrap_or_default()
+    }
+
+    /// Returns the record that stores a sink's rebuilds, or a tombstone if it has none.
+    pub(crate) fn rebuilds_record(
+        topic: &str,
+        sink: &str,
+        ledger: &RebuildLedger,
+    ) -> OutgoingRecord {
+        let value = (*ledger != RebuildLedger::default()).then(|| json!(ledger));
+        record(topic, &format!("{REBUILDS_PREFIX}{sink}"), value.as_ref())
     }
 
     /// Returns the record that stores a sink's audit, or a tombstone for `None`.

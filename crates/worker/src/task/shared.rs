@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_cdc::baseline::Baselines;
 use highwater_connector::definitions::Definitions;
+use highwater_connector::internal::{RebuildEdit, RebuildLedger, SourceReads};
 use highwater_connector::{ConnectorError, RestartHistory, SourceBarrier};
 use highwater_kafka::{Journal, OutgoingRecord};
 use tokio::sync::watch;
@@ -55,6 +56,18 @@ pub(crate) trait ReaderFacts {
 /// A sink's requests to the source connector that writes its trail.
 #[async_trait]
 pub(crate) trait SourceRequests {
+    /// Returns the name of the source whose trail is `topic`.
+    fn trail_owner(&self, topic: &str) -> Option<String>;
+
+    async fn source_reads(&self, topic: &str) -> Result<Option<SourceReads>, ConnectorError>;
+
+    async fn request_reads(
+        &self,
+        sink: &str,
+        topic: &str,
+        tables: &[String],
+    ) -> Result<(), ConnectorError>;
+
     /// Waits for a barrier. Returns `None` if no source writes the trail.
     async fn source_barrier(
         &self,
@@ -91,6 +104,12 @@ pub(crate) trait SinkEvidence {
     async fn forget_extra_rows(&self, sink: &str, table: &str) -> Result<(), ConnectorError>;
 
     fn has_connector(&self, name: &str) -> bool;
+
+    async fn edit_rebuilds(
+        &self,
+        sink: &str,
+        edit: RebuildEdit<'_>,
+    ) -> Result<RebuildLedger, ConnectorError>;
 }
 
 /// The herder's services for a sink: snapshots to start from, and the source's definitions.

@@ -26,11 +26,20 @@ impl Applier {
             return Ok(());
         }
 
-        // The exact number would decide nothing, because a migration follows no gap.
-        let absent = AbsentRows { rows: 1, table_rows: 1 };
         let read = ReplacingRead::after_migration(&change.record.from.topic, change.table);
-        match self.review(change.table, &read, absent)? {
-            Some(kept) => Err(rows_at_risk(change.table, &kept.reason())),
+        self.check_emptying(change.table, &read)
+    }
+
+    /// Fails if the rebuild that begins at `mark` must not drop its table.
+    pub(super) fn check_replacement(&mut self, mark: Change<'_>) -> Result<()> {
+        self.check_emptying(mark.table, &ReplacingRead::of_mark(mark.record))
+    }
+
+    fn check_emptying(&mut self, table: &str, read: &ReplacingRead) -> Result<()> {
+        // The exact number would decide nothing, because these reads follow no gap.
+        let absent = AbsentRows { rows: 1, table_rows: 1 };
+        match self.review(table, read, absent)? {
+            Some(kept) => Err(rows_at_risk(table, &kept.reason(), &self.lake.rebuilds)),
             None => Ok(()),
         }
     }

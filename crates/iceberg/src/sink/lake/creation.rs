@@ -3,7 +3,10 @@
 use super::Lake;
 use crate::catalog::LoadedTable;
 use crate::error::{Error, Result};
-use crate::format::{Design, FIRST_PARTITION_ID, PartitionField, Schema, SortField, Transform};
+use crate::format::{
+    Design, FIRST_PARTITION_ID, PartitionField, Properties, Schema, SortField, Transform,
+};
+use crate::maintenance::FileNames;
 use crate::settings::{TableChoice, table_key};
 use crate::sink::checkpoint::{Checkpoint, Stored as _};
 use crate::sink::evolve::{Mapping, Plan, Planner};
@@ -11,12 +14,29 @@ use crate::sink::layout::Layout;
 use crate::sink::mirror::Mirror;
 use crate::sink::publication::Publication;
 
+/// The choices from which a table is created.
+pub(super) struct Blueprint {
+    pub(super) plan: Plan,
+    pub(super) choice: TableChoice,
+    /// The value of [`Checkpoint::choice`].
+    pub(super) origin: Option<(String, String)>,
+    pub(super) is_copying: bool,
+    pub(super) predecessor: Option<FileNames>,
+}
+
+/// A table as the catalog creates it.
+pub(super) struct NewTable {
+    pub(super) schema: Schema,
+    pub(super) design: Design,
+    pub(super) properties: Properties,
+}
+
 impl Lake {
     pub(super) fn create(&self, source: &str, layout: &Layout) -> Result<LoadedTable> {
         let settings = &*self.settings;
         // A renamed table keeps the types and the design of the copy that has its id.
         let former = self.copy_with_id(layout.description.identity.id.as_ref());
-        let mut plan = match former {
+        let plan = match former {
             Some(former) => former.plan(layout),
             None => Planner::new(layout, &[], &Mapping::default(), settings).plan(),
         };
@@ -28,19 +48,33 @@ impl Lake {
             }
             (None, None) => (TableChoice::default(), None),
         };
+        let is_copying =
+            former.is_none_or(|former| former.checkpoint.is_copying || settings.is_history);
+
+        let new =
+            self.define(source, Blueprint { plan, choice, origin, is_copying, predecessor: None })?;
+        self.catalog.create(&settings.table_name(source), &new.schema, &new.design, &new.properties)
+    }
+
+    /// Fails if the chosen partitions or sort order do not suit the columns.
+    pub(super) fn define(&self, source: &str, blueprint: Blueprint) -> Result<NewTable> {
+        let settings = &*self.settings;
+        let Blueprint { mut plan, choice, origin, is_copying, predecessor } = blueprint;
+
         let schema = plan.schema.renumbered();
         (1..).zip(&mut plan.mapping.columns).for_each(|(field, column)| column.field = field);
         plan.mapping.last_field = schema.highest_field_id();
         plan.mapping.retired.clear();
         let design = design(source, &choice, &schema, &plan.mapping)?;
+
         let checkpoint = Checkpoint {
             connector: settings.connector.clone(),
             cluster: self.state.ledger.clusters.last().cloned(),
             source: source.to_owned(),
             is_history: settings.is_history,
             mapping: plan.mapping,
-            is_copying: former
-                .is_none_or(|former| former.checkpoint.is_copying || settings.is_history),
+            is_copying,
+            predecessor,
             // A table's changes can precede its first snapshot.
             doubt: Some(-1),
             choice: origin,
@@ -50,7 +84,7 @@ impl Lake {
         properties.extend(choice.properties);
         properties.extend(checkpoint.properties()?);
         properties.extend(Publication::Incomplete.properties(None));
-        self.catalog.create(&settings.table_name(source), &schema, &design, &properties)
+        Ok(NewTable { schema, design, properties })
     }
 
     fn copy_with_id(&self, id: Option<&String>) -> Option<&Mirror> {

@@ -13,7 +13,7 @@ use super::Lake;
 use crate::error::UNAVAILABLE;
 use crate::format::now_ms;
 use crate::sink::checkpoint::{Defect, Stored as _};
-use crate::sink::errors::{RECORD, Result, concerns_table, interrupted};
+use crate::sink::errors::{RECORD, Result, concerns_table, interrupted, needs_new_table};
 use crate::table::{TableOptions, TableWriter, withdraw_fields};
 
 /// The shortest time before a table is tested whose error needs an operator.
@@ -28,7 +28,7 @@ pub(in crate::sink) struct Stop {
     pub(in crate::sink) error: ConnectorError,
     /// The reason why readers still see an excluded column.
     pub(in crate::sink) exposure: Option<String>,
-    /// `None` for a bad record, which only other settings can pass.
+    /// `None` for a bad record, which only other settings or a rebuild can pass.
     test_at: Option<Instant>,
 }
 
@@ -39,6 +39,17 @@ impl Lake {
         source: &str,
         error: ConnectorError,
     ) -> Result<()> {
+        if needs_new_table(&error) {
+            if self.rebuilds.replaces(source, self.position) {
+                tracing::warn!(table = source, %error, "the table waits for its rebuild");
+                self.mirrors.remove(source);
+                self.set_aside.insert(source.to_owned());
+                self.state.ledger.entry(source).note(Defect::Skipped, self.position);
+                return Ok(());
+            }
+            self.rebuilds.note_stop(source);
+        }
+
         if !self.settings.isolates_tables || !concerns_table(&error) || self.is_full(&error) {
             return Err(error);
         }
@@ -68,8 +79,11 @@ impl Lake {
         if has_caught_up {
             self.state.forget_stop();
         }
-        if let Some(stop) =
-            self.stopped.values().next().filter(|_| has_caught_up && self.mirrors.is_empty())
+        if let Some(stop) = self
+            .stopped
+            .values()
+            .next()
+            .filter(|_| has_caught_up && self.mirrors.is_empty() && self.set_aside.is_empty())
         {
             return Err(stop.error.clone());
         }
@@ -100,6 +114,7 @@ impl Lake {
             entry.defects.contains_key(&Defect::Lost)
                 && !(entry.is_removed
                     || self.mirrors.contains_key(*source)
+                    || self.set_aside.contains(*source)
                     || self.stopped.contains_key(*source))
                 && matches!(self.catalog.peek(&self.settings.table_name(source)), Ok(Some(_)))
         });
@@ -121,7 +136,7 @@ impl Lake {
         &mut self,
         descriptions: &HashMap<String, TableDescription>,
     ) {
-        for source in self.stopped.keys().cloned().collect::<Vec<_>>() {
+        for source in self.stopped.keys().chain(&self.set_aside).cloned().collect::<Vec<_>>() {
             let exposure = self.exclude_from(&source, descriptions);
             self.stopped.entry(source).and_modify(|stop| stop.exposure = exposure);
         }

@@ -1,6 +1,7 @@
 //! Commits and maintains the tables, several at a time if their storage is remote.
 
 use highwater_cdc::apply::Applied;
+use highwater_connector::Retry;
 use parking_lot::Mutex;
 
 use super::Lake;
@@ -58,8 +59,8 @@ impl Lake {
             while let Some((mirror, entry)) = next() {
                 let Err(error) = work(mirror, entry) else { continue };
                 // In an outage, each further table would wait for its own timeout.
-                let is_fatal =
-                    !settings.isolates_tables || catalog.peek(&settings.state_table()).is_err();
+                let may_continue = settings.isolates_tables || error.retry == Retry::Never;
+                let is_fatal = !may_continue || catalog.peek(&settings.state_table()).is_err();
                 failures.lock().push((mirror.checkpoint.source.clone(), error, is_fatal));
                 if is_fatal {
                     *queue.lock() = Vec::new().into_iter();

@@ -8,7 +8,8 @@ use highwater_cdc::baseline::{self, ReadState, SourceTables};
 use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::STAMPS_REPORT;
-use highwater_connector::{ConnectorError, ErrorKind, SourceBarrier};
+use highwater_connector::internal::SourceReads;
+use highwater_connector::{ConnectorError, ErrorKind, Routing, SourceBarrier};
 use highwater_kafka::OffsetSpec;
 use tokio::time::sleep;
 
@@ -38,7 +39,21 @@ impl Report {
     }
 }
 
+/// Returns the signal that requests a read of a whole table for one sink.
+fn read_signal(reason: ReadReason, sink: &str, table: &str) -> String {
+    let mut repair = Repair::default();
+    repair.id = reason.request_id(&format!("{sink}/{:016x}", rand::random::<u64>()));
+    sink.clone_into(&mut repair.sink);
+    table.clone_into(&mut repair.table);
+    repair.signal()
+}
+
 impl Herder {
+    pub(crate) async fn end_of_trail(&self, topic: &str) -> Result<i64, ConnectorError> {
+        let end = self.shared.cluster.reader.list_offset(topic, 0, OffsetSpec::Latest).await;
+        Ok(end.map_err(|error| log_error(&error))?.map_or(0, |listed| listed.offset))
+    }
+
     /// Returns `None` for a source that has no snapshots.
     async fn snapshots_of(&self, name: &str) -> Result<Option<Report>, ConnectorError> {
         let (pipeline, json) = match Box::pin(self.unredacted_report(name, baseline::REPORT)).await
@@ -89,11 +104,7 @@ impl SourceRequests for Herder {
         let mut barrier = SourceBarrier::default();
         barrier.offset = match end {
             Some(end) => end,
-            None => {
-                let end =
-                    self.shared.cluster.reader.list_offset(topic, 0, OffsetSpec::Latest).await;
-                end.map_err(|error| log_error(&error))?.map_or(0, |listed| listed.offset)
-            }
+            None => self.end_of_trail(topic).await?,
         };
         barrier.stale_tables = report.tables_in(ReadState::Stale).cloned().collect();
         barrier.replaces_rows = report.replaces_rows;
@@ -122,11 +133,48 @@ impl SourceRequests for Herder {
         if !report.replaces_rows || report.tables_in(ReadState::Idle).all(|idle| idle != table) {
             return Ok(());
         }
-        let mut repair = Repair::default();
-        repair.id =
-            ReadReason::Change.request_id(&format!("{sink}/{:016x}", rand::random::<u64>()));
-        sink.clone_into(&mut repair.sink);
-        table.clone_into(&mut repair.table);
-        self.signal(&report.source, repair.signal()).await
+        self.signal(&report.source, read_signal(ReadReason::Change, sink, table)).await
+    }
+
+    fn trail_owner(&self, topic: &str) -> Option<String> {
+        let name = self.source_writing(topic)?.name.clone();
+        let plan = self.plan(&name).ok()?;
+        matches!(plan.topics.as_ref()?.routing, Routing::Trail(_)).then_some(name)
+    }
+
+    async fn source_reads(&self, topic: &str) -> Result<Option<SourceReads>, ConnectorError> {
+        let Some(source) = self.source_writing(topic) else { return Ok(None) };
+        let Some(report) = self.snapshots_of(&source.name).await? else { return Ok(None) };
+        let SourceTables {
+            tables: Some(tables), has_pending_signals: false, request_limit, ..
+        } = report.source
+        else {
+            return Ok(None);
+        };
+
+        // The end is read after the report, so it follows the marks of every job that the report omits.
+        let trail_end = self.end_of_trail(topic).await?;
+        let mut reads = SourceReads { request_limit, trail_end, ..SourceReads::default() };
+        for (table, state) in tables {
+            match state {
+                ReadState::Snapshot | ReadState::Baseline => reads.busy.insert(table),
+                _ => reads.idle.insert(table),
+            };
+        }
+        Ok(Some(reads))
+    }
+
+    async fn request_reads(
+        &self,
+        sink: &str,
+        topic: &str,
+        tables: &[String],
+    ) -> Result<(), ConnectorError> {
+        let Some(source) = self.source_writing(topic) else { return Ok(()) };
+        let Some(report) = self.snapshots_of(&source.name).await? else { return Ok(()) };
+        for table in tables {
+            self.signal(&report.source, read_signal(ReadReason::Requested, sink, table)).await?;
+        }
+        Ok(())
     }
 }

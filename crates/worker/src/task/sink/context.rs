@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
+use highwater_connector::internal::{RebuildEdit, RebuildLedger, RebuildStore, SourceReads};
 use highwater_connector::{
     Attempt, Config, ConnectorError, ErrorKind, LogRecord, Receipt, RemovalEvidence,
     RestartHistory, SideTopics, SinkContext, SinkOffsets, SinkRecord, SourceBarrier,
@@ -294,5 +295,34 @@ impl RemovalEvidence for WorkerSinkContext {
 
     async fn has_connector(&self, name: &str) -> bool {
         self.running_herder().await.has_connector(name)
+    }
+
+    fn rebuild_store(&self) -> Option<&dyn RebuildStore> {
+        let (pipeline, _) = self.planned.get()?;
+        if takes_repairs(&pipeline.config) { Some(self) } else { None }
+    }
+}
+
+/// Returns true if a sink with this configuration receives the reads that are addressed to it.
+pub(super) fn takes_repairs(config: &Config) -> bool {
+    matches!(config.text("write.mode"), "mirror" | "soft_delete")
+}
+
+#[async_trait]
+impl RebuildStore for WorkerSinkContext {
+    async fn pipeline_of(&self, trail: &str) -> Option<String> {
+        self.running_herder().await.trail_owner(trail)
+    }
+
+    async fn edit_rebuilds(&self, edit: RebuildEdit<'_>) -> Result<RebuildLedger, ConnectorError> {
+        self.running_herder().await.edit_rebuilds(&self.connector, edit).await
+    }
+
+    async fn source_reads(&self, trail: &str) -> Result<Option<SourceReads>, ConnectorError> {
+        self.running_herder().await.source_reads(trail).await
+    }
+
+    async fn request_reads(&self, trail: &str, tables: &[String]) -> Result<(), ConnectorError> {
+        self.running_herder().await.request_reads(&self.connector, trail, tables).await
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use super::batch::SinkBatch;
-use super::context::WorkerSinkContext;
+use super::context::{WorkerSinkContext, takes_repairs};
 use super::group_expiry::{UncopiedOffsets, has_copies};
 use super::partial_rows::PartialRowWatch;
 use super::poll_loop::RunningSink;
@@ -98,7 +98,7 @@ pub(crate) async fn open(
         webhook_mode: WebhookMode::of(pipeline),
         partial_rows: PartialRowWatch::new(pipeline),
         generations: Default::default(),
-        takes_repairs: matches!(pipeline.config.text("write.mode"), "mirror" | "soft_delete"),
+        takes_repairs: takes_repairs(&pipeline.config),
         starts: Starts::new(sink.begin, matches!(sink.consumer.reset, OffsetReset::Earliest)),
     })
 }

@@ -1,0 +1,75 @@
+//! The background task that requests the reads of rebuilds, and forgets the confirmed ones.
+//!
+//! A source ignores a request for a table that it is reading, and a read can be cancelled. So a
+//! table is requested whenever the source is idle, and the trail lacks the end of its read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use highwater_connector::internal::{SourceReads, TableRebuild};
+
+use super::Rebuilds;
+use super::decision::{RebuildStep, next_steps};
+use crate::Result;
+
+const PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) struct ReadRequester {
+    rebuilds: Arc<Rebuilds>,
+    /// The source's state, until the sink has read the trail up to that moment.
+    reads: Option<SourceReads>,
+    attempts: BTreeMap<String, u32>,
+}
+
+impl ReadRequester {
+    pub(crate) const fn new(rebuilds: Arc<Rebuilds>) -> Self {
+        Self { rebuilds, reads: None, attempts: BTreeMap::new() }
+    }
+
+    pub(crate) async fn run(mut self) {
+        while self.rebuilds.has_requests() {
+            // A step that fails is repeated. The connectors report an unreachable log themselves.
+            drop(self.step().await);
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    async fn step(&mut self) -> Result<()> {
+        let rebuilds = &*self.rebuilds;
+        let Some(store) = rebuilds.store() else { return Ok(()) };
+
+        let confirmed = rebuilds.confirmed_offset.load(Ordering::Acquire);
+        for table in rebuilds.tables(|rebuild| rebuild.end.is_some_and(|end| end < confirmed)) {
+            rebuilds.update(&table, None).await?;
+        }
+
+        // The offset is read first, so that the list reflects every mark before it.
+        let accepted = rebuilds.accepted_offset.load(Ordering::Acquire);
+        let pending = rebuilds.tables(TableRebuild::is_pending);
+        if self.reads.is_none() && !pending.is_empty() {
+            self.reads = store.source_reads(&rebuilds.trail).await?;
+        }
+        let Some(reads) = self.reads.take_if(|reads| reads.trail_end <= accepted) else {
+            return Ok(());
+        };
+
+        let mut due = Vec::new();
+        for (table, step) in next_steps(pending, &reads, &self.attempts) {
+            let Some(mut rebuild) = rebuilds.request(&table) else { continue };
+            match step {
+                RebuildStep::Request => {
+                    *self.attempts.entry(table.clone()).or_default() += 1;
+                    due.push(table);
+                    continue;
+                }
+                RebuildStep::Abandon => rebuild.is_abandoned = true,
+                RebuildStep::Finish => rebuild.end = Some(reads.trail_end - 1),
+            }
+            rebuilds.update(&table, Some(rebuild)).await?;
+        }
+
+        if due.is_empty() { Ok(()) } else { store.request_reads(&rebuilds.trail, &due).await }
+    }
+}
