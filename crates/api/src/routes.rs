@@ -288,6 +288,19 @@ pub static ROUTES: &[Route] = &[
     .body::<repair::RepairRequest>()
     .accepted()
     .errors(&[409]),
+    route::<repair::RebuildStatus>(
+        "get",
+        "/connectors/{connector}/rebuild",
+        "List a sink's stopped tables and running rebuilds",
+    ),
+    route::<repair::RebuildStatus>(
+        "post",
+        "/connectors/{connector}/rebuild",
+        "Read tables again for one sink, and build them under its current settings",
+    )
+    .body::<repair::RebuildRequest>()
+    .accepted()
+    .errors(&[409]),
     route::<delivery::DeadLetters>(
         "get",
         "/connectors/{connector}/dead-letters",

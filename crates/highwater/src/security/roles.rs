@@ -129,7 +129,7 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
             "v1",
             "connectors",
             _,
-            "dead-letters" | "repair" | "tasks" | "verify",
+            "dead-letters" | "rebuild" | "repair" | "tasks" | "verify",
             ..,
         ]
         | ["highwater", "v1", "pipelines", ..] => (Operation::ClusterAction, Target::Server),
@@ -243,6 +243,8 @@ mod tests {
         ("GET", "/highwater/v1/connectors/c/verify", Admin),
         ("POST", "/highwater/v1/connectors/c/verify", Admin),
         ("DELETE", "/highwater/v1/connectors/c/verify", Admin),
+        ("GET", "/highwater/v1/connectors/c/rebuild", Admin),
+        ("POST", "/highwater/v1/connectors/c/rebuild", Admin),
         ("GET", "/highwater/v1/connectors/c/repair", Admin),
         ("POST", "/highwater/v1/connectors/c/repair", Admin),
         ("GET", "/highwater/v1/pipelines/p/tables", Admin),

@@ -102,6 +102,8 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("post", "/highwater/v1/pipelines/{pipeline}/recover", "admin"),
     ("get", "/highwater/v1/connectors/{connector}/verify", "admin"),
     ("post", "/highwater/v1/connectors/{connector}/verify", "admin"),
+    ("get", "/highwater/v1/connectors/{connector}/rebuild", "admin"),
+    ("post", "/highwater/v1/connectors/{connector}/rebuild", "admin"),
     ("get", "/highwater/v1/connectors/{connector}/repair", "admin"),
     ("post", "/highwater/v1/connectors/{connector}/repair", "admin"),
     ("get", "/highwater/v1/pipelines/{pipeline}/tables", "admin"),

@@ -70,7 +70,7 @@ fn skips(source: &Connector, operation: &str) -> bool {
 }
 
 /// Returns true if the settings leave rows in the target that the source no longer has.
-pub(super) fn keeps_rows(Pipeline { source, sink, .. }: &Pipeline) -> bool {
+pub(crate) fn keeps_rows(Pipeline { source, sink, .. }: &Pipeline) -> bool {
     let keys = ["delete.enabled", "truncate.enabled", "snapshot.delete.enabled"];
     skips(source, "d") || skips(source, "t") || keys.iter().any(|key| sink.setting(key) == "false")
 }

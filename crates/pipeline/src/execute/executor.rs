@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use highwater_api::lifecycle::Phase;
 use highwater_control::error::CommandError;
 use highwater_control::internal::ConnectorState;
-use highwater_control::internal::{SnapshotCause, request_automatic_snapshots};
 use highwater_control::remedy::RETRY;
 use highwater_control::server::Server;
 
@@ -20,6 +19,7 @@ use crate::model::step::{PipelineStep, StepPlan};
 use crate::model::{Context, refused};
 use crate::observe::copy::CheckedCopy;
 use crate::plan::changes::Changes;
+use crate::repair::rebuild_tables;
 use crate::source::consequences::offer_clearing;
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -139,8 +139,7 @@ impl<'a> StepExecutor<'a> {
             PipelineStep::ReadAgain => connectors::read_again(api, intent).await?,
             PipelineStep::Rebuild(copy) => {
                 let tables = Vec::from_iter(copy.rebuilds.iter().cloned());
-                request_automatic_snapshots(api, &source.name, &tables, SnapshotCause::Change)
-                    .await?;
+                rebuild_tables(api, &source.name, &copy.part.name, &tables).await?;
             }
         }
         Ok(())

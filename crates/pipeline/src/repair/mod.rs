@@ -2,8 +2,10 @@
 //!
 //! `choice` decides what is read of each table. [`plan`] asks the source and the `target`, and
 //! [`run`] sends the requests. Only a later comparison shows whether a repair has succeeded.
+//! `rebuild` is for a table that is stopped, or whose settings have changed.
 
 mod choice;
+mod rebuild;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -16,8 +18,8 @@ use highwater_cdc::repair::Repair;
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_control::endpoint::STATEMENT_TIMEOUT;
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::selection::qualified;
-use highwater_control::server::path;
 use highwater_control::text::{safe, shell_word};
 use highwater_verify::{Database, TableReport};
 
@@ -26,7 +28,14 @@ use self::target::Hazards;
 use crate::audit::{AuditServer, Hindrance, Observation, scope};
 use crate::verify::Findings;
 use crate::verify::advice::{advice, may_hide_rows, obstacle};
+pub(crate) use crate::verify::pipeline::rebuild_tables;
 use crate::waiting::halted;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::rebuild::check_rebuild;
+}
 
 /// The error code for a repair that the pipeline's state or settings do not allow.
 pub const REFUSED: &str = "REPAIR_REFUSED";
@@ -50,6 +59,11 @@ pub struct Plan {
 /// Returns the error for a repair that cannot be planned.
 pub fn refused(what: impl Into<String>, remedy: String) -> CommandError {
     CommandError::unchanged(Exit::Refused, REFUSED, what).remedy(remedy)
+}
+
+fn cut_over() -> CommandError {
+    let what = "the target has been cut over, so its own rows may be the right ones";
+    refused(what, "correct the rows in the target, if they are wrong".to_owned())
 }
 
 fn failure(hindrance: Hindrance) -> CommandError {
@@ -84,8 +98,7 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
     let database = source.as_ref().map(|source| source.name.as_str());
     let hazards = Hazards::read(server, &seen, database, &different).await?;
     if comparison.is_cut_over || hazards.is_cut_over {
-        let what = "the target has been cut over, so its own rows may be the right ones";
-        return Err(refused(what, "correct the rows in the target, if they are wrong".to_owned()));
+        return Err(cut_over());
     } else if let Some(reason) = scope::obstacle(&pipeline, &seen.captured) {
         let source = shell_word(&pipeline.source.name);
         let what = format!("the copy may differ on purpose, because {reason}");
@@ -220,7 +233,8 @@ async fn send(
 
         // A sink that a cut-over has stopped would apply the records whenever it is resumed.
         let sink = seen.pipeline.names().sink;
-        if server.api().get(&path(sink, "/status")).await?["connector"]["state"] != "RUNNING" {
+        if Client::new(server.api()).status(sink).await?.connector.state != ConnectorState::Running
+        {
             return Err(Hindrance::Obstacle(format!("connector {sink} is not running")));
         }
 

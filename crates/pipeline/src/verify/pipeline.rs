@@ -4,15 +4,19 @@ use std::time::Duration;
 
 use highwater_api::build;
 use highwater_api::lifecycle::{PartStatus, PipelineStatus};
-use highwater_api::repair::{RepairPlan, RepairRequest};
+use highwater_api::repair::{
+    RebuildRequest, RebuildStatus, RepairMethod, RepairPlan, RepairRequest, TableRepair,
+};
 use highwater_api::verify::{
     ComparedTable, FinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
 };
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::{Client, if_found};
 use highwater_control::kind::INCOMPLETE;
 use highwater_control::server::{Server, fetch, own_path, post};
 use highwater_control::text::{columns, safe};
 use highwater_control::units::grouped;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::model::{listed, route};
@@ -24,6 +28,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The most keys that are printed for one table.
 const MAX_KEYS: usize = 10;
 
+const REBUILD_STEP: &str = "Skip the changes that cannot be written, read the whole table again, and \
+    remove the rows that only the target has. An Iceberg table that is damaged, or that needs other \
+    types or partitions, is dropped and created again.";
+
 /// The comparison of each copy.
 pub struct Verified(Vec<Compared>);
 
@@ -34,6 +42,8 @@ struct Compared {
     status: VerifyStatus,
     /// Whether a repair has begun to change the copy.
     is_repaired: bool,
+    /// The tables that this command has rebuilt. One that stops again needs the operator.
+    rebuilt: Vec<String>,
 }
 
 /// Runs one pass over every copy of a pipeline, or over the destination `only`. A difference must
@@ -79,7 +89,7 @@ async fn compare(
         let name = copy.name.clone();
         let sink = copy.part.clone();
         let status = fetch(api, &path).await?;
-        let mut compared = Compared { name, sink, status, is_repaired: false };
+        let mut compared = Compared { name, sink, status, is_repaired: false, rebuilt: Vec::new() };
         // The server finishes the comparison or repair of a command that was killed.
         compared.wait(api).await?;
         if compared.status.obstacle.clone().flatten().is_none() {
@@ -89,6 +99,29 @@ async fn compare(
         results.push(compared);
     }
     Ok(Verified(results))
+}
+
+/// Has `source` read tables again for one sink, which builds them under its current settings.
+///
+/// The request is an operator's consent to remove the rows that only the copy has. It outlives the
+/// server, and may be repeated. This does not wait for the rows.
+pub(crate) async fn rebuild_tables(
+    api: &dyn Server,
+    source: &str,
+    sink: &str,
+    tables: &[String],
+) -> Result<(), CommandError> {
+    if tables.is_empty() {
+        return Ok(());
+    }
+
+    // A source that has failed may have been restored, which the consent does not cover (rule R13).
+    if let Some(error) = Client::new(api).failure(source).await? {
+        return Err(error);
+    }
+
+    let request = build!(RebuildRequest { tables: tables.to_vec() });
+    post::<IgnoredAny>(api, &own_path(sink, "/rebuild"), &request).await.map(drop)
 }
 
 impl Compared {
@@ -104,6 +137,22 @@ impl Compared {
         Ok(())
     }
 
+    /// Rebuilds the tables of a plan, and starts a comparison, which waits for them.
+    async fn rebuild(
+        &mut self,
+        api: &dyn Server,
+        plan: &RepairPlan,
+    ) -> Result<VerifyStatus, CommandError> {
+        let tables: Vec<_> = plan.tables.iter().map(|step| step.table.clone()).collect();
+        let source = self.status.source.as_deref().unwrap_or_default();
+        rebuild_tables(api, source, &self.sink, &tables).await?;
+        self.rebuilt.extend(tables);
+
+        let request =
+            build!(VerifyRequest { recheck_seconds: self.status.recheck_seconds.flatten() });
+        post(api, &own_path(&self.sink, "/verify"), &request).await
+    }
+
     /// Under constant writes, a damaged row can stay unsettled for ever.
     fn needs_repair(&self) -> bool {
         matches!(&self.status.stage, VerifyStage::Finished(it) if it.state == VerifyState::Different
@@ -112,6 +161,32 @@ impl Compared {
 }
 
 impl Verified {
+    /// Returns the plan for each copy that has stopped tables, with the destination's name.
+    pub async fn rebuild_plans(
+        &self,
+        api: &dyn Server,
+    ) -> Result<Vec<(String, RepairPlan)>, CommandError> {
+        let step = |table| {
+            let sentence = REBUILD_STEP.to_owned();
+            build!(TableRepair { table, method: RepairMethod::Rebuild, removes: true, sentence })
+        };
+
+        let mut plans = Vec::new();
+        for copy in self.0.iter().filter(|copy| copy.status.source.is_some()) {
+            // An earlier release lacks the route.
+            let status =
+                if_found(fetch::<RebuildStatus>(api, &own_path(&copy.sink, "/rebuild")).await)?;
+            let mut stopped = status.unwrap_or_default().stopped;
+            stopped.retain(|table| !copy.rebuilt.contains(table));
+
+            if !stopped.is_empty() {
+                let tables = stopped.into_iter().map(step).collect();
+                plans.push((copy.name.clone(), build!(RepairPlan { tables })));
+            }
+        }
+        Ok(plans)
+    }
+
     /// Returns the plan for each copy that differs, with the destination's name.
     pub async fn repair_plans(
         &self,
@@ -137,8 +212,13 @@ impl Verified {
         let Some(copy) = self.0.iter_mut().find(|copy| copy.name == destination) else {
             return Ok(());
         };
-        let request = build!(RepairRequest { comparison: plan.comparison.clone() });
-        copy.status = post(api, &own_path(&copy.sink, "/repair"), &request).await?;
+
+        copy.status = if plan.tables.iter().any(|step| step.method == RepairMethod::Rebuild) {
+            copy.rebuild(api, plan).await?
+        } else {
+            let request = build!(RepairRequest { comparison: plan.comparison.clone() });
+            post(api, &own_path(&copy.sink, "/repair"), &request).await?
+        };
         copy.is_repaired = true;
         copy.wait(api).await
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use highwater_api::build;
 use highwater_api::problem::ErrorObject;
+use highwater_api::repair::RebuildStatus;
 use highwater_api::verify::{FinishedComparison, TableRemedy, VerifyState};
 use highwater_connector::{TableDescription, UrlForm, name_parts};
 use highwater_control::connector::{Connector, Connectors, Pipeline, is_history};
@@ -19,7 +20,7 @@ use highwater_control::kind::{
 };
 use highwater_control::selection::internal::with_present_names;
 use highwater_control::selection::{narrow_comparison, qualified, selected};
-use highwater_control::server::Server;
+use highwater_control::server::{Server, fetch, own_path};
 use highwater_database::Address;
 use highwater_verify::{
     CopyOptions, Database, Engine, Error, Listed, Options, RowSource, TableReport,
@@ -34,6 +35,10 @@ use crate::waiting::wait_for_pipeline;
 
 /// Maximum time for which a comparison waits until the pipeline has caught up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The pause between two checks of a running rebuild grows within these limits.
+const FIRST_REBUILD_PAUSE: Duration = Duration::from_millis(500);
+const MAX_REBUILD_PAUSE: Duration = Duration::from_secs(30);
 
 /// The most keys that a comparison keeps for a repair: of one table, and of one database.
 const MAX_TABLE_KEYS: usize = 10_000;
@@ -256,6 +261,19 @@ impl StoredPipeline {
         Ok(tables)
     }
 
+    /// Waits for the reads that the sink has yet to request or receive, which no barrier covers.
+    async fn finish_rebuilds(&self, api: &dyn Server) -> Result<(), CommandError> {
+        let route = own_path(&self.sink, "/rebuild");
+        let mut pause = FIRST_REBUILD_PAUSE;
+        while !fetch::<RebuildStatus>(api, &route).await?.pending.is_empty() {
+            // This fails if a connector or a table stops.
+            self.catch_up(api).await?;
+            tokio::time::sleep(pause).await;
+            pause = MAX_REBUILD_PAUSE.min(pause * 3 / 2);
+        }
+        Ok(())
+    }
+
     async fn catch_up(&self, api: &dyn Server) -> Result<(), CommandError> {
         let waiting = wait_for_pipeline(api, &self.source, |sink| sink.name == self.sink);
         tokio::time::timeout(CATCH_UP_TIMEOUT, waiting).await.map_err(|_| {
@@ -276,6 +294,7 @@ impl StoredPipeline {
         recheck: Option<Duration>,
     ) -> Result<(Comparison, Vec<Listed>), CommandError> {
         if self.waits {
+            self.finish_rebuilds(api).await?;
             self.catch_up(api).await?;
         }
 

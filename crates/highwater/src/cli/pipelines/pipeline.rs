@@ -1,9 +1,12 @@
 //! `highwater pipeline`: the commands on whole pipelines.
 
+use std::collections::BTreeMap;
+
 use highwater_api::build;
 use highwater_api::lifecycle::{
     DeleteRequest, PartStatus, PipelineFile, PipelineList, PipelinePlan, PipelineStatus, Steered,
 };
+use highwater_api::repair::RepairPlan;
 use highwater_control::error::{CommandError, Exit, OUTPUT_CLOSED};
 use highwater_control::operator::Operator as _;
 use highwater_control::server::{Server, fetch, post, url_flag};
@@ -105,15 +108,63 @@ pub(super) async fn repair(
     mut verified: Verified,
     yes: bool,
 ) -> Result<(), CommandError> {
-    let terminal = Terminal(format);
+    let mut done = rebuild(api, format, &mut verified, yes).await?;
+
     let plans = verified.repair_plans(api).await?;
+    carry_out(api, format, &mut verified, &plans, yes).await?;
+    done.extend(plans);
+
+    print_comparison(format, &with_plans(&verified, &done), &verified)
+}
+
+/// Rebuilds the stopped tables, and returns the plans. A sink that continues can stop at another table.
+pub(super) async fn rebuild(
+    api: &dyn Server,
+    format: Output,
+    verified: &mut Verified,
+    yes: bool,
+) -> Result<Vec<(String, RepairPlan)>, CommandError> {
+    let mut done = Vec::new();
+    loop {
+        let plans = verified.rebuild_plans(api).await?;
+        if plans.is_empty() {
+            return Ok(done);
+        }
+        carry_out(api, format, verified, &plans, yes).await?;
+        done.extend(plans);
+    }
+}
+
+/// Returns the comparison's JSON, with all steps for each destination.
+fn with_plans(verified: &Verified, plans: &[(String, RepairPlan)]) -> Value {
+    let mut merged = BTreeMap::<_, RepairPlan>::new();
+    for (destination, plan) in plans {
+        let all = merged.entry(destination).or_default();
+        all.comparison.clone_from(&plan.comparison);
+        all.tables.extend_from_slice(&plan.tables);
+    }
+
+    let mut json = verified.json();
+    json["repairs"] = json!(merged);
+    json
+}
+
+/// Shows the plans, asks for consent, and runs them.
+async fn carry_out(
+    api: &dyn Server,
+    format: Output,
+    verified: &mut Verified,
+    plans: &[(String, RepairPlan)],
+    yes: bool,
+) -> Result<(), CommandError> {
+    let terminal = Terminal(format);
 
     // The operator must see the rows before agreeing to their removal.
     if !plans.is_empty() {
         terminal.print(&format!("{}\n", verified.text()))?;
     }
 
-    for (destination, plan) in &plans {
+    for (destination, plan) in plans {
         let steps: Vec<_> =
             plan.tables.iter().map(|it| (safe(&it.table), safe(&it.sentence))).collect();
         terminal.print(&format!(
@@ -123,15 +174,10 @@ pub(super) async fn repair(
         ))?;
     }
 
-    let with_plans = |verified: &Verified| {
-        let mut json = verified.json();
-        json["repairs"] = plans.iter().map(|(name, plan)| (name.clone(), json!(plan))).collect();
-        json
-    };
     let mut due = plans.iter().filter(|(_, plan)| plan.has_work()).peekable();
     if due.peek().is_some() && !yes && terminal.confirm("Change these tables?")? != Some(true) {
         if format == Output::Json {
-            output::json(&with_plans(&verified))?;
+            output::json(&with_plans(verified, plans))?;
         }
         let what = "a repair overwrites or removes rows in the copy, and needs consent";
         return Err(CommandError::unchanged(Exit::Refused, UNCONFIRMED, what)
@@ -141,7 +187,7 @@ pub(super) async fn repair(
     for (destination, plan) in due {
         verified.repair(api, destination, plan).await?;
     }
-    print_comparison(format, &with_plans(&verified), &verified)
+    Ok(())
 }
 
 async fn compare(api: &Api, copies: &ComparedCopies) -> Result<Verified, CommandError> {

@@ -1,10 +1,11 @@
 //! `highwater pipeline recover`, and the flag `--recover` of the commands that create a pipeline.
 
-use highwater_api::lifecycle::{FileRequest, PipelinePlan};
-use highwater_control::error::CommandError;
-use highwater_control::server::{Server, existing, path};
+use highwater_api::lifecycle::{FileRequest, PipelinePlan, PipelineStatus};
+use highwater_api::repair::RebuildStatus;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::{Server, existing, fetch, own_path, path};
 use highwater_control::text::{safe, shell_word};
-use highwater_pipeline::lifecycle::{self, UNCONFIRMED, recovery};
+use highwater_pipeline::lifecycle::{self, UNCONFIRMED, recovery, route};
 use serde_json::json;
 
 use super::{pipeline, plans};
@@ -24,7 +25,15 @@ pub(super) async fn run(
         plan.notes.iter().try_for_each(|note| terminal.print(note))?;
         Ok(())
     };
-    let done = Box::pin(recovery::recover_and_wait(api, name, yes, &show)).await?;
+    let done = match Box::pin(recovery::recover_and_wait(api, name, yes, &show)).await {
+        Err(error) if error.exit == Exit::Failed && has_stopped_table(api, name).await => {
+            let mut verified = lifecycle::verify(api, name, None, None).await?;
+            pipeline::rebuild(api, format, &mut verified, yes).await?;
+            return pipeline::print_comparison(format, &verified.json(), &verified);
+        }
+        done => done?,
+    };
+
     let running = format!("Pipeline {} is running.", safe(&done.name));
     if !done.has_copies {
         let text = format!("{running} It has no copy of tables to verify.");
@@ -38,6 +47,21 @@ pub(super) async fn run(
         true => pipeline::print_comparison(format, &verified.json(), &verified),
         false => pipeline::repair(api, format, verified, yes).await,
     }
+}
+
+/// Returns true if a copy of the pipeline is known to need the rebuild of a table.
+async fn has_stopped_table(api: &dyn Server, name: &str) -> bool {
+    let Ok(pipeline) = fetch::<PipelineStatus>(api, &route(name, "status")).await else {
+        return false;
+    };
+
+    for copy in pipeline.destinations.iter().filter(|it| it.kind == "copy") {
+        let status = fetch::<RebuildStatus>(api, &own_path(&copy.part, "/rebuild")).await;
+        if status.is_ok_and(|status| !status.stopped.is_empty()) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Recovers a pipeline for `--recover`. Only a terminal can consent, because a `--yes` that is left in

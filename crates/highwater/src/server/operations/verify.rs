@@ -4,6 +4,8 @@
 //! A comparison runs on the server that received the request. Its result stays in that server's
 //! memory until the next comparison, or until the sink or its source is changed or deleted.
 
+mod rebuild;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +53,7 @@ pub(super) fn routes() -> Router<Arc<Operations>> {
     Router::new()
         .route("/highwater/v1/connectors/{name}/verify", get(show).post(start).delete(cancel))
         .route("/highwater/v1/connectors/{name}/repair", get(show_repair).post(start_repair))
+        .route("/highwater/v1/connectors/{name}/rebuild", get(rebuild::show).post(rebuild::start))
         .layer(Extension(Arc::new(Jobs::default())))
 }
 
