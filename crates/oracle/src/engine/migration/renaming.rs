@@ -142,21 +142,25 @@ impl<O: RecordOutput> Engine<O> {
             return self.report_vanished(before, &after);
         }
 
+        let table = &before.table;
+        let mut consequences = Vec::new();
         if self.migrations.rereads && !self.settings.output.debezium.skips_deletes() {
-            let table = &before.table;
-            let mut warning = format!(
-                "{table} was renamed to {to}, and copies cannot follow that rename: they keep an \
-                 empty table, which becomes {}__old_HASH if another table is renamed to {table}; \
-                 in each copy, recreate its views and grants on the table that replaces it, then \
-                 drop the empty table",
+            consequences.push(format!(
+                "copies cannot follow that rename: they keep an empty table, which becomes \
+                 {}__old_HASH if another table is renamed to {table}; in each copy, recreate its \
+                 views and grants on the table that replaces it, then drop the empty table",
                 table.table
-            );
-            if !self.settings.tables.captures(to) {
-                warning += &format!(
-                    ". The changes of {to} are not captured; to capture them, update the name in the \
-                     pipeline file, or in cdc.tables.include"
-                );
-            }
+            ));
+        }
+        if !self.settings.tables.captures(to) {
+            consequences.push(format!(
+                "{to} is not captured; to receive its changes, update the name in the pipeline \
+                 file, or in cdc.tables.include"
+            ));
+        }
+
+        if !consequences.is_empty() {
+            let warning = format!("{table} was renamed to {to}, and {}", consequences.join(". "));
             self.warnings.raise(UNFOLLOWED, table, warning);
         }
     }
