@@ -94,9 +94,10 @@ impl<'a> StepExecutor<'a> {
             PipelineStep::Remove(member) => remove_member(self.recorded()?.context, member).await?,
             PipelineStep::Create(part) => connectors::create(api, intent, part).await?,
             PipelineStep::Reconfigure(part) => {
-                // The step that starts a connector reports its failure, after the source has changed.
+                // A later start reports the failure itself, and a rebuild may end it.
                 if let Some(failure) = connectors::reconfigure(api, part).await?
                     && !intent.starts(part)
+                    && !intent.rebuilds(part)
                 {
                     return Err(failure);
                 }

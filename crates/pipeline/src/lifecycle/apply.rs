@@ -21,6 +21,7 @@ use crate::model::pipeline::{Kind, Observed, Pipeline};
 use crate::model::record::{Record, digest_of};
 use crate::model::{Context, listed, refused};
 use crate::observe::checks::{Checked, Checks};
+use crate::observe::removal::{advise_of_renamed_copy, describe_losses};
 use crate::plan::changes::{Change, Changes};
 use crate::plan::effects::{Effects, planned, step};
 use crate::plan::steps::plan_steps;
@@ -101,9 +102,11 @@ impl<'a> FileChange<'a> {
         let mut changes = Changes::between(context, wanted, pipeline, observed)?;
         require_running(context, pipeline, &changes)?;
         recovery::begin_before_gaps(&mut changes);
-        let checked = Box::pin(Checks { context, wanted, pipeline }.run(&mut changes)).await?;
+        let checked = Box::pin(Checks { context, wanted, pipeline }.run(&mut changes)).await;
+        let checked = checked.map_err(|error| advise_of_renamed_copy(context, &changes, error))?;
 
         let mut effects = Effects::of(name, &changes, checked.catalog.as_ref())?;
+        Box::pin(describe_losses(context, &changes, &mut effects.steps)).await;
         effects.steps.extend(recovery::forgotten_steps(context, name, &changes, &checked));
         let mut intent = intent::of_file(pipeline, &changes, effects);
         add_findings_of_targets(&mut intent, &changes, &checked);

@@ -117,6 +117,11 @@ impl PipelineIntent {
         part.is_new() || part.is_unfinished || self.policy.resumes_parts
     }
 
+    /// Returns true if the plan rebuilds tables of this sink.
+    pub(crate) fn rebuilds(&self, sink: &PartIntent) -> bool {
+        self.destinations.iter().any(|it| it.part.name == sink.name && !it.rebuilds.is_empty())
+    }
+
     /// Returns the source connector and the sinks.
     pub(crate) fn connectors(&self) -> impl Iterator<Item = &PartIntent> {
         let sinks = self.destinations.iter().filter(|it| it.kind != Kind::Stream);

@@ -189,7 +189,8 @@ impl<'a> StepPlanner<'a> {
             let sink = &copy.part.name;
             let tables = Vec::from_iter(copy.rebuilds.iter().cloned());
             let sentence = format!(
-                "Rebuild {} in {sink} under the new settings. The source's rows replace those of the copy.",
+                "Rebuild {} in {sink} under the new settings. The source's rows replace those of the \
+                 copy, and a lake's table loses its snapshots and grants if it must be created again.",
                 listed(&tables)
             );
             self.add_with(
