@@ -64,7 +64,7 @@ class Overwrite(CutoverTest):
         self.command("cutover", source, target, "--finish")
         self.assertIn("was cut over", self.apply(file, 3))
         self.assertIn("was cut over", self.replicate(source, target, "--overwrite --name other --detach", 3))
-        self.shell(f"highwater pipeline delete {source.name} --yes")
+        self.shell(f"highwater pipeline show {source.name}", 6)
         refusal = self.apply(file, 3)
         self.assertEqual(target.run(IDS), LIVE)
 
@@ -160,7 +160,6 @@ class Overwrite(CutoverTest):
         source, target, file = self.moved("postgres")
         self.command("cutover", source, target, "--finish")
         target.run(DROP_MARKERS)
-        self.shell(f"highwater pipeline delete {source.name} --yes")
         self.assertNotIn("cutover:", self.shell("highwater pipeline list"))
         self.apply(file, 3)
         refusal = self.replicate(source, target, "--overwrite --detach", 3)
@@ -168,6 +167,17 @@ class Overwrite(CutoverTest):
         self.allow(refusal)
         self.replicate(source, target, "--overwrite --until-caught-up")
         self.assertEqual(target.run(IDS), "1\n2")
+
+    def test_the_data_folder_protects_a_target_that_was_cut_over_under_another_host_name(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        file = self.file(source, target)
+        self.apply(file)
+        cutover = f"highwater cutover {source.url()} {target.url().replace('127.0.0.1', 'localhost')}"
+        self.shell(f"{cutover} && {cutover} --finish")
+        target.run(f"{WRITE}; {DROP_MARKERS}")
+
+        self.assertIn("was cut over", self.apply(file, 3))
+        self.assertEqual(target.run(IDS), LIVE)
 
     def test_a_restart_of_run_after_the_move_ends_with_the_reason(self) -> None:
         source, target, file = self.moved("postgres")

@@ -149,6 +149,10 @@ fn a_reader_that_cannot_be_seen_keeps_every_topic() {
     assert!(shop.deletable().is_empty());
 
     let mut shop = Shop::new();
+    shop.others.hides_parts = true;
+    assert!(shop.deletable().is_empty());
+
+    let mut shop = Shop::new();
     shop.others.users.push(TopicUser::connector("a", &settings(&[("topics", "${env:TOPICS}")])));
     let expected = TopicUse::PossiblyRead(TopicUserKind::Connector, "a".to_owned());
     assert_eq!(shop.reason("shop.state"), Some(KeepReason::Used(expected)));

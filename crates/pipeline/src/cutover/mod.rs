@@ -3,7 +3,8 @@
 //!
 //! `decision` has the choices. `steps` completes and verifies the target, and `changes` detects
 //! writes to the source. `live_target` repeats a cut-over without harm to the applications' data.
-//! `finish` removes the pipeline. `by_hand` prints the steps for a source that is not supported.
+//! `finish` checks that the pipeline may go, and `removal` removes it.
+//! `by_hand` prints the steps for a source that is not supported.
 //! `rehearsal` does the slow work beforehand, and `trail` finds the rows that have changed since.
 //! `reverse` keeps the old database current afterwards.
 
@@ -13,6 +14,7 @@ mod decision;
 mod finish;
 mod live_target;
 mod rehearsal;
+mod removal;
 mod reverse;
 mod steps;
 mod trail;

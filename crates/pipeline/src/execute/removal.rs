@@ -1,18 +1,167 @@
 //! Removes the parts of a pipeline. Copied data stays.
 
 use highwater_api::edits::EditPlan;
+use highwater_connector::SourceObject;
 use highwater_control::error::{CommandError, Exit, listed as problems};
-use highwater_control::internal::refusal_of;
+use highwater_control::internal::{Client, TopicVerdicts, delete_topics, if_found, refusal_of};
 use highwater_control::kind::Settings;
-use highwater_control::server::{existing, own_path, path, post, stream_path};
-use http::Method;
+use highwater_control::server::{Server, own_path, post};
 use serde_json::json;
 
 use crate::model::pipeline::{Kind, Member};
+use crate::model::removal::{RemovalStep, SourceDatabase, SourceRelease};
 use crate::model::{Context, refused};
 use crate::observe::topics;
 
 type Result<T> = std::result::Result<T, CommandError>;
+
+/// The process that runs a removal: the leader, or a command with its caller's rights.
+pub(crate) trait RemovalHost {
+    fn api(&self) -> &dyn Server;
+
+    async fn remove_part(&self, member: &Member) -> Result<()>;
+
+    async fn delete_topic(&self, topic: &str) -> Result<()>;
+
+    async fn delete_record(&self, name: &str) -> Result<()>;
+
+    /// Returns the error that ends the removal, or `None` if the source may keep what is left.
+    fn fatal_error(&self, name: &str, failure: CleanupFailure) -> Option<CommandError>;
+
+    /// Reports a result as soon as it is known.
+    fn report(&self, _step: &str, _result: &str) {}
+
+    fn warn(&self, text: &str) {
+        self.api().operator().warn(text);
+    }
+}
+
+/// A failure to clean up the source database.
+pub(crate) enum CleanupFailure {
+    /// Its position, such as a slot, still retains the database's log.
+    Position(CommandError),
+    /// Only its other objects remain.
+    Objects(CommandError),
+}
+
+/// Runs one step for pipeline `name`. Topics that the log refuses to delete become kept ones in `verdicts`.
+pub(crate) async fn run_removal_step(
+    host: &impl RemovalHost,
+    name: &str,
+    step: &RemovalStep<'_>,
+    verdicts: &mut TopicVerdicts,
+) -> Result<()> {
+    match step {
+        RemovalStep::RemovePart(member) => host.remove_part(member).await,
+        RemovalStep::ReleaseSource(source) => {
+            let keeps_position = delete_source(host, name, source).await?;
+            drop_objects(host, name, source, keeps_position).await
+        }
+        RemovalStep::DeleteTopics(planned) => {
+            verdicts.deletable.retain(|topic, _| planned.contains(topic));
+            delete_topics(verdicts, async |topic| host.delete_topic(topic).await).await?;
+
+            let deleted: Vec<_> = verdicts.deletable.keys().map(String::as_str).collect();
+            if !deleted.is_empty() {
+                host.report("topics", &format!("{} deleted", deleted.join(", ")));
+            }
+            Ok(())
+        }
+        RemovalStep::DeleteRecord => host.delete_record(name).await,
+    }
+}
+
+/// Deletes the source connector. Returns true if its position stays in the database.
+async fn delete_source(
+    host: &impl RemovalHost,
+    name: &str,
+    source: &SourceRelease<'_>,
+) -> Result<bool> {
+    if !source.has_connector {
+        return Ok(source.is_position_adopted);
+    }
+
+    let client = Client::new(host.api());
+    if !source.is_position_adopted {
+        match client.release(name).await {
+            Ok(released) => {
+                // The server's sentence also says that the other objects are kept.
+                let result = match released {
+                    Some(sentence) if source.database.is_none() => {
+                        format!("{name} deleted; {sentence}")
+                    }
+                    _ => format!("{name} deleted"),
+                };
+                host.report("connector", &result);
+                return Ok(false);
+            }
+            Err(error) => tolerate(host, name, CleanupFailure::Position(error))?,
+        }
+    }
+
+    let reset = async {
+        client.stop(name).await?;
+        client.reset_offsets(name).await
+    };
+    if let Err(error) = if_found(reset.await) {
+        host.warn(&format!(
+            "the offset of {name} stays, so give a later pipeline another name: {}",
+            error.what
+        ));
+    }
+
+    client.delete(name).await?;
+    host.report("connector", &format!("{name} deleted"));
+    Ok(true)
+}
+
+async fn drop_objects(
+    host: &impl RemovalHost,
+    name: &str,
+    source: &SourceRelease<'_>,
+    keeps_position: bool,
+) -> Result<()> {
+    let Some(SourceDatabase { connector, config, objects }) = &source.database else {
+        return Ok(());
+    };
+
+    // Whoever continues from a position that stays also needs the other objects.
+    let mut kept: Vec<_> =
+        objects.iter().filter(|it| keeps_position || it.is_adopted).cloned().collect();
+    if kept.is_empty() {
+        match connector.drop_objects(config).await {
+            Ok(remaining) => kept = remaining,
+            Err(error) => {
+                let error = CommandError::new(Exit::Failed, error.code, error.what);
+                tolerate(host, name, CleanupFailure::Objects(error))?;
+                kept.extend(objects.iter().filter(|object| !object.is_position).cloned());
+            }
+        }
+
+        for object in objects.iter().filter(|object| kept.iter().all(|it| it.label != object.label))
+        {
+            host.report("source", &format!("{} dropped", object.label));
+        }
+    }
+
+    for SourceObject { label, sql, .. } in kept {
+        host.warn(&format!(
+            "{label} stays in the source. If nothing else uses it, run there: {sql};"
+        ));
+    }
+    Ok(())
+}
+
+fn tolerate(host: &impl RemovalHost, name: &str, failure: CleanupFailure) -> Result<()> {
+    let (CleanupFailure::Position(error) | CleanupFailure::Objects(error)) = &failure;
+    let warning = format!("the source was not cleaned up: {}", error.what);
+    if let Some(error) = host.fatal_error(name, failure) {
+        return Err(error);
+    }
+
+    host.warn(&warning);
+    Ok(())
+}
 
 /// Fails if a connector file manages one of these connectors, before any of them is changed.
 pub(crate) async fn require_unmanaged(
@@ -35,13 +184,14 @@ pub(crate) async fn require_unmanaged(
 /// Removes a stream, or a sink with its position and its bookkeeping in the target.
 pub(crate) async fn remove_member(context: Context<'_>, member: &Member) -> Result<()> {
     let api = context.api;
+    let client = Client::new(api);
     let stored = &member.stored;
     let name = &stored.name;
     if member.kind == Kind::Stream {
-        return existing(api.call(Method::DELETE, &stream_path(name), None).await).map(drop);
+        return client.delete_stream(name).await;
     }
 
-    api.call(Method::PUT, &path(name, "/stop"), None).await?;
+    client.stop(name).await?;
 
     let mut kept_group = topics::reason_to_keep_group(context, stored).await?;
     let forgotten = async {
@@ -54,7 +204,7 @@ pub(crate) async fn remove_member(context: Context<'_>, member: &Member) -> Resu
         if kept_group.is_some() {
             return Ok(());
         }
-        api.call(Method::DELETE, &path(name, "/offsets"), None).await.map(drop)
+        client.reset_offsets(name).await
     };
     // A target that has gone for good is a common reason for a removal.
     if let Err(error) = forgotten.await {
@@ -75,10 +225,10 @@ pub(crate) async fn remove_member(context: Context<'_>, member: &Member) -> Resu
         ));
     }
 
-    existing(api.call(Method::DELETE, &path(name, ""), None).await).map(drop)
+    client.delete(name).await
 }
 
-pub(crate) fn resolved(context: Context<'_>, config: &Settings) -> Result<Settings> {
+fn resolved(context: Context<'_>, config: &Settings) -> Result<Settings> {
     context
         .platform
         .resolve(config)

@@ -4,16 +4,18 @@ use std::collections::BTreeSet;
 
 use highwater_cdc::settings::{signals_topic, state_topic};
 use highwater_connector::{Routing, schema_topic};
+use highwater_control::connector::Connector;
 use highwater_control::error::CommandError;
 use highwater_control::internal::{
     Client, KeepReason, LogInspector, TopicClaims, TopicRole, TopicUser, TopicVerdicts, Topology,
     judge_topics, refusal_of, table_topics,
 };
 use highwater_control::kind::Settings;
+use highwater_control::server::Server;
 
 use crate::membership::sink_group;
 use crate::model::pipeline::{Observed, Pipeline, definition, prefix_of};
-use crate::model::{Context, StoredConnector};
+use crate::model::{Context, StoredConnector, settings_of};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -158,6 +160,23 @@ fn others(pipeline: &Pipeline, observed: &Observed) -> Topology {
         }
     }
     others
+}
+
+/// Returns the streams and the `connectors` that a command can see, apart from its `own` connectors.
+pub(crate) async fn visible_topology(
+    api: &dyn Server,
+    connectors: &[Connector],
+    own: &[&str],
+) -> Result<Topology> {
+    let mut others = Topology::default();
+    for connector in connectors.iter().filter(|it| !own.contains(&it.name.as_str())) {
+        others.users.push(TopicUser::connector(&connector.name, &settings_of(&connector.config)));
+    }
+
+    for stream in Client::new(api).streams().await? {
+        others.users.push(TopicUser::stream(&stream.name, &stream.definition));
+    }
+    Ok(others)
 }
 
 /// Returns a sink's consumer group.

@@ -16,14 +16,13 @@ use super::takeover::REPLACE;
 use super::{Recovery, Result, Stage, find, store};
 use crate::model::Context;
 use crate::model::record::digest_of;
+use crate::observe::removal::TRAIL_END;
 use crate::source::ADOPT;
 use crate::verify::pipeline::verify;
 use crate::waiting::catch_up::{Reached, barrier, sink_offset};
 use crate::waiting::{POLL_INTERVAL, halted};
 
 const FROM_SNAPSHOT: &str = "snapshot";
-/// No record is later than this time.
-const TRAIL_END: &str = "9000-01-01T00:00:00Z";
 
 /// Runs the remaining stages. `recovery` follows the stored one.
 pub(super) async fn run(context: Context<'_>, name: &str, recovery: &mut Recovery) -> Result<()> {

@@ -10,6 +10,7 @@ use axum::routing::get;
 use highwater_api::build;
 use highwater_api::lifecycle::{CutoverList, RecordedCutover};
 use highwater_control::error::{CommandError, not_done};
+use highwater_pipeline::lifecycle::Notes;
 use serde_json::json;
 
 use super::Operations;
@@ -36,8 +37,27 @@ async fn record(caller: Caller, body: Bytes) -> Response {
 
 async fn store(caller: &Caller, body: &[u8]) -> Result<RecordedCutover, CommandError> {
     let cutover: RecordedCutover = parsed(body)?;
+    store_one(caller, &cutover).await?;
+
+    // A restart applies the pipeline's file, which can have another name for the target's host.
+    if let Some(target) = target_of_sink(&caller.operations, &cutover.sink)
+        && target != cutover.target
+    {
+        store_one(caller, &build!(RecordedCutover { sink: cutover.sink.clone(), target })).await?;
+    }
+    Ok(cutover)
+}
+
+/// Returns the label of the target in a stored sink's settings.
+fn target_of_sink(operations: &Operations, sink: &str) -> Option<String> {
+    let stored = operations.worker.stored_settings(sink)?.stored;
+    let settings = operations.worker.resolve_references(&stored).map_or(stored, |it| it.settings);
+    let kind = operations.kinds.target_of_class(settings.get("connector.class")?)?;
+    Some(kind.target(&kind.url_of(&settings)?.url, &Notes::default()).ok()?.label())
+}
+
+async fn store_one(caller: &Caller, cutover: &RecordedCutover) -> Result<(), CommandError> {
     let name = format!("{RECORD_PREFIX}{}:{}", cutover.sink, cutover.target);
     let stored = caller.operations.worker.store_pipeline(&name, Some(&json!(cutover))).await;
-    stored.map_err(|cause| not_done(format!("the cut-over was not recorded: {cause}")))?;
-    Ok(cutover)
+    stored.map_err(|cause| not_done(format!("the cut-over was not recorded: {cause}")))
 }
