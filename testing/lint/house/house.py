@@ -13,6 +13,7 @@ from testing.lint.house import comments
 from testing.lint.house import folders
 from testing.lint.house import internal_modules
 from testing.lint.house import message_searches
+from testing.lint.house import planner
 from testing.lint.house.rust_source import functions
 from testing.support.paths import REPOSITORY
 
@@ -146,6 +147,7 @@ def findings():
     yield from graph(members())
     yield from names(sources)
     yield from folders.findings(sources)
+    yield from planner.findings(sources)
     yield from comments.findings(sources)
     yield from internal_modules.findings(sources)
     templates = {str(it.relative_to(REPOSITORY)): it.read_text() for it in CRATES.glob("*/templates/**/*.html")}
