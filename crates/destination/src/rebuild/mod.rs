@@ -92,7 +92,7 @@ impl Rebuilds {
         Some(format!("highwater pipeline repair {}", shell_word(self.pipeline.as_ref()?)))
     }
 
-    /// Offers a rebuild of a table that an error has stopped.
+    /// Offers a rebuild of a table that an error has stopped, or that ignores a setting.
     pub fn note_stop(&self, table: &str) {
         if self.pipeline.is_some() {
             self.new_stops.lock().insert(table.to_owned());

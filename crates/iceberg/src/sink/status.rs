@@ -198,27 +198,38 @@ fn idle_settings(lake: &Lake) -> impl Iterator<Item = String> {
         .map(|entry| {
             format!("{} has not matched an unbounded number of any record; if its table is idle, request a snapshot", column_key(entry))
         });
-    let tables = lake.settings.choices.tables.iter().filter_map(move |(table, choice)| {
-        let mut applied = checkpoints().filter_map(|checkpoint| checkpoint.choice.as_ref());
-        let problem = match lake.state.ledger.tables.contains_key(table) {
-            false => "has not matched the table of any record",
-            true if choice.text.is_empty()
-                || applied.any(|it| it.0 == *table && it.1 == choice.text) =>
-            {
-                return None;
-            }
-            true if lake.rebuilds.replaces(table, lake.position) => return None,
-            true => {
-                lake.rebuilds.note_stop(table);
-                &format!("applies only at creation; {}", replacement(table, &lake.rebuilds))
-            }
-        };
-        Some(format!("{} {problem}", table_key(table, "*")))
+    let tables = lake.settings.choices.tables.iter().filter_map(|(table, choice)| {
+        Some(format!("{} {}", table_key(table, "*"), idle_choice(lake, table, &choice.text)?))
     });
     strings
         .chain(decimals)
         .chain(tables)
         .filter(|_| !lake.mirrors.is_empty() && lake.stopped.is_empty())
+}
+
+/// Returns the reason why a table's settings, which have this `text`, have had no effect.
+fn idle_choice(lake: &Lake, table: &str, text: &str) -> Option<String> {
+    let Some(entry) = lake.state.ledger.tables.get(table) else {
+        return Some("has not matched the table of any record".to_owned());
+    };
+
+    // The settings of a renamed table can have either of its names.
+    let is_applied = lake.mirrors.iter().any(|(name, mirror)| {
+        let choice = mirror.checkpoint.choice.as_ref();
+        choice.is_some_and(|(origin, own)| own == text && (origin == table || name == table))
+    });
+    if text.is_empty() || is_applied || lake.rebuilds.replaces(table, lake.position) {
+        return None;
+    }
+    if entry.is_removed {
+        return Some("names a table that no longer has a copy of its own".to_owned());
+    }
+
+    // The remedy rebuilds only the tables that the sink has offered.
+    if lake.mirrors.contains_key(table) {
+        lake.rebuilds.note_stop(table);
+    }
+    Some(format!("applies only at creation; {}", replacement(table, &lake.rebuilds)))
 }
 
 fn missing_source(lake: &Lake) -> Option<String> {
