@@ -106,8 +106,20 @@ impl Endpoint {
     ) -> Result<Self, CommandError> {
         let mut settings = source_settings(engine, settings, database);
         settings.schemas = url.and_then(|url| url.settings.schemas.clone());
+        Self::of_settings("source", settings)
+    }
+
+    /// Returns a database from a connector's settings. `role` is `source` or `target`.
+    pub fn of_settings(
+        role: &'static str,
+        settings: ConnectionSettings,
+    ) -> Result<Self, CommandError> {
         let address = Address::of(&settings).map_err(unusable_login)?;
-        Ok(Self { role: "source", engine, address, settings })
+        let mut endpoint = Self { role, engine: settings.engine, address, settings };
+        if role == "target" {
+            endpoint.set_target_schema(endpoint.settings.schemas.clone());
+        }
+        Ok(endpoint)
     }
 
     /// Reports a warning for each connection setting or file that was ignored when the database URL

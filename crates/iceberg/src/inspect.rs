@@ -139,6 +139,15 @@ impl Inspector {
         self.catalog.peek(&self.settings.table_name(source))?.as_ref().map(describe).transpose()
     }
 
+    /// Returns true if the table with the name of a source table's copy is that copy.
+    pub(crate) fn has_copy(&self, source: &str) -> Result<bool> {
+        let Some(table) = self.catalog.peek(&self.settings.table_name(source))? else {
+            return Ok(false);
+        };
+        Ok(Origin::of(&table)?
+            .is_some_and(|it| it.source == source && it.connector == self.settings.connector))
+    }
+
     /// Calls `take` with the named columns of each current row, as text. Booleans are 0 and 1,
     /// fractions have no trailing zeros, instants are in UTC, and bytes are `\x` and hexadecimal digits.
     ///

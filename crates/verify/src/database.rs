@@ -45,6 +45,11 @@ impl Database {
         Ok(Self { session, engine, name, server })
     }
 
+    /// Returns the underlying session.
+    pub fn into_session(self) -> ReadOnlySession {
+        self.session
+    }
+
     /// Runs a statement and returns its rows. NULL becomes an empty string.
     ///
     /// # Errors

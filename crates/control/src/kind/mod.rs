@@ -3,6 +3,7 @@
 //! A [`TargetKind`] is registered once. It parses a URL into a [`Target`], which takes part in
 //! `highwater replicate`, and which supplies a [`Verifier`] and optionally a [`CutoverTarget`].
 
+mod columns;
 mod copies;
 mod cutover;
 mod definitions;
@@ -14,6 +15,7 @@ mod location;
 mod registry;
 mod rehearsal;
 mod reversal;
+mod setting_changes;
 mod sink_lists;
 mod stored;
 mod target;
@@ -48,6 +50,15 @@ pub use verifier::{
     Comparison, INCOMPLETE, SourceRows, SourceTables, Verifier, VerifyOptions, recheck_for,
 };
 
+/// Items for Highwater's own kinds. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::columns::{
+        CatalogColumn, CatalogColumns, ReceivedTable, ReceivedTables, copied_tables, read_columns,
+    };
+    pub use super::setting_changes::{SettingChanges, refuse_or_warn};
+}
+
 /// A kind of destination. Only its `async` methods contact it.
 #[async_trait(?Send)]
 pub trait TargetKind: Send + Sync {
@@ -69,6 +80,15 @@ pub trait TargetKind: Send + Sync {
 
     /// Parses a URL that begins with [`Self::scheme`].
     fn target(&self, url: &str, operator: &dyn Operator) -> Result<Box<dyn Target>, CommandError>;
+
+    /// Returns the target of a stored sink, so that the server can finish its schema. `draft` has both
+    /// connectors' configurations with their secrets resolved. Contacts nothing.
+    ///
+    /// Returns `None` if the sink never has deferred work. The default uses [`Self::url_of`].
+    fn stored_target(&self, draft: &mut Draft) -> Result<Option<Box<dyn Target>>, CommandError> {
+        let settings = crate::server::decode(&draft.sink_config)?;
+        self.url_of(&settings).map(|stored| self.target(&stored.url, &())).transpose()
+    }
 
     /// Returns the verifier of a stored sink's target, for use inside the server. The sink's
     /// settings are valid, and their secrets are resolved.

@@ -4,52 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::patterns;
 use highwater_destination::selection::{EXCLUDED_COLUMNS, Selector};
-use highwater_verify::{Database, Engine, Listed, TableName};
+use highwater_verify::{Database, Listed, TableName};
 
 use super::Draft;
+use super::columns::{CatalogColumn, CatalogColumns, read_columns};
 use crate::connector::is_set;
 use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 use crate::selection::{Narrowing, qualified};
 use crate::text::printable;
-
-const POSTGRES_COLUMNS: &str = "\
-    SELECT nspname, relname, attname,
-        (EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary
-                 AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])))::int,
-        COALESCE((SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
-                  WHERE adrelid = c.oid AND adnum = attnum AND attgenerated <> ''
-                  AND current_setting('server_version_num')::int >= 180000), '')
-    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relkind IN ('r', 'p') AND nspname !~ '^pg_' AND nspname <> 'information_schema'
-    AND attnum > 0 AND NOT attisdropped";
-
-const MYSQL_COLUMNS: &str = "\
-    SELECT table_schema, table_name, column_name, column_key = 'PRI', COALESCE(generation_expression, '')
-    FROM information_schema.columns
-    WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
-
-struct Column {
-    name: String,
-    is_key: bool,
-    /// The expression of a generated column whose values the source can deliver.
-    expression: String,
-}
-
-type Columns = BTreeMap<TableName, Vec<Column>>;
-
-async fn read_columns(source: &mut Database) -> Result<Columns, CommandError> {
-    let sql = if source.engine == Engine::Postgres { POSTGRES_COLUMNS } else { MYSQL_COLUMNS };
-    let mut columns = Columns::new();
-    for row in source.rows(sql).await? {
-        let Ok([schema, table, name, key, expression]) = <[String; 5]>::try_from(row) else {
-            continue;
-        };
-        let column = Column { name, is_key: key == "1", expression };
-        columns.entry(TableName { schema, table }).or_default().push(column);
-    }
-    Ok(columns)
-}
 
 fn refused(what: &str, remedy: &str) -> CommandError {
     CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", printable(what.as_bytes()))
@@ -82,7 +45,7 @@ impl Narrowing {
 
         let columns = match source.filter(|_| self.0.selection().lists_columns()) {
             Some(source) => read_columns(source).await?,
-            None => Columns::new(),
+            None => CatalogColumns::new(),
         };
         self.refuse_unmatched(draft, &columns)?;
         let has_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
@@ -108,7 +71,11 @@ impl Narrowing {
     }
 
     /// Rejects a new pattern that matches neither the catalog nor a former name.
-    fn refuse_unmatched(&self, draft: &Draft, columns: &Columns) -> Result<(), CommandError> {
+    fn refuse_unmatched(
+        &self,
+        draft: &Draft,
+        columns: &CatalogColumns,
+    ) -> Result<(), CommandError> {
         let mut catalog = Selector::new(self.0.selection().clone());
         for table in draft.tables.iter().flatten() {
             let own = columns.get(&table.name).into_iter().flatten();
@@ -139,7 +106,7 @@ impl Narrowing {
         operator: &dyn Operator,
         draft: &Draft,
         table: &Listed,
-        columns: &[Column],
+        columns: &[CatalogColumn],
     ) -> Result<(), CommandError> {
         let names = names_of(table);
         let known = self.hidden_columns(&qualified(&table.name));

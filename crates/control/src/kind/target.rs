@@ -199,4 +199,20 @@ pub trait Target {
     async fn finish_copy(&self, _operator: &dyn Operator) -> Result<(), CommandError> {
         Ok(())
     }
+
+    /// Does what [`Self::finish_copy`] does, for a [stored target](super::TargetKind::stored_target).
+    /// Returns the names of the objects that the target has rejected.
+    async fn finish_stored_copy(
+        &mut self,
+        api: &dyn Server,
+        _draft: &Draft,
+    ) -> Result<Vec<String>, CommandError> {
+        self.finish_copy(api.operator()).await.map(|()| Vec::new())
+    }
+
+    /// Returns a digest of the source's definitions, if the running sink does not follow all that it
+    /// copies. The server calls [`Self::finish_stored_copy`] again whenever the digest changes.
+    async fn digest_definitions(&self, _api: &dyn Server, _draft: &Draft) -> Result<Option<String>, CommandError> {
+        Ok(None)
+    }
 }

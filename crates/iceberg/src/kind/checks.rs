@@ -163,10 +163,12 @@ pub(super) fn refuse_foreign_tables(
         };
         let what =
             format!("the Iceberg table {} already exists, and {owner}", lake.copy_name(&source));
-        return Err(rejected(
-            &what,
-            format!("add --sink-set {NAMESPACE}=NAME, or choose another target"),
-        ));
+        let own_name = shell_word(&format!("{}=NAME", table_key(&source, "name")));
+        let remedy = format!(
+            "add --sink-set {NAMESPACE}=NAME, or choose another target; for an existing copy, add --sink-set {}",
+            printable(own_name.as_bytes())
+        );
+        return Err(rejected(&what, remedy));
     }
     Ok(())
 }

@@ -130,6 +130,11 @@ impl LakeReader {
         block_in_place(|| self.0.table(source)).map_err(unreadable)
     }
 
+    /// Returns true if the sink has created a table for `source`, under its present name.
+    pub(super) fn has_copy(&self, source: &str) -> Result<bool, Error> {
+        block_in_place(|| self.0.has_copy(source)).map_err(unreadable)
+    }
+
     pub(super) const fn commit_interval(&self) -> Duration {
         self.0.commit_interval()
     }

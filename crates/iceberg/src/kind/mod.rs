@@ -2,13 +2,16 @@
 //!
 //! `lake` is the operator's own access to the tables. `replication` has the steps of `highwater
 //! replicate`, with `checks` before the start and `readers` for its summary. `published` waits for
-//! held tables, and `verifier` compares.
+//! held tables, and `verifier` compares. `table_settings` checks the settings of single tables, and
+//! `changed_settings` the changes of an existing sink.
 
+mod changed_settings;
 mod checks;
 mod lake;
 mod published;
 mod readers;
 mod replication;
+mod table_settings;
 mod verifier;
 
 use std::sync::Arc;
@@ -17,8 +20,8 @@ use highwater_connector::{SinkConnector, name_parts};
 use highwater_control::error::CommandError;
 use highwater_control::host::Host;
 use highwater_control::kind::{
-    Field, Form, Naming, Place, Settings, SinkUrl, Target, TargetKind, Verifier, VerifyOptions,
-    dotted, literal_setting, origin, setting,
+    Draft, Field, Form, Naming, Place, Settings, SinkUrl, Target, TargetKind, Verifier,
+    VerifyOptions, dotted, literal_setting, origin, setting,
 };
 use highwater_control::operator::Operator;
 use tokio::runtime::Handle;
@@ -85,7 +88,11 @@ impl TargetKind for IcebergKind {
     }
 
     fn target(&self, url: &str, _operator: &dyn Operator) -> Result<Box<dyn Target>, CommandError> {
-        Ok(Box::new(IcebergTarget { target: LakeTarget::parse(url)?, lake: None }))
+        Ok(Box::new(IcebergTarget { target: LakeTarget::parse(url)?, lake: None, previous: None }))
+    }
+
+    fn stored_target(&self, _draft: &mut Draft) -> Result<Option<Box<dyn Target>>, CommandError> {
+        Ok(None)
     }
 
     fn stored_verifier(

@@ -1,13 +1,19 @@
 //! `highwater replicate` with Iceberg tables as the target.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_connector::Config;
 use highwater_control::connector::{is_history, is_set};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
 use highwater_control::host::{ALLOWED_PATHS, Permission};
+use highwater_control::internal::Client;
+use highwater_control::kind::internal::{
+    ReceivedTables, SettingChanges, copied_tables, refuse_or_warn,
+};
 use highwater_control::kind::{
     Draft, Inventory, Refill, ReplicateOptions, SinkMatch, Target, TargetCheck, Verifier,
     VerifyOptions, rejected,
@@ -16,9 +22,9 @@ use highwater_control::operator::Operator;
 use highwater_control::remedy;
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::selection::qualified;
+use highwater_control::server::Server;
 use highwater_control::server::tables::described_tables;
-use highwater_control::server::{Server, existing, path};
-use highwater_control::text::{items, plain, segment, shell_word};
+use highwater_control::text::{items, plain, safe, segment, shell_word};
 use highwater_verify::{Database, Engine, Listed, TableName};
 use http::Method;
 use rustix::fs::{Access, access};
@@ -30,10 +36,11 @@ use super::checks::{
 };
 use super::lake::{LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, WAREHOUSE};
 use super::published::Published;
+use super::table_settings::TableSettings;
 use super::verifier::LakeVerifier;
-use super::{CLASS, readers};
+use super::{CLASS, changed_settings, readers};
 use crate::catalog::{HEADERS, ROLE_KEYS, SECRET_HEADERS, SIGV4_SERVICE};
-use crate::settings::{ERASURE_AGE, FAILURE_SCOPE, NAME_MAPPING};
+use crate::settings::{Choices, ERASURE_AGE, FAILURE_SCOPE, KeySubject, NAME_MAPPING, definition};
 
 const VIA_ROOT: &str = "publish.via.partition.root";
 
@@ -88,15 +95,36 @@ async fn rename_settings(
 
 /// Gives a setting that was removed from a pipeline file its value in a new pipeline. The connector's
 /// own default would turn erasure off.
-async fn restore_defaults(api: &dyn Server, draft: &mut Draft) -> Result<(), CommandError> {
-    let Some(kept) = &draft.stored_sink else { return Ok(()) };
-    let stored = existing(api.get(&path(&draft.sink, "/config")).await)?.unwrap_or_default();
+fn restore_defaults(stored: &Value, draft: &mut Draft) {
+    let Some(kept) = &draft.stored_sink else { return };
     for (key, value) in new_defaults(kept.get(SIGV4_SERVICE)) {
         if kept[key].is_null() && !stored[key].is_null() {
             draft.options.sink_settings.entry(key).or_insert_with(|| value.into());
         }
     }
-    Ok(())
+}
+
+/// Keeps the tables under whose names the rows arrive: partitioned tables, or else their partitions.
+fn keep_published(received: &mut ReceivedTables, has_roots: bool) {
+    let all: BTreeSet<_> = received.tables.keys().cloned().collect();
+    received.tables.retain(|_, table| match has_roots {
+        true => !table.parents.iter().any(|parent| all.contains(parent)),
+        false => !table.is_partitioned,
+    });
+}
+
+/// Warns if a new sink gets a table for each partition, although nobody has chosen that.
+fn warn_of_split_tables(operator: &dyn Operator, draft: &Draft) {
+    if draft.stored_sink.is_none()
+        && draft.source_config[VIA_ROOT].is_null()
+        && let Some(table) = draft.tables.iter().flatten().find(|table| table.is_partitioned)
+    {
+        operator.warn(&format!(
+            "each partition of {} becomes a table of its own, because the existing source publishes \
+             them so; for one table, add --name NAME, or add this destination in a pipeline file",
+            safe(&table.name)
+        ));
+    }
 }
 
 fn new_defaults(service: Option<&Value>) -> Vec<(&'static str, &'static str)> {
@@ -108,6 +136,8 @@ pub(super) struct IcebergTarget {
     pub(super) target: LakeTarget,
     /// `None` before the checks, and if only the server can read the tables.
     pub(super) lake: Option<LakeReader>,
+    /// The stored sink's configuration, including the settings that a file has removed.
+    pub(super) previous: Option<Value>,
 }
 
 #[async_trait(?Send)]
@@ -154,8 +184,11 @@ impl Target for IcebergTarget {
         draft: &Draft,
     ) -> Result<Map<String, Value>, CommandError> {
         let mut settings = rename_settings(api, draft).await?;
-        let new_source = draft.source.as_ref().filter(|_| draft.stored_source.is_none());
-        if let Some(source) = new_source.filter(|source| source.engine == Engine::Postgres) {
+        // A command changes only its own destination, so it keeps an existing publication (rule U8).
+        let joins_pipeline = draft.stored_sink.is_none() && !api.operator().is_local();
+        if let Some(source) = draft.source.as_ref().filter(|it| it.engine == Engine::Postgres)
+            && (draft.stored_source.is_none() || joins_pipeline)
+        {
             let mut wanted = vec![VIA_ROOT];
             // A later step reports a failed login, or asks for the password.
             if let Ok(mut session) =
@@ -164,18 +197,31 @@ impl Target for IcebergTarget {
             {
                 wanted.push(PUBLISH_GENERATED);
             }
-            wanted.retain(|key| !draft.source_given.contains_key(*key));
+            wanted.retain(|key| draft.source_config[key].is_null());
             settings.extend(wanted.into_iter().map(|key| (key.to_owned(), "true".into())));
         }
         Ok(settings)
     }
 
     async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> Result<(), CommandError> {
-        restore_defaults(api, draft).await?;
-        match draft.select_tables(api).await? {
-            Some(mut source) => warn_of_columns(api.operator(), &mut source, draft).await,
-            None => Ok(()),
+        if draft.stored_sink.is_some() {
+            self.previous = Client::new(api).config(&draft.sink).await?;
         }
+        if let Some(stored) = &self.previous {
+            restore_defaults(stored, draft);
+        }
+
+        let mut source = draft.select_tables(api).await?;
+        if let Some(source) = &mut source {
+            warn_of_columns(api.operator(), source, draft).await?;
+        }
+        warn_of_split_tables(api.operator(), draft);
+
+        let mut received = ReceivedTables::read(api, draft, source.as_mut()).await?;
+        if let Some(received) = &mut received {
+            keep_published(received, is_set(&draft.source_config, VIA_ROOT, "true"));
+        }
+        self.check_settings(api, draft, received.as_ref()).await
     }
 
     fn sink_config(&self, operator: &dyn Operator, draft: &Draft) -> Result<Value, CommandError> {
@@ -201,10 +247,16 @@ impl Target for IcebergTarget {
         let Some(lake) = &self.lake else { return Ok(()) };
         refuse_other_cluster(api, lake, &draft.sink_config).await?;
         refuse_collisions(lake, draft.tables.as_deref().unwrap_or_default())?;
-        match (&draft.tables, &draft.stored_sink) {
-            (Some(tables), None) => refuse_foreign_tables(lake, &draft.sink, tables),
-            _ => Ok(()),
+        self.refuse_other_names(api.operator(), draft)?;
+
+        let mut joining = draft.tables.clone().unwrap_or_default();
+        if draft.stored_sink.is_none() {
+            return refuse_foreign_tables(lake, &draft.sink, &joining);
         }
+        let copied = copied_tables(api, draft).await?;
+        joining.retain(|it| it.ancestors.is_empty() && !copied.contains(&qualified(&it.name)));
+        refuse_foreign_tables(lake, &draft.sink, &joining)
+            .or_else(|it| refuse_or_warn(api.operator(), it))
     }
 
     async fn before_creation(
@@ -252,6 +304,66 @@ impl Target for IcebergTarget {
 }
 
 impl IcebergTarget {
+    fn changes<'a>(
+        &'a self,
+        operator: &'a dyn Operator,
+        after: &'a Value,
+    ) -> Option<SettingChanges<'a>> {
+        let before = self.previous.as_ref()?;
+        Some(SettingChanges { operator, definition: definition(), before, after })
+    }
+
+    /// Checks the settings against the source's catalog, and against the existing copy.
+    async fn check_settings(
+        &self,
+        api: &dyn Server,
+        draft: &mut Draft,
+        received: Option<&ReceivedTables>,
+    ) -> Result<(), CommandError> {
+        let sink = &self.sink_config(api.operator(), draft)?;
+        let settings = sink.as_object().into_iter().flatten();
+        let config = settings.fold(Config::default(), |all, (key, it)| all.with(key, &plain(it)));
+        // The server reports a malformed setting.
+        let Ok(choices) = &Choices::read(&config) else { return Ok(()) };
+
+        let catalog = received.map(|received| TableSettings { sink, choices, received });
+        let copied = copied_tables(api, draft).await?;
+        if let Some(changes) = self.changes(api.operator(), sink) {
+            changed_settings::check(&changes, &copied, catalog.as_ref(), draft)?;
+        }
+
+        let Some(catalog) = catalog else { return Ok(()) };
+        catalog.warn_of_unmatched(api.operator());
+        // An existing table follows a renamed column, although its setting has the old name.
+        let is_created =
+            |it: &&String| !copied.contains(*it) || draft.tables_to_rebuild.contains(it);
+        choices.tables.keys().filter(is_created).try_for_each(|table| catalog.check_design(table))
+    }
+
+    /// Rejects another name for a table that has a copy. One whose name was taken has none.
+    fn refuse_other_names(
+        &self,
+        operator: &dyn Operator,
+        draft: &Draft,
+    ) -> Result<(), CommandError> {
+        let Some(changes) = self.changes(operator, &draft.sink_config) else { return Ok(()) };
+        for key in changes.keys() {
+            let Some(KeySubject::Name(table)) = KeySubject::of(key) else { continue };
+            let mut given = draft.options.sink_settings.clone();
+            given.insert(key.to_owned(), changes.before[key].as_str().unwrap_or_default().into());
+
+            let earlier = self.target.open(operator, &draft.sink_config, &given)?;
+            let is_moved = self
+                .lake
+                .as_ref()
+                .is_some_and(|it| it.copy_name(table) != earlier.copy_name(table));
+            if is_moved && earlier.has_copy(table)? {
+                changes.refuse(key, changed_settings::OLD_NAMES)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Passes on the secrets of the environment. A server in this process gets references to them,
     /// so that they are not stored.
     fn add_secrets(&self, operator: &dyn Operator, draft: &Draft, config: &mut Map<String, Value>) {

@@ -10,7 +10,7 @@ use crate::format::{Properties, Transform, Type};
 use crate::storage::Location;
 
 pub(crate) const DEFAULT_DECIMAL: &str = "iceberg.decimal.type";
-const PROPERTIES: &str = "iceberg.properties";
+pub(crate) const PROPERTIES: &str = "iceberg.properties";
 const TABLE: &str = "iceberg.table.";
 const COLUMN: &str = "iceberg.column.";
 
@@ -43,6 +43,28 @@ pub(crate) fn column_key(column: &str) -> String {
     format!("{COLUMN}{column}.type")
 }
 
+/// The table or column that a key names, by its qualified name in the source.
+pub(crate) enum KeySubject<'a> {
+    /// A table's partitions, sort order or properties.
+    Design(&'a str),
+    /// The name of a table's copy.
+    Name(&'a str),
+    Column(&'a str),
+}
+
+impl<'a> KeySubject<'a> {
+    pub(crate) fn of(key: &'a str) -> Option<Self> {
+        let between = |prefix: &str, suffix: &str| key.strip_prefix(prefix)?.strip_suffix(suffix);
+        let design =
+            [".partition.by", ".sort.by", ".properties"].iter().find_map(|it| between(TABLE, it));
+
+        design
+            .map(Self::Design)
+            .or_else(|| between(TABLE, ".name").map(Self::Name))
+            .or_else(|| between(COLUMN, ".type").map(Self::Column))
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TableChoice {
     /// The source's columns, with their transforms.
@@ -65,7 +87,7 @@ pub(crate) struct Choices {
 }
 
 impl Choices {
-    pub(super) fn read(config: &Config) -> Result<Self, Problem> {
+    pub(crate) fn read(config: &Config) -> Result<Self, Problem> {
         let mut choices = Self::default();
         for (key, text) in config.keys().filter_map(|key| Some((key, config.given(key)?))) {
             choices.add(key, text).map_err(|why| Problem::new(key, why))?;

@@ -12,7 +12,9 @@ use highwater_connector::{Config, ConfigDef, ConfigKey, Problem, keys, name_part
 use highwater_destination::selection::{self, Selection};
 use twox_hash::XxHash3_128;
 
-pub(crate) use self::choices::{Choices, DEFAULT_DECIMAL, TableChoice, column_key, table_key};
+pub(crate) use self::choices::{
+    Choices, DEFAULT_DECIMAL, KeySubject, PROPERTIES, TableChoice, column_key, table_key,
+};
 use crate::catalog::{self, Allowed, TableName, Target, plain_name};
 use crate::maintenance::Retention;
 use crate::table::TableOptions;
@@ -26,7 +28,7 @@ pub(crate) const STATE_NAMESPACE: &str = "iceberg.state.namespace";
 pub(crate) const NAME_MAPPING: &str = "iceberg.name.mapping";
 pub(crate) const ERASURE_AGE: &str = "iceberg.erasure.max.age.ms";
 pub(crate) const FAILURE_SCOPE: &str = "iceberg.failure.scope";
-const WRITE_MODE: &str = "write.mode";
+pub(crate) const WRITE_MODE: &str = "write.mode";
 const DELETE_MODE: &str = "iceberg.delete.mode";
 const INTERVAL: &str = "iceberg.commit.interval.ms";
 const MEMORY: &str = "iceberg.memory.bytes";

@@ -53,6 +53,8 @@ pub(super) struct Setup<'a> {
     pub(super) folds_names: bool,
     /// The sink's configuration, if the sink does not exist yet.
     pub(super) new_sink: Option<&'a Value>,
+    /// The configuration of an existing sink that gets the settings which its new tables need.
+    pub(super) growing_sink: Option<&'a Value>,
 }
 
 /// The information collected by a successful check of the target database.
@@ -170,19 +172,21 @@ pub(super) async fn target(
 
     found.extend(features.unwritable());
 
-    let mut joining = copies.keys().filter(|copy| !written.contains(*copy)).collect();
+    let mut joining: Vec<_> = copies.keys().filter(|copy| !written.contains(*copy)).collect();
     // A table that returns to the source's or the sink's selection still has the sink's rows.
     if setup.earlier.is_some() || !setup.earlier_narrowing.is_empty() {
         remove_written(target, setup.sink, &mut joining).await?;
     }
 
     guard.check(target, &joining, &existing).await?;
+    let suspension = joining_suspension(target, setup, &joining, &mut found).await?;
     if !setup.may_overwrite {
         joining.retain(|copy| existing.contains(*copy));
         found.extend(filled_tables(target, joining, found.is_empty()).await?);
     }
 
     let mut checked = conclude(target, setup, &features, found).await?;
+    checked.sink_settings.extend(suspension);
     if let Some(sink) = setup.new_sink.filter(|_| setup.may_overwrite && !setup.is_reversal) {
         let owners = all.iter().filter(|table| owners.contains(&table.name));
         let pairs: Vec<_> =
@@ -191,6 +195,20 @@ pub(super) async fn target(
             earlier_copy::compare(source, target, &pairs, [setup.config, sink]).await?;
     }
     Ok(checked)
+}
+
+/// Returns the setting with which an existing sink bypasses the triggers and foreign keys of the
+/// prepared tables that are `joining` its copy, as a new sink would.
+async fn joining_suspension(
+    target: &mut Database,
+    setup: &Setup<'_>,
+    joining: &[&TableName],
+    found: &mut Vec<Obstacle>,
+) -> Result<Option<(&'static str, &'static str)>, CommandError> {
+    let Some(sink) = setup.growing_sink else { return Ok(None) };
+    let features = Features::read(target, &joining.iter().copied().collect()).await?;
+    let setting = features.suspension(target, sink, found).await?;
+    Ok(setting.filter(|(key, _)| *key == obstacles::CHECKS_KEY))
 }
 
 /// Finishes the check of the target database, and returns the settings that a new sink needs. Fails

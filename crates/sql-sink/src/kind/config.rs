@@ -16,6 +16,11 @@ pub(super) const SINK_PASSWORD: &str = "connection.password";
 /// The sink settings that give the format of target table names, in order of precedence.
 pub(super) const TABLE_FORMATS: [&str; 2] = ["table.name.format", "collection.name.format"];
 
+/// Converts a configuration to text values.
+pub(super) fn as_settings(config: &Value) -> Settings {
+    config.as_object().into_iter().flatten().map(|(key, it)| (key.clone(), plain(it))).collect()
+}
+
 /// Returns a sink's `table.name.format`, with `${topic}` and `${source.name}` replaced by the name
 /// of the trail topic. Returns `None` if no format is set.
 pub(super) fn table_format(sink: &Value) -> Option<String> {

@@ -6,11 +6,14 @@
 //! their commands. `config` reads a stored sink's settings, and `description` reports them.
 //! `stored` exports a sink, and removes its bookkeeping. `earlier_copy` compares the selection with
 //! a copy that a new sink overwrites, and `rules` keeps the record of what a pipeline hides.
+//! `columns` checks names and types, and `changed_settings` the changes of an existing sink.
 //! `overwrite` protects live databases and earlier copies.
 //! `definitions` and `access` compare what rows do not show, and `document` stores the source's earlier state.
 
 mod access;
+mod changed_settings;
 mod checks;
+mod columns;
 mod config;
 mod copies;
 mod cutover;
@@ -40,7 +43,7 @@ use highwater_control::endpoint::{Endpoint, unusable_login};
 use highwater_control::error::CommandError;
 use highwater_control::host::Host;
 use highwater_control::kind::{
-    DestinationRequest, Field, Form, Naming, Place, Settings, SinkUrl, Target, TargetKind,
+    DestinationRequest, Draft, Field, Form, Naming, Place, Settings, SinkUrl, Target, TargetKind,
     Verifier, dotted, literal_setting,
 };
 use highwater_control::login::Login;
@@ -92,6 +95,18 @@ impl TargetKind for SqlKind {
 
     fn target(&self, url: &str, operator: &dyn Operator) -> Result<Box<dyn Target>, CommandError> {
         Ok(Box::new(SqlTarget::new(Endpoint::parse("target", url, operator)?)))
+    }
+
+    fn stored_target(&self, draft: &mut Draft) -> Result<Option<Box<dyn Target>>, CommandError> {
+        if !schema::is_copied(&draft.sink_config) {
+            return Ok(None);
+        }
+
+        let resolved = config::as_settings(&draft.sink_config);
+        if draft.definitions.is_none() {
+            draft.source = Some(stored::source_of(&resolved)?);
+        }
+        Ok(Some(Box::new(SqlTarget::new(stored::target_of(&resolved)?))))
     }
 
     fn stored_verifier(

@@ -14,7 +14,8 @@ use serde_json::Value;
 use super::checks::MYSQL_USER;
 use super::hidden_triggers::Grants;
 
-const CHECKS_KEY: &str = "foreign.key.checks";
+pub(super) const CHECKS_KEY: &str = "foreign.key.checks";
+pub(super) const SUSPEND_KEY: &str = "foreign.key.suspend.enabled";
 
 /// Settings that `highwater replicate` gives every new sink. They are not the sink's defaults, so
 /// that existing sinks keep their behaviour.
@@ -215,7 +216,7 @@ impl Features {
 
         Ok(Some(match is_useful && may_suspend {
             true => (CHECKS_KEY, "false"),
-            false => ("foreign.key.suspend.enabled", "true"),
+            false => (SUSPEND_KEY, "true"),
         }))
     }
 

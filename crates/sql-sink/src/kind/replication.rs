@@ -1,5 +1,6 @@
 //! The steps of `highwater replicate` into a database.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,19 +11,21 @@ use highwater_control::connector::{Connector, Pipeline, is_set};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
 use highwater_control::host::Permission;
+use highwater_control::internal::Client;
+use highwater_control::kind::internal::{ReceivedTables, SettingChanges, copied_tables};
 use highwater_control::kind::{
     CutoverLog, CutoverTarget, Draft, SinkMatch, Target, TargetCheck, Verifier, VerifyOptions,
-    name_taken,
+    name_taken, rejected,
 };
 use highwater_control::operator::Operator;
-use highwater_control::selection::Narrowing;
 use highwater_control::selection::internal::with_present_names;
+use highwater_control::selection::{Narrowing, qualified};
 use highwater_control::server::Server;
 use highwater_control::server::configs::changed_keys;
 use highwater_control::text::{plain, safe, shell_word};
 use highwater_database::Address;
 use highwater_destination::selection::{EXCLUDED_TABLES, INCLUDED_TABLES};
-use highwater_verify::{Database, Engine};
+use highwater_verify::{Database, Engine, Listed};
 use serde_json::{Map, Value};
 
 use super::config::{
@@ -34,7 +37,7 @@ use super::evolution::{self, Evolution};
 use super::overwrite::{self, OverwriteGuard, refuse_resumption};
 use super::schema::{self, Schema};
 use super::verifier::UrlVerifier;
-use super::{access, checks, obstacles, unlisted};
+use super::{access, changed_settings, checks, columns, obstacles, unlisted};
 use crate::privileges;
 use crate::schema::Copier;
 
@@ -62,6 +65,8 @@ pub(super) struct SqlTarget {
     narrowing: Narrowing,
     /// The guard that has admitted the sink, until its consent is used.
     guard: Option<OverwriteGuard>,
+    /// The stored sink's configuration, including the settings that a file has removed.
+    previous: Option<Value>,
 }
 
 impl SqlTarget {
@@ -78,6 +83,7 @@ impl SqlTarget {
             is_source_new: false,
             narrowing: Narrowing::default(),
             guard: None,
+            previous: None,
         }
     }
 
@@ -86,6 +92,88 @@ impl SqlTarget {
             return Schema::of_connector(reader, &self.endpoint, configs, &self.narrowing);
         }
         Schema::of([draft.source.as_ref()?, &self.endpoint], configs, &self.narrowing)
+    }
+
+    /// Prepares the steps that create the target's schema.
+    async fn load_schema(&mut self, api: &dyn Server, draft: &Draft) -> Result<(), CommandError> {
+        self.narrowing = draft.narrowing(api).await?;
+        let source_config = with_present_names(api, &draft.name, &draft.source_config).await?;
+self.schema = self.schema_of(draft, [&source_config, &draft.sink_config]);
+
+        let pipeline = Pipeline::new(
+            Connector::new(&draft.name, source_config),
+            Connector::new(&draft.sink, draft.sink_config.clone()),
+        );
+        self.observed = draft.source.clone().map(|source| (source, pipeline));
+
+        let has_routines = |source: &&Endpoint| {
+            [source.engine, self.endpoint.engine] == [Engine::Postgres; 2]
+                && is_set(&draft.sink_config, schema::LEVEL, "full")
+                && draft.options.reverses.is_none()
+        };
+        self.routine_source =
+            draft.source.as_ref().filter(has_routines).map(|it| it.address().clone());
+        Ok(())
+    }
+
+    /// Returns a new pipeline's values of the settings that a file no longer gives. The connector's
+    /// own defaults differ from them.
+    fn restored_defaults(&self, draft: &Draft) -> Map<String, Value> {
+        let (Some(before), Some(kept)) = (&self.previous, &draft.stored_sink) else {
+            return Map::new();
+        };
+        let format = self.endpoint.table_format(draft.source.as_ref());
+
+        let mut defaults = obstacles::NEW_SINK.to_vec();
+        defaults.extend([(evolution::KEY, evolution::FOLLOW), (obstacles::SUSPEND_KEY, "true")]);
+        defaults.extend(format.as_deref().map(|format| (TABLE_FORMATS[1], format)));
+        if draft.source.is_some() {
+            defaults.push((schema::LEVEL, "tables"));
+        }
+
+        defaults.retain(|(key, _)| kept[key].is_null() && !before[key].is_null());
+        defaults.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
+    }
+
+    /// Keeps the schema of the stored sink. Only a command may name another one, and gets a warning.
+    fn keep_schema(&mut self, operator: &dyn Operator, draft: &Draft) -> Result<(), CommandError> {
+        let Some(stored) = draft.stored_sink.as_ref().and_then(sink_settings) else {
+            return Ok(());
+        };
+        let schema_of = |it: &Endpoint| it.schema().unwrap_or_else(|| "public".to_owned());
+        let wanted = schema_of(&self.endpoint);
+        self.endpoint.keep_schema_of(stored, if operator.is_local() { operator } else { &() });
+
+        let kept = schema_of(&self.endpoint);
+        if operator.is_local() || wanted == kept {
+            return Ok(());
+        }
+        Err(rejected(
+            &format!("the copy cannot move from schema {kept} to {wanted}"),
+            "restore the url; or, to copy the tables again, give the destination another name",
+        ))
+    }
+
+    /// Rejects the changed settings that cannot be carried out, and plans the rebuilds for the others.
+    fn check_changes(
+        &self,
+        operator: &dyn Operator,
+        draft: &mut Draft,
+        after: &Value,
+        copied: &BTreeSet<String>,
+    ) -> Result<(), CommandError> {
+        let Some(before) = &self.previous else { return Ok(()) };
+        let changes =
+            SettingChanges { operator, definition: crate::keys::highwater(), before, after };
+        let is_partitioned = |it: &Listed| it.is_partitioned || !it.ancestors.is_empty();
+        let mut partitioned = draft.tables.iter().flatten().filter(|it| is_partitioned(it));
+        let keeps_partitions = partitioned.any(|it| copied.contains(&qualified(&it.name)))
+            && self.schema_of(draft, [&draft.source_config, after]).is_some_and(|schema| schema.is_dumped());
+
+        if let Some(key) = changed_settings::check(&changes, keeps_partitions)? {
+            changes.rebuild(draft, key, copied.iter().cloned());
+        }
+        Ok(())
     }
 
     /// Returns true if the source's definitions can be given lower-case names.
@@ -173,6 +261,7 @@ impl SqlTarget {
             config.insert(TABLE_FORMATS[1].to_owned(), format.into());
         }
 
+        config.extend(self.restored_defaults(draft));
         let needed = self.needed_settings.iter().flatten();
         config.extend(needed.map(|(key, value)| ((*key).to_owned(), (*value).into())));
         if self.evolution.is_some_and(|evolution| evolution.sets_sink) {
@@ -307,8 +396,9 @@ impl Target for SqlTarget {
         api: &dyn Server,
         draft: &Draft,
     ) -> Result<Map<String, Value>, CommandError> {
-        if let Some(stored) = draft.stored_sink.as_ref().and_then(sink_settings) {
-            self.endpoint.keep_schema_of(stored, api.operator());
+        self.keep_schema(api.operator(), draft)?;
+        if draft.stored_sink.is_some() {
+            self.previous = Client::new(api).config(&draft.sink).await?;
         }
 
         let configs = evolution::Configs {
@@ -351,7 +441,10 @@ impl Target for SqlTarget {
         let mut guard =
             OverwriteGuard::open(api, &mut target, &self.endpoint, &self.label(), draft).await?;
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;
-        let source = draft.select_tables(api).await?;
+        let mut source = draft.select_tables(api).await?;
+        let copied = copied_tables(api, draft).await?;
+        self.check_changes(api.operator(), draft, &sink, &copied)?;
+
         access::check_role_map(api.operator(), draft, &mut target).await?;
         let stored = draft.stored_sink.as_ref().unwrap_or(&Value::Null);
         let earlier_narrowing = Narrowing::load(api, &draft.name, stored).await?;
@@ -369,6 +462,8 @@ impl Target for SqlTarget {
             may_overwrite: draft.options.overwrite,
             folds_names: target.engine == Engine::Postgres && is_set(&sink, KEEPS_CASE, "false"),
             new_sink: draft.stored_sink.is_none().then_some(&sink),
+            growing_sink: (draft.stored_sink.is_some() && !api.operator().is_local())
+                .then_some(&sink),
         };
         let selection = unlisted::Selection {
             tables: &draft.named_tables,
@@ -376,13 +471,17 @@ impl Target for SqlTarget {
                 && !draft.has_other_tables
                 && [INCLUDED_TABLES, EXCLUDED_TABLES].iter().all(|key| stored[key] == sink[key]),
         };
-        let checked = match source {
-            Some(mut source) => {
+        let checked = match &mut source {
+            Some(source) => {
                 let tables = draft.tables.as_deref().unwrap_or_default();
-                checks::target(&mut source, &mut target, tables, &setup, &mut guard).await?
+                checks::target(source, &mut target, tables, &setup, &mut guard).await?
             }
             None => unlisted::target(&mut target, &setup, &selection, &mut guard).await?,
         };
+        if let Some(received) = ReceivedTables::read(api, draft, source.as_mut()).await? {
+            columns::check(api.operator(), draft, &sink, &mut target, &received, &copied).await?;
+        }
+
         self.guard = Some(guard);
         self.needed_settings = Some(checked.sink_settings);
         draft.missing_from_copy = checked.earlier_copy.missing;
@@ -442,21 +541,7 @@ impl Target for SqlTarget {
         }
 
         if is_examined || draft.options.until_caught_up {
-            self.narrowing = draft.narrowing(api).await?;
-            let source_config = with_present_names(api, &draft.name, &draft.source_config).await?;
-            self.schema = self.schema_of(draft, [&source_config, &draft.sink_config]);
-            let pipeline = Pipeline::new(
-                Connector::new(&draft.name, source_config),
-                Connector::new(&draft.sink, draft.sink_config.clone()),
-            );
-            self.observed = draft.source.clone().map(|source| (source, pipeline));
-            let has_routines = |source: &&Endpoint| {
-                [source.engine, self.endpoint.engine] == [Engine::Postgres; 2]
-                    && is_set(&draft.sink_config, schema::LEVEL, "full")
-                    && draft.options.reverses.is_none()
-            };
-            self.routine_source =
-                draft.source.as_ref().filter(has_routines).map(|it| it.address().clone());
+            self.load_schema(api, draft).await?;
         }
 
         // A failure of pg_dump must leave nothing behind.
@@ -512,5 +597,31 @@ impl Target for SqlTarget {
         schema.finish_copy(operator).await?;
         self.record_source(operator, false).await;
         self.close_routines().await
+    }
+
+    async fn finish_stored_copy(
+        &mut self,
+        api: &dyn Server,
+        draft: &Draft,
+    ) -> Result<Vec<String>, CommandError> {
+        self.load_schema(api, draft).await?;
+        let Some(schema) = &self.schema else { return Ok(Vec::new()) };
+
+        let rejected = schema.finish_unattended(&draft.sink).await?;
+        self.close_routines().await?;
+        self.record_source(api.operator(), false).await;
+        Ok(rejected)
+    }
+
+    async fn digest_definitions(&self, api: &dyn Server, draft: &Draft) -> Result<Option<String>, CommandError> {
+        // The sink follows everything but the views, routines and other objects of such a copy.
+        let is_full = is_set(&draft.sink_config, schema::LEVEL, "full");
+        match &draft.source {
+            Some(source) if is_full && source.engine == self.endpoint.engine => {
+                let config = with_present_names(api, &draft.name, &draft.source_config).await?;
+schema::digest_source(source, &config).await.map(Some)
+            }
+            _ => Ok(None),
+        }
     }
 }

@@ -24,8 +24,9 @@ use super::config::{SINK_PASSWORD, SINK_URL, table_format};
 use super::evolution;
 use super::pg_dump::PgDump;
 use super::replaced::is_set_aside;
+use crate::record;
 use crate::schema::counters::{self, Written};
-use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage};
+use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage, definitions};
 
 pub(super) const LEVEL: &str = "schema.copy";
 pub(super) const SOURCE: &str = "schema.source";
@@ -383,6 +384,29 @@ impl Schema {
         self.note_search_path(operator, &copier).await
     }
 
+    /// Does what [`Self::finish_copy`] does, inside the server. Returns the rejected objects' names,
+    /// and only logs the causes, which can contain row data.
+    pub(super) async fn finish_unattended(
+        &self,
+        connector: &str,
+    ) -> Result<Vec<String>, CommandError> {
+        let omissions = self.copier(&()).await?.finish(Stage::CaughtUp).await.map_err(failed)?;
+
+        let mut rejected = BTreeSet::new();
+        for Omission { reason, kind, name, .. } in omissions {
+            if let Reason::Rejected(error) = reason {
+                tracing::warn!(connector, kind, name, error, "the target rejected a definition");
+                rejected.insert(format!("{kind} {name}"));
+            }
+        }
+        Ok(Vec::from_iter(rejected))
+    }
+
+    /// Returns true if the definitions come from `pg_dump`.
+    pub(super) const fn is_dumped(&self) -> bool {
+        self.pg_dump.is_some()
+    }
+
     /// Creates the schema objects that a cut-over needs at `stage`, and reports those that the
     /// target rejects. The last stage also reports the other objects that are not copied.
     ///
@@ -467,6 +491,20 @@ impl Schema {
             }
         }
     }
+}
+
+/// Returns a digest of the definitions that a source connector with this `config` captures.
+pub(super) async fn digest_source(
+    source: &Endpoint,
+    config: &Value,
+) -> Result<String, CommandError> {
+    let mut source = Database::connect(source.address(), "source", STATEMENT_TIMEOUT).await?;
+    let tables = selected(config, &source.tables().await?)?;
+    let lineages = tables.into_iter().flat_map(|it| it.ancestors.into_iter().chain([it.name]));
+    let names = lineages.map(|it| record::TableName { schema: Some(it.schema), table: it.table });
+
+    let digest = definitions::digest(&mut source.into_session(), names.collect()).await;
+    digest.map_err(|error| failed(error.into()))
 }
 
 /// Returns the SQL that sets the counters in the tables that `sink`, or any sink, has written.

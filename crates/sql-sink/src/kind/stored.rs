@@ -4,7 +4,7 @@ use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT, unusable_login};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{SchemaLevel, Settings, SinkUrl, literal_setting, setting};
 use highwater_control::text::segment;
-use highwater_database::{Address, WritableSession};
+use highwater_database::{Address, ConnectionSettings, DatabaseUrl, WritableSession};
 use highwater_verify::{Cause, Database, Engine};
 
 use super::checks::OFFSETS;
@@ -30,6 +30,20 @@ pub(super) fn url_of(shown: &Settings) -> Option<SinkUrl> {
     described.schema = Some(SchemaLevel::named(setting(shown, LEVEL)).unwrap_or(SchemaLevel::None));
     described.source_login_keys = vec![SOURCE, SOURCE_URL, SOURCE_PASSWORD];
     Some(described)
+}
+
+/// Returns a sink's target, with its login.
+pub(super) fn target_of(resolved: &Settings) -> Result<Endpoint, CommandError> {
+    Endpoint::of_settings("target", target_settings(resolved).map_err(unusable_login)?)
+}
+
+/// Returns the database whose definitions a sink copies, with the sink's login.
+pub(super) fn source_of(resolved: &Settings) -> Result<Endpoint, CommandError> {
+    let mut url = DatabaseUrl::parse(setting(resolved, SOURCE_URL)).map_err(unusable_login)?;
+    if let Some(password) = resolved.get(SOURCE_PASSWORD).filter(|it| !it.is_empty()) {
+        url.parameters.push(("password".to_owned(), password.clone()));
+    }
+    Endpoint::of_settings("source", ConnectionSettings::for_server(&url).map_err(unusable_login)?)
 }
 
 /// Returns the address at which a sink finds its bookkeeping tables.

@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use highwater_control::kind::Difference;
 use highwater_control::selection::is_bookkeeping;
 use highwater_database::{Address, ReadOnlySession};
+use sha2::{Digest as _, Sha256};
 
 pub(super) use self::follow::Pass;
 use self::item::Item;
@@ -112,6 +113,23 @@ impl Survey {
         self.target = self.read(session, &names, "").await?;
         Ok(())
     }
+}
+
+/// Returns a digest of the definitions of `tables`, and of all objects that belong to no table.
+pub(crate) async fn digest(source: &mut ReadOnlySession, tables: Vec<TableName>) -> Result<String> {
+    let names: BTreeMap<_, _> = tables.into_iter().map(|name| (name.clone(), name)).collect();
+    let mut reader = Reader::Separate(source);
+    let inventory = match reader.engine() {
+        Engine::Postgres => postgres::read(&mut reader, "").await?,
+        Engine::MySql => mysql::read(&mut reader, &names, "").await?,
+    };
+
+    // The address reveals a view that a migration has dropped and created again unchanged.
+    let line = |it: &Item| format!("{}\0{:?}\0{}\0", it.key(), it.address, it.content);
+    let is_selected = |it: &&Item| it.root.as_ref().is_none_or(|root| names.contains_key(root));
+    let mut lines: Vec<_> = inventory.items.iter().filter(is_selected).map(line).collect();
+    lines.sort();
+    Ok(base16ct::lower::encode_string(&Sha256::digest(lines.concat())))
 }
 
 /// The writer of a target.

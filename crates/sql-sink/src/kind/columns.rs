@@ -1,0 +1,243 @@
+//! Checks that the target can take the names and types of the tables that join a copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_control::error::CommandError;
+use highwater_control::kind::internal::{
+    CatalogColumn, ReceivedTable, ReceivedTables, read_columns, refuse_or_warn,
+};
+use highwater_control::kind::{Draft, rejected};
+use highwater_control::operator::Operator;
+use highwater_control::text::safe;
+use highwater_verify::{Database, TableName};
+use serde_json::Value;
+
+use super::config::as_settings;
+use super::obstacles::listed;
+use crate::record::{self, target_table};
+use crate::settings::{Evolution, Settings};
+use crate::types::{ColumnType, Engine, Origin, SqlType, declare};
+
+/// How many of a source column's values a target column can store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Capacity {
+    All,
+    Some,
+    None,
+}
+
+/// The check of one sink's tables, with its findings so far.
+struct ColumnCheck<'a> {
+    settings: &'a Settings,
+    topic: &'a str,
+    dialect: Origin,
+    /// The problems that would stop the sink at a table's first row.
+    certain: Vec<String>,
+    /// The columns that would stop it at some values.
+    narrow: Vec<String>,
+}
+
+/// Checks the `received` tables other than the `copied` ones, whose problems the sink reports.
+pub(super) async fn check(
+    operator: &dyn Operator,
+    draft: &Draft,
+    sink: &Value,
+    target: &mut Database,
+    received: &ReceivedTables,
+    copied: &BTreeSet<String>,
+) -> Result<(), CommandError> {
+    // The server reports invalid settings, and a transform can change any name or type.
+    let config = crate::keys::highwater().parse_known(&as_settings(sink)).ok();
+    let Some(Ok(settings)) = config.map(|it| Settings::new(&it, false)) else { return Ok(()) };
+    if [sink, &draft.source_config]
+        .iter()
+        .any(|it| it["transforms"].as_str().is_some_and(|names| !names.trim().is_empty()))
+    {
+        return Ok(());
+    }
+
+    let existing = read_columns(target).await?;
+    let default_schema = match target.engine {
+        Engine::Postgres => target.value("SELECT current_schema()").await?,
+        Engine::MySql => target.name.clone(),
+    };
+    let mut check = ColumnCheck {
+        settings: &settings,
+        topic: &draft.trail,
+        dialect: received.dialect,
+        certain: Vec::new(),
+        narrow: Vec::new(),
+    };
+
+    let mut sources = BTreeMap::new();
+    for (name, table) in received.tables.iter().filter(|(_, table)| table.parents.is_empty()) {
+        let Some(copy) = check.copy_name(&received.database, table, &default_schema) else {
+            continue;
+        };
+        if let Some(other) = sources.insert(copy.clone(), name)
+            && settings.deletes_rows()
+            && !(copied.contains(name) && copied.contains(other))
+        {
+            check.certain.push(format!("{other} and {name} would both be written to {copy}"));
+        }
+
+        if !copied.contains(name) {
+            check.table(table, &copy, existing.get(&copy).map_or(&[], Vec::as_slice));
+        }
+    }
+    check.report(operator)
+}
+
+impl ColumnCheck<'_> {
+    fn copy_name(
+        &self,
+        database: &str,
+        table: &ReceivedTable,
+        default_schema: &str,
+    ) -> Option<TableName> {
+        let TableName { schema, table } = table.name.clone();
+        let source = record::TableName { schema: Some(schema), table };
+        let copy = target_table(self.settings, self.topic, self.dialect, database, &source).ok()?;
+
+        let schema = copy.schema.unwrap_or_else(|| default_schema.to_owned());
+        Some(TableName { schema, table: copy.table })
+    }
+
+    fn table(&mut self, table: &ReceivedTable, copy: &TableName, existing: &[CatalogColumn]) {
+        let Self { settings, topic, .. } = *self;
+        self.length(&copy.schema, &format!("schema {}", copy.schema));
+        self.length(&copy.table, &format!("table {copy}"));
+
+        let ignores_case = settings.engine() == Engine::MySql || !settings.keeps_case;
+        let folded = |name: &str| if ignores_case { name.to_lowercase() } else { name.to_owned() };
+        let existing: BTreeMap<_, _> = existing.iter().map(|it| (folded(&it.name), it)).collect();
+
+        let mut names = BTreeMap::new();
+        for column in
+            table.columns.iter().filter(|it| it.is_key || settings.writes(topic, &it.name))
+        {
+            let label = format!("{}.{}", table.name, column.name);
+            self.length(&column.name, &format!("column {label}"));
+            if let Some(other) = names.insert(folded(&column.name), &column.name) {
+                self.certain.push(format!("columns {label} and {other} would have the same name"));
+            }
+
+            self.column_type(&label, column, existing.get(&folded(&column.name)).copied());
+        }
+    }
+
+    fn length(&mut self, name: &str, subject: &str) {
+        let limit = match self.settings.engine() {
+            Engine::Postgres if name.len() > 63 => "63 bytes",
+            Engine::MySql if name.chars().count() > 64 => "64 characters",
+            _ => return,
+        };
+        self.certain.push(format!("the name of {subject} exceeds {limit}"));
+    }
+
+    fn column_type(
+        &mut self,
+        label: &str,
+        column: &CatalogColumn,
+        existing: Option<&CatalogColumn>,
+    ) {
+        let settings = self.settings;
+        let engine = settings.engine();
+        let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
+        let source = ColumnType::parse(self.dialect, &column.declared);
+        let created = declare(engine, &source, usize::from(column.is_key));
+
+        let is_widened = |own: &CatalogColumn| {
+            settings.evolution >= Evolution::Widen
+                && kind_of(&own.declared).union(source.kind).is_some()
+        };
+        let declared = match existing {
+            Some(own) if !is_widened(own) => &own.declared,
+            // Such a type says nothing about the size of its values.
+            _ if matches!(
+                source.kind,
+                SqlType::Decimal(None) | SqlType::Text(_) | SqlType::Binary(_)
+            ) =>
+            {
+                return;
+            }
+            _ => &created,
+        };
+
+        let pair = format!("{label} ({} into {declared})", column.declared);
+        match capacity(source.kind, kind_of(declared)) {
+            Capacity::All => {}
+            Capacity::Some if settings.truncates_times && is_temporal(source.kind) => {}
+            Capacity::Some => self.narrow.push(pair),
+            Capacity::None => self.certain.push(format!("no value fits {pair}")),
+        }
+    }
+
+    fn report(self, operator: &dyn Operator) -> Result<(), CommandError> {
+        if !self.narrow.is_empty() {
+            operator.warn(&safe(format!(
+                "the target cannot store every value of {}; such a value stops the sink, unless \
+                 time.truncate.enabled or a conversion rule covers it",
+                listed(&self.narrow)
+            )));
+        }
+        if self.certain.is_empty() {
+            return Ok(());
+        }
+
+        let what = format!("the target cannot take every table: {}", listed(&self.certain));
+        let remedy = "exclude those tables or columns; or rename them in the source, or correct the \
+                      types in the target";
+        refuse_or_warn(operator, rejected(&what, remedy))
+    }
+}
+
+const fn is_temporal(kind: SqlType) -> bool {
+    matches!(
+        kind,
+        SqlType::Date | SqlType::Time(_) | SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_)
+    )
+}
+
+/// Compares two types. A pair whose values only the target can judge counts as fitting.
+fn capacity(source: SqlType, target: SqlType) -> Capacity {
+    let family = |kind: SqlType| match kind {
+        _ if kind.is_numeric() => Some(SqlType::Decimal(None)),
+        _ if is_temporal(kind) => Some(SqlType::Date),
+        SqlType::Uuid => Some(kind),
+        _ => None,
+    };
+
+    match (source, target) {
+        _ if family(source).zip(family(target)).is_some_and(|(own, other)| own != other) => {
+            Capacity::None
+        }
+        (SqlType::Text(_), _) if family(target).is_some() => Capacity::Some,
+        (SqlType::ZonedTimestamp(own), SqlType::Timestamp(most)) if own > most => Capacity::Some,
+        _ if target.union(source).is_some_and(|both| both != target) => Capacity::Some,
+        _ => Capacity::All,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unrelated_types_can_never_fit() {
+        for (source, target, expected) in [
+            ("uuid", "bigint", Capacity::None),
+            ("integer", "date", Capacity::None),
+            ("text", "integer", Capacity::Some),
+            ("numeric(70,2)", "numeric(65,30)", Capacity::Some),
+            ("timestamp with time zone", "timestamp(3)", Capacity::Some),
+            ("integer", "numeric(12,2)", Capacity::All),
+            ("uuid", "character(36)", Capacity::All),
+            ("some_domain", "integer", Capacity::All),
+        ] {
+            let [from, to] =
+                [source, target].map(|it| ColumnType::parse(Origin::Postgres, it).kind);
+            assert_eq!(capacity(from, to), expected, "{source} into {target}");
+        }
+    }
+}
