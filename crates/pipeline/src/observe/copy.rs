@@ -1,18 +1,22 @@
 //! Checks the target of one copy, and derives its sink's configuration.
 
+use highwater_cdc::baseline::SourceTables;
 use highwater_connector::UrlForm;
-use highwater_control::connector::PASSWORD;
+use highwater_control::connector::{
+    Connector, PASSWORD, Pipeline, has_snapshot_rows, is_history, is_set,
+};
 use highwater_control::endpoint::{Endpoint, TARGET_PASSWORD};
 use highwater_control::error::CommandError;
 use highwater_control::internal::Client;
 use highwater_control::kind::{Draft, ReplicateOptions, Settings, Target, TargetKind};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::Server;
-use highwater_control::text::plain;
+use highwater_control::text::{plain, shell_word};
 use serde_json::{Map, Value, json};
 
 use super::checks::{Checks, with_login_remedy};
-use crate::model::refused;
+use crate::audit::scope;
+use crate::model::{listed, refused};
 use crate::plan::changes::{Changes, DestinationChange};
 use crate::plan::{options, overwrite, table_changes};
 use crate::source::plan::{TABLES, TRAIL};
@@ -99,8 +103,45 @@ impl CheckedCopy {
         self.target.examine(api, &mut self.draft).await?;
         self.draft.sink_config = self.target.sink_config(login, &self.draft)?;
         self.target.check_sink(api, &self.draft).await?;
+        self.require_rebuildable(form)?;
         self.read_earlier_rules(login).await;
         Ok(())
+    }
+
+    /// Rejects the changed settings if they need a rebuild that the server would refuse.
+    fn require_rebuildable(&self, form: &dyn UrlForm) -> Result<()> {
+        let Draft { name, sink, source_config, sink_config, tables_to_rebuild, .. } = &self.draft;
+        if tables_to_rebuild.is_empty() {
+            return Ok(());
+        }
+
+        let pipeline = Pipeline::new(
+            Connector::new(name, source_config.clone()),
+            Connector::new(sink, sink_config.clone()),
+        );
+        let reason = if !form.kind().is_comparable() {
+            "this source cannot read a table again for only one destination"
+        } else if is_history(sink_config) || scope::keeps_rows(&pipeline) {
+            "the copy keeps rows that the source no longer has"
+        } else {
+            let captured = SourceTables {
+                reads_data: has_snapshot_rows(source_config),
+                takes_requests: !is_set(source_config, "snapshot.mode", "initial_only"),
+                ..SourceTables::default()
+            };
+            let Some(reason) = scope::obstacle(&pipeline, &captured) else { return Ok(()) };
+            reason
+        };
+
+        let tables = listed(tables_to_rebuild);
+        Err(refused(
+            format!("the changed settings need a rebuild of {tables}, but {reason}"),
+            format!(
+                "restore the earlier values; or, to leave the existing rows as they are, first set the \
+                 new ones with highwater connector patch {} KEY=VALUE",
+                shell_word(sink)
+            ),
+        ))
     }
 }
 
