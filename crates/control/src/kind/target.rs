@@ -212,7 +212,11 @@ pub trait Target {
 
     /// Returns a digest of the source's definitions, if the running sink does not follow all that it
     /// copies. The server calls [`Self::finish_stored_copy`] again whenever the digest changes.
-    async fn digest_definitions(&self, _api: &dyn Server, _draft: &Draft) -> Result<Option<String>, CommandError> {
+    async fn digest_definitions(
+        &self,
+        _api: &dyn Server,
+        _draft: &Draft,
+    ) -> Result<Option<String>, CommandError> {
         Ok(None)
     }
 }

@@ -32,4 +32,4 @@ mod writer;
 pub(crate) use ledger::Ledger;
 pub(crate) use origin::Origin;
 pub(crate) use store::{IcebergStore, move_offset};
-pub(crate) use value::decimal_text;
+pub(crate) use value::{decimal_text, iceberg_type};

@@ -8,6 +8,7 @@ use crate::error::Result;
 
 pub(crate) struct Origin {
     pub(crate) connector: String,
+    pub(crate) source: String,
     /// The source's names of the table's fields, by their ids.
     pub(crate) columns: BTreeMap<i32, String>,
 }
@@ -17,6 +18,7 @@ impl Origin {
     pub(crate) fn of(table: &LoadedTable) -> Result<Option<Self>> {
         Ok(Checkpoint::read(table)?.map(|checkpoint| Self {
             connector: checkpoint.connector,
+            source: checkpoint.source,
             columns: checkpoint.mapping.columns.into_iter().map(|it| (it.field, it.name)).collect(),
         }))
     }

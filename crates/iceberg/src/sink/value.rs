@@ -16,7 +16,7 @@ pub(super) enum Unfit {
 }
 
 /// Returns the type that holds a source column's values and that all readers support.
-pub(super) const fn iceberg_type(source: SqlType, is_key: bool) -> Type {
+pub(crate) const fn iceberg_type(source: SqlType, is_key: bool) -> Type {
     match source {
         SqlType::Boolean => Type::Boolean,
         SqlType::Integer(..=32) => Type::Int,

@@ -10,7 +10,7 @@ use highwater_control::server::Server;
 
 use super::copies::{self, FirstRows};
 use super::removal::remove_member;
-use super::{connectors, overwrite, webhooks};
+use super::{connectors, overwrite, publication, webhooks};
 use crate::file::PipelineSpec;
 use crate::model::intent::{PartIntent, PipelineIntent};
 use crate::model::pipeline::{Kind, Member};
@@ -101,6 +101,9 @@ impl<'a> StepExecutor<'a> {
                 {
                     return Err(failure);
                 }
+            }
+            PipelineStep::AlterPublication(change) => {
+                publication::alter(api, &source.name, change).await?
             }
             PipelineStep::CreateStream(stream) => {
                 connectors::write_stream(api, intent, stream, None).await?

@@ -53,6 +53,11 @@ impl Drop for Reservation {
     }
 }
 
+/// Returns true while a request changes the pipeline.
+pub(super) fn is_reserved(name: &str) -> bool {
+    RESERVED.lock().contains(name)
+}
+
 /// Keeps a second request from changing the same pipeline. Only the leader changes pipelines.
 pub(crate) fn reserve(name: &str) -> Result<Reservation, CommandError> {
     Reservation::new(name).map_err(|_| {
@@ -108,7 +113,11 @@ pub(crate) async fn reserve_deletion(
         return Err(refused(what, format!("remove the file, then {RETRY}")));
     }
 
-    if request.yes || request.approve.is_some() { take_over(name).await.map(Some) } else { Ok(None) }
+    if request.yes || request.approve.is_some() {
+        take_over(name).await.map(Some)
+    } else {
+        Ok(None)
+    }
 }
 
 /// Returns true while a deletion or a newer file has priority over other changes of a pipeline.

@@ -103,7 +103,7 @@ impl SchemaJob<'_> {
 
         // This precedes the wait, so that a migration during the wait causes another attempt.
         let began = Instant::now();
-        let definitions = copy.target.digest_definitions(&copy.draft).await?;
+        let definitions = copy.target.digest_definitions(self.context.api, &copy.draft).await?;
         let pause = CATALOG_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
         let version = digest_of(&json!([self.source.shown, self.sink.shown, definitions]));
 

@@ -18,7 +18,7 @@ use crate::execute::removal::require_unmanaged;
 use crate::file::PipelineSpec;
 use crate::model::intent::PipelineIntent;
 use crate::model::pipeline::{Kind, Observed, Pipeline};
-use crate::model::record::{Record, digest_of};
+use crate::model::record::{Record, SCHEMA_MEMBER, digest_of};
 use crate::model::{Context, listed, refused};
 use crate::observe::checks::{Checked, Checks};
 use crate::observe::removal::{advise_of_renamed_copy, describe_losses};
@@ -109,6 +109,7 @@ impl<'a> FileChange<'a> {
         Box::pin(describe_losses(context, &changes, &mut effects.steps)).await;
         effects.steps.extend(recovery::forgotten_steps(context, name, &changes, &checked));
         let mut intent = intent::of_file(pipeline, &changes, effects);
+        intent.publication.clone_from(&checked.publication);
         add_findings_of_targets(&mut intent, &changes, &checked);
 
         note_kept_settings(context, wanted, pipeline, &changes);
@@ -323,6 +324,9 @@ pub(super) fn complete(record: &mut Record, wanted: &Wanted<'_>, changes: &Chang
     };
     if !wanted.spec.is_edit {
         record.keys = keys(|part, _| part.keys.keys().cloned().collect());
+        for copy in wanted.destinations.iter().filter(|it| it.spec.schema.is_some()) {
+            record.keys.entry(copy.part.name.clone()).or_default().insert(SCHEMA_MEMBER.to_owned());
+        }
         record.known_keys =
             keys(|_, change| change.after.keys().cloned().chain(["begin".to_owned()]).collect());
     }
@@ -332,5 +336,6 @@ pub(super) fn complete(record: &mut Record, wanted: &Wanted<'_>, changes: &Chang
     record.reads.clear();
     record.rebuilds.clear();
     record.finishing.retain(|sink| wanted.destinations.iter().any(|it| it.part.name == *sink));
+    record.schemas.retain(|sink, _| wanted.destinations.iter().any(|it| it.part.name == *sink));
     record.approved.clear();
 }

@@ -8,6 +8,7 @@ mod delete;
 mod edit;
 pub(crate) mod file;
 pub(crate) mod hiding;
+mod schema_status;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -11,6 +11,7 @@ use highwater_control::kind::{origin, setting};
 use highwater_control::server::{fetch, stream_path, url_flag};
 use highwater_control::text::shell_word;
 
+use super::schema_status;
 use crate::file::PipelineSpec;
 use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
 use crate::model::selection::{Lists, names_of};
@@ -124,6 +125,8 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
     let of_parts =
         wired.map_or((Condition::Unknown, None), |it| (it.condition.clone(), it.sentence.clone()));
     let (condition, sentence) = own.filter(|own| own.0 <= of_parts.0).unwrap_or(of_parts);
+    let (condition, sentence) = schema_status::combine(pipeline, condition, sentence);
+
     build!(PipelineStatus {
         name: name.clone(),
         phase: record.phase.clone(),

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use highwater_api::lifecycle::PlanStep;
+use highwater_control::endpoint::Endpoint;
 use serde_json::Value;
 
 use super::pipeline::{Kind, Member};
@@ -83,10 +84,20 @@ impl DestinationIntent {
     }
 }
 
+/// A change of a PostgreSQL source's publication.
+#[derive(Clone)]
+pub(crate) struct PublicationChange {
+    pub(crate) source: Endpoint,
+    pub(crate) statement: String,
+    /// Empty if no published table is partitioned yet.
+    pub(crate) consequences: Vec<PlanStep>,
+}
+
 /// A pipeline as it should be. A destination that is neither listed nor removed stays as it is.
 pub(crate) struct PipelineIntent {
     pub(crate) policy: EntryPolicy,
     pub(crate) source: PartIntent,
+    pub(crate) publication: Option<PublicationChange>,
     pub(crate) destinations: Vec<DestinationIntent>,
     /// The destinations that go, each with the effects of that.
     pub(crate) removed: Vec<(Member, Vec<PlanStep>)>,
@@ -105,6 +116,7 @@ impl PipelineIntent {
         Self {
             policy: EntryPolicy::COMMAND,
             source,
+            publication: None,
             destinations,
             removed: Vec::new(),
             reads: BTreeSet::new(),

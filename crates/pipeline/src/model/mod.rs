@@ -11,6 +11,7 @@ pub(crate) mod policy;
 pub(crate) mod record;
 pub(crate) mod recovery;
 pub(crate) mod removal;
+pub(crate) mod schema_progress;
 pub(crate) mod selection;
 pub(crate) mod step;
 pub(crate) mod webhook;

@@ -11,9 +11,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::recovery::Recovery;
+use super::schema_progress::SchemaProgress;
 use super::{Platform, refused};
 
 const VERSION: u32 = 1;
+
+/// Stands for a copy's `schema:` among the settings that came from the file.
+pub(crate) const SCHEMA_MEMBER: &str = "schema:";
+
+/// Held while the leader updates a record that no request has reserved. A request that begins
+/// meanwhile writes afterwards, so only the update can be lost, and its work is repeated.
+pub(crate) static BACKGROUND_UPDATE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// The keys of each connector, by its name.
 pub(crate) type Keys = BTreeMap<String, BTreeSet<String>>;
@@ -45,6 +53,9 @@ pub(crate) struct Record {
     /// The sinks whose schemas the leader finishes when their targets have caught up.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) finishing: BTreeSet<String>,
+    /// The result of the leader's last work on each copy's schema, by sink.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) schemas: BTreeMap<String, SchemaProgress>,
     /// The tables that an unfinished change has yet to rebuild, by sink.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) rebuilds: BTreeMap<String, BTreeSet<String>>,
@@ -122,6 +133,7 @@ impl Default for Record {
             starting: BTreeSet::new(),
             overwrites: BTreeSet::new(),
             finishing: BTreeSet::new(),
+            schemas: BTreeMap::new(),
             rebuilds: BTreeMap::new(),
             is_source_changed: false,
             reads: BTreeSet::new(),
@@ -162,6 +174,7 @@ impl Record {
         platform: &dyn Platform,
         name: &str,
     ) -> Result<(), CommandError> {
+        drop(BACKGROUND_UPDATE.lock().await);
         platform.store(name, Some(json!(self))).await
     }
 }

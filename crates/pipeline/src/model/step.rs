@@ -3,7 +3,7 @@
 use highwater_api::lifecycle::PlanStep;
 use serde_json::Value;
 
-use super::intent::{DestinationIntent, PartIntent, PipelineIntent};
+use super::intent::{DestinationIntent, PartIntent, PipelineIntent, PublicationChange};
 use super::pipeline::Member;
 
 /// One action of the executor. Each can be repeated after a crash.
@@ -24,6 +24,8 @@ pub(crate) enum PipelineStep<'a> {
     Create(&'a PartIntent),
     /// Replaces a configuration. A paused or stopped connector stays so.
     Reconfigure(&'a PartIntent),
+    /// Gives the source's publication the options that its settings ask for.
+    AlterPublication(&'a PublicationChange),
     CreateStream(&'a PartIntent),
     ChangeStream {
         stream: &'a PartIntent,

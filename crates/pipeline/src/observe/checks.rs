@@ -17,12 +17,14 @@ use serde_json::json;
 use super::catalog::Catalog as Offered;
 use super::copy::CheckedCopy;
 use super::renames;
+use crate::model::intent::PublicationChange;
 use crate::model::pipeline::{Kind, Pipeline};
 use crate::model::selection::Lists;
 use crate::model::{Context, refused, settings_of};
 use crate::plan::changes::{Change, Changes, DestinationChange};
 use crate::plan::defaults;
 use crate::plan::described;
+use crate::plan::formats::refuse_unreadable;
 use crate::plan::names::{Catalog, Column, confirm};
 use crate::plan::overlap::refuse_overlap;
 use crate::plan::wanted::{CLASS, WEBHOOK_SECRET, WEBHOOK_URL, Wanted, WantedPart};
@@ -36,6 +38,7 @@ type Result<T> = std::result::Result<T, CommandError>;
 pub(crate) struct Checked {
     pub(crate) catalog: Option<Catalog>,
     pub(crate) copies: Vec<CheckedCopy>,
+    pub(crate) publication: Option<PublicationChange>,
 }
 
 pub(crate) struct Checks<'a> {
@@ -67,6 +70,7 @@ impl Checks<'_> {
                 .destinations
                 .iter()
                 .any(|it| is_new(it) || selects_otherwise(&it.change, None) || is_changed_copy(it));
+        refuse_unreadable(self.context.kinds, self.wanted.spec, changes)?;
         if changes.source.before.is_none() {
             self.require_unused_trail(changes).await?;
         }
@@ -122,6 +126,10 @@ impl Checks<'_> {
         for CheckedCopy { draft, .. } in &checked.copies {
             changes.set_sink_config(&draft.sink, settings_of(&draft.sink_config));
         }
+
+        let publication = Box::pin(self.publication(changes)).await;
+        checked.publication =
+            publication.map_err(|error| self.located(&self.wanted.source, error))?;
 
         if !checked.copies.is_empty() {
             refuse_overlap(

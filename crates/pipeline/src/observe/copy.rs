@@ -226,8 +226,10 @@ impl Checks<'_> {
             }
         }
 
-        if change.before.is_none() || members.contains(&"schema") {
+        if change.before.is_none() {
             options.schema = wanted.spec.schema;
+        } else if members.contains(&"schema") {
+            options.schema = Some(wanted.spec.schema.unwrap_or(changes.default_schema()));
         }
         options.overwrite = wanted.spec.overwrite;
         options.is_from_file = overwrite::is_from_file(self.wanted.spec, changes);

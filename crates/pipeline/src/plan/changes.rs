@@ -10,7 +10,7 @@ use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::{UrlForm, mask_url_passwords, patterns};
 use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Settings, SinkMatch, setting};
+use highwater_control::kind::{SchemaLevel, Settings, SinkMatch, setting};
 use highwater_control::selection::selected;
 use highwater_control::text::shell_word;
 use highwater_verify::Listed;
@@ -21,6 +21,7 @@ use super::url_references::default_port;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
 use crate::file::MASK;
 use crate::model::pipeline::{Kind, Member, Observed, Pipeline, attributes, form_of, prefix_of};
+use crate::model::record::SCHEMA_MEMBER;
 use crate::model::selection::{Lists, WEBHOOK_KEYS, list_keys, unconfirmed};
 use crate::model::{Context, StoredConnector, refused};
 use crate::source::plan::{TABLES, TRAIL, writes_trail};
@@ -141,9 +142,21 @@ impl<'a> Changes<'a> {
     /// Gives a new or changed copy the configuration that its target has derived.
     pub(crate) fn set_sink_config(&mut self, sink: &str, config: Settings) {
         let mut copies = self.destinations.iter_mut().filter(|it| it.wanted.kind == Kind::Copy);
-        if let Some(copy) = copies.find(|it| it.wanted.part.name == sink && !it.is_empty()) {
+        let Some(copy) = copies.find(|it| it.wanted.part.name == sink) else { return };
+
+        // A prepared table that joins an unchanged copy can need this one setting.
+        const CHECKS: &str = "foreign.key.checks";
+        if !copy.is_empty() {
             copy.change.after = config;
+        } else if let Some(value) = config.get(CHECKS) {
+            copy.change.after.entry(CHECKS.to_owned()).or_insert_with(|| value.clone());
         }
+    }
+
+    /// Returns the schema level of a new copy whose entry names none.
+    pub(crate) fn default_schema(&self) -> SchemaLevel {
+        let is_queryable = self.form.is_some_and(|form| form.kind().is_queryable());
+        if is_queryable { SchemaLevel::Tables } else { SchemaLevel::None }
     }
 }
 
@@ -264,7 +277,7 @@ impl<'a> Comparison<'a, '_> {
         let names_topics =
             ["topics", "topics.regex"].iter().any(|key| part.keys.contains_key(*key))
                 || wanted.stream.contains_key("source");
-        if trail.is_none() && !names_topics && member.is_none() {
+        if trail.is_none() && !names_topics && member.is_none() && *kind != Kind::Copy {
             let suggestion = "name its topics with the setting topics, or with the stream's source";
             return Err(self.wanted.spec.mistake(
                 part.line,
@@ -372,8 +385,12 @@ impl<'a> Comparison<'a, '_> {
         let Some(described) = kind.url_of(&stored.shown) else { return Ok(()) };
         let is_same_url = kind.target(&described.url, &()).is_ok_and(|it| it.url() == target.url());
         result.members.extend((!is_same_url).then_some("url"));
-        let is_same_level =
-            spec.schema.is_none_or(|level| described.schema.is_none_or(|it| it == level));
+        let mut level = spec.schema;
+        let earlier = self.pipeline.record.keys.get(&part.name);
+        if !self.wanted.spec.is_edit && earlier.is_some_and(|keys| keys.contains(SCHEMA_MEMBER)) {
+            level.get_or_insert(changes.default_schema());
+        }
+        let is_same_level = level.is_none_or(|level| described.schema.is_none_or(|it| it == level));
         result.members.extend((!is_same_level).then_some("schema"));
         let form = changes.form;
         let is_login = |key: &String| {

@@ -63,6 +63,7 @@ pub(crate) fn of_file(
     PipelineIntent {
         policy: EntryPolicy::FILE,
         source,
+        publication: None,
         destinations,
         removed,
         reads,

@@ -23,6 +23,7 @@ pub(crate) mod direct;
 pub(crate) mod effects;
 pub(crate) mod exclusions;
 pub(crate) mod export;
+pub(crate) mod formats;
 pub(crate) mod identity;
 pub(crate) mod intent;
 pub(crate) mod names;

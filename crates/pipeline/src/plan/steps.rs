@@ -17,6 +17,9 @@ pub(crate) fn plan_steps(intent: &PipelineIntent) -> StepPlan<'_> {
     // A destination must hide a column before the source stops hiding it.
     planner.change_destinations();
     planner.change_source();
+    if let Some(change) = &intent.publication {
+        planner.add_with(PipelineStep::AlterPublication(change), &change.consequences);
+    }
 
     // The copies of a new source exist before its snapshot, so that they all share it.
     planner.create_copies();

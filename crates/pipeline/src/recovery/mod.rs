@@ -30,7 +30,7 @@ use self::incident::Incident;
 use crate::audit::scope::doubted_tables;
 use crate::execute::reservation::reserve;
 use crate::model::pipeline::{Observed, Pipeline};
-use crate::model::record::{Record, digest_of};
+use crate::model::record::{BACKGROUND_UPDATE, Record, digest_of};
 use crate::model::recovery::{Failure, Recovery, Stage};
 use crate::model::{Context, refused};
 use crate::plan::effects::planned;
@@ -170,6 +170,7 @@ async fn store(
     recovery: Option<&Recovery>,
 ) -> Result<()> {
     let _reservation = reserve(name)?;
+    drop(BACKGROUND_UPDATE.lock().await);
     let mut record = context.platform.records().get(name).map(Record::read).unwrap_or_default();
     record.require_known(name)?;
     if record.recovery.as_ref() != expected {

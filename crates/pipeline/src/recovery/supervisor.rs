@@ -15,6 +15,7 @@ use super::incident::{self, Incident};
 use super::pause::{Guard, is_paused};
 use super::policy::{self, Policy, policy_of};
 use super::{Failure, Recovery, Result, Stage, plan, recorder, steps, store};
+use crate::execute::schema_supervisor;
 use crate::model::Context;
 use crate::model::pipeline::{Observed, Pipeline};
 use crate::model::record::Record;
@@ -44,12 +45,14 @@ struct Attempt {
     retry_pause: Duration,
 }
 
-/// Recovers pipelines and records their rules, until the future is dropped. `is_needed` returns `None`
-/// unless this server is the leader, and otherwise whether a task has failed or a record [`has_work`].
+/// Recovers pipelines, records their rules and finishes their schemas, until the future is dropped.
+/// `is_needed` returns `None` unless this server is the leader, and otherwise whether a task
+/// has failed or a record [`has_work`].
 pub async fn supervise(context: Context<'_>, is_needed: impl Fn() -> Option<bool>) -> Infallible {
     tokio::select! {
         never = Box::pin(recover_all(context, &is_needed)) => never,
         never = Box::pin(recorder::run(context, || is_needed().is_some())) => never,
+        never = Box::pin(schema_supervisor::run(context, || is_needed().is_some())) => never,
     }
 }
 

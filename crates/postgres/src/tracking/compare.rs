@@ -235,6 +235,14 @@ impl Comparer<'_> {
             return;
         }
 
+        if self.has_switched_names() {
+            for root in inventory.outputs().filter(|table| table.partitioned) {
+                let reason = format!("{} is now published under its own name", root.name);
+                self.report_whole(&root.name, reason, DriftKind::Added);
+            }
+            return;
+        }
+
         let publication = &self.tracker.settings.publication;
         for table in inventory.outputs() {
             let reason = format!(
@@ -244,6 +252,18 @@ impl Comparer<'_> {
             self.result.omissions.insert(table.name.clone(), reason.clone());
             self.report_whole(&table.name, reason, DriftKind::Changed);
         }
+    }
+
+    /// Returns true if the connector's own publication has only taken on the configured
+    /// `publish_via_partition_root`, as when a pipeline gets a lake. That omits no change.
+    fn has_switched_names(&self) -> bool {
+        let inventory = &self.survey.inventory;
+        let old = &self.tracker.header.publication;
+        let via_root = self.tracker.settings.via_root;
+
+        old.via_root != via_root
+            && inventory.publication.as_ref().is_some_and(|it| it.is_created)
+            && PublicationState::of(inventory) == PublicationState { via_root, ..old.clone() }
     }
 
     fn table(&mut self, table: &Table) -> Result<(), ConnectorError> {
@@ -303,6 +323,15 @@ impl Comparer<'_> {
                     self.result.omissions.insert(name.clone(), reason.clone());
                 }
                 self.lose(name, reason, DriftKind::Changed)?;
+            }
+        } else if let Some(old) = old
+            && new.is_under_root()
+            && old.has_same_attachments(&new)
+            && self.has_switched_names()
+        {
+            // An empty snapshot of the partition would remove its rows from the root's copy.
+            if let Some((root, cause)) = new.output.as_ref().zip(self.changed(table, old, &new)) {
+                self.report_whole(root, format!("{} {cause}", table.name), DriftKind::Changed);
             }
         } else {
             if let Some(stored) = stored.filter(|it| it.output != new.output) {

@@ -98,7 +98,7 @@ impl SqlTarget {
     async fn load_schema(&mut self, api: &dyn Server, draft: &Draft) -> Result<(), CommandError> {
         self.narrowing = draft.narrowing(api).await?;
         let source_config = with_present_names(api, &draft.name, &draft.source_config).await?;
-self.schema = self.schema_of(draft, [&source_config, &draft.sink_config]);
+        self.schema = self.schema_of(draft, [&source_config, &draft.sink_config]);
 
         let pipeline = Pipeline::new(
             Connector::new(&draft.name, source_config),
@@ -168,7 +168,9 @@ self.schema = self.schema_of(draft, [&source_config, &draft.sink_config]);
         let is_partitioned = |it: &Listed| it.is_partitioned || !it.ancestors.is_empty();
         let mut partitioned = draft.tables.iter().flatten().filter(|it| is_partitioned(it));
         let keeps_partitions = partitioned.any(|it| copied.contains(&qualified(&it.name)))
-            && self.schema_of(draft, [&draft.source_config, after]).is_some_and(|schema| schema.is_dumped());
+            && self
+                .schema_of(draft, [&draft.source_config, after])
+                .is_some_and(|schema| schema.is_dumped());
 
         if let Some(key) = changed_settings::check(&changes, keeps_partitions)? {
             changes.rebuild(draft, key, copied.iter().cloned());
@@ -613,13 +615,17 @@ impl Target for SqlTarget {
         Ok(rejected)
     }
 
-    async fn digest_definitions(&self, api: &dyn Server, draft: &Draft) -> Result<Option<String>, CommandError> {
+    async fn digest_definitions(
+        &self,
+        api: &dyn Server,
+        draft: &Draft,
+    ) -> Result<Option<String>, CommandError> {
         // The sink follows everything but the views, routines and other objects of such a copy.
         let is_full = is_set(&draft.sink_config, schema::LEVEL, "full");
         match &draft.source {
             Some(source) if is_full && source.engine == self.endpoint.engine => {
                 let config = with_present_names(api, &draft.name, &draft.source_config).await?;
-schema::digest_source(source, &config).await.map(Some)
+                schema::digest_source(source, &config).await.map(Some)
             }
             _ => Ok(None),
         }

@@ -46,6 +46,13 @@ impl Applier {
         }
 
         let mut own = self.mapping(&identity.table_id).await?;
+        if subject.action.row().is_some() && self.members(&identity.table_id).next().is_some() {
+            if mode == Mode::Probe {
+                return Ok(Some(Placement::Due));
+            }
+            self.forget_members(&identity.table_id).await?;
+        }
+
         let root = identity.root.as_ref().filter(|_| !identity.is_dropped);
         let wanted = root.and_then(|root| root.partition());
         if own.as_ref().is_some_and(|own| own.is_dropped && own.member.is_some()) {
@@ -95,6 +102,18 @@ impl Applier {
             lacks_rows |= self.discard_copy(subject, own).await?;
         }
         self.join(subject, root, partition, lacks_rows).await.map(Some)
+    }
+
+    /// Stops tracking the partitions of a table whose rows now arrive under its own name. No record
+    /// would update their states any more.
+    async fn forget_members(&mut self, root_id: &str) -> Result<()> {
+        let partitions: Vec<_> = self.members(root_id).map(|it| it.partition.clone()).collect();
+        for partition in partitions {
+            let Some(own) = self.mapping(&partition.id).await? else { continue };
+            self.target.move_state(&partition.name, None, None).await?;
+            self.store(&Mapping { member: None, table: own.aside_name(), ..own }).await?;
+        }
+        Ok(())
     }
 
     /// Returns true if this source partition is written to its own target table instead of its

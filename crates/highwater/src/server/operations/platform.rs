@@ -39,8 +39,9 @@ impl Caller {
 /// This server, as one caller may see it.
 pub(super) struct LocalPlatform<'a> {
     caller: &'a Caller,
-    /// Everything that was resolved, so that no answer repeats it.
-    resolved: RefCell<Vec<ResolvedSettings>>,
+    /// Everything that was resolved, so that no answer repeats it. The key is the settings before and
+    /// after, because the leader resolves the same ones for as long as it runs.
+    resolved: RefCell<BTreeMap<[Settings; 2], ResolvedSettings>>,
 }
 
 impl<'a> LocalPlatform<'a> {
@@ -91,13 +92,13 @@ impl Platform for LocalPlatform<'_> {
 
     fn resolve(&self, settings: &Settings) -> Result<Settings, Vec<Problem>> {
         let resolved = self.caller.operations.worker.resolve_references(settings)?;
-        let settings = resolved.settings.clone();
-        self.resolved.borrow_mut().push(resolved);
-        Ok(settings)
+        let values = resolved.settings.clone();
+        self.resolved.borrow_mut().insert([settings.clone(), values.clone()], resolved);
+        Ok(values)
     }
 
     fn redact(&self, text: &str) -> String {
-        self.resolved.borrow().iter().fold(text.to_owned(), |text, secrets| secrets.redact(&text))
+        self.resolved.borrow().values().fold(text.to_owned(), |text, secrets| secrets.redact(&text))
     }
 
     fn complete_stream(&self, definition: &Value) -> Result<Value, String> {
