@@ -20,6 +20,7 @@ OF_THE_ROUTE = {
     "snapshot.read.order",
     "producer.override.compression.type",
     "consumers.follow.ids",
+    "consumers.apply.defaults",
     "database.server.id",
 }
 COLUMNS = ["amount decimal(9, 2) DEFAULT 1.5", "code varchar(9) NOT NULL DEFAULT 'x'", "qty int CHECK (qty > 0)"]
