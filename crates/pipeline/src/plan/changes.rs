@@ -232,19 +232,23 @@ impl<'a> Comparison<'a, '_> {
             let is_list = form.is_some_and(|form| form.database_key() == key);
             value.split(',').next().filter(|_| is_list).unwrap_or(value).to_owned()
         };
-        let other =
-            identity.into_iter().find(|key| first(before, key) != first(&change.after, key));
+        identity.retain(|key| first(before, key) != first(&change.after, key));
         let scheme = self.wanted.spelling.as_ref().map(|spelling| spelling.form.schemes());
         let is_other_system =
             scheme.is_some_and(|own| form.is_none_or(|form| form.schemes() != own));
-        match other.or(is_other_system.then_some(CLASS)) {
+        if is_other_system && identity.is_empty() {
+            identity.push(CLASS);
+        }
+
+        match identity.first() {
             None => Ok(change),
             Some(key) => Err(self.refusal(
                 part,
                 format!("pipeline {name} has another {key}, and its position is valid only there"),
                 format!(
                     "give the new pipeline another name; or, if the database has moved, first run \
-                     highwater connector patch {name} {key}=VALUE"
+                     highwater connector patch {name} {}=VALUE",
+                    identity.join("=VALUE ")
                 ),
             )),
         }

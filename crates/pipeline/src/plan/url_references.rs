@@ -144,7 +144,7 @@ pub fn referenced_login(
             }
             settings.extend(of_url.remove_entry(form.key(USER)));
         }
-        (None, Some(endpoint)) => settings.extend([sink_user(key, endpoint, config)?]),
+        (None, Some(endpoint)) => settings.extend(sink_user(key, endpoint, config)?),
         _ => return Err("the URL is for another kind of database than this setting".to_owned()),
     }
     Ok(settings)
@@ -156,11 +156,12 @@ fn sink_user(
     key: &str,
     endpoint: &Endpoint,
     config: &Settings,
-) -> Result<(String, String), String> {
+) -> Result<Option<(String, String)>, String> {
     let prefix = key.trim_end_matches("password");
     let url_key = format!("{prefix}url");
     let user_key = format!("{prefix}username");
-    let text = setting(config, &url_key);
+    // A new sink gets its address only after its target has been checked.
+    let Some(text) = config.get(&url_key) else { return Ok(None) };
     let user = endpoint.part("user");
 
     let unusable = |cause| format!("{url_key} cannot be used: {cause}");
@@ -172,10 +173,10 @@ fn sink_user(
     }
 
     if stored_user.is_empty() || config.contains_key(&user_key) {
-        return Ok((user_key, user.to_owned()));
+        return Ok(Some((user_key, user.to_owned())));
     }
     let [old, new] = [stored_user.as_str(), user].map(|name| format!("://{}@", segment(name)));
-    Ok((url_key, text.replacen(&old, &new, 1)))
+    Ok(Some((url_key, text.replacen(&old, &new, 1))))
 }
 
 fn another_database(config: &Settings, keys: &[&str]) -> String {
