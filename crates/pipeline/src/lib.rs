@@ -41,7 +41,7 @@ pub mod waiting;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::audit::extra_rows::{audited_extra_rows, verified_extra_rows};
-    pub use crate::execute::reservation::is_taken_over;
+    pub use crate::execute::reservation::{interrupt_change, is_taken_over};
     pub use crate::lifecycle::file::{held, report_file};
     pub use crate::lifecycle::hiding::{exposed_parts, hide_first};
     pub use crate::model::platform::with_log_inspector;

@@ -120,6 +120,12 @@ pub(crate) async fn reserve_deletion(
     }
 }
 
+/// Ends the application of a file that a newer version replaces. After a timeout, that version is
+/// refused until the change has ended.
+pub async fn interrupt_change(name: &str) {
+    drop(take_over(name).await);
+}
+
 /// Returns true while a deletion or a newer file has priority over other changes of a pipeline.
 pub fn is_taken_over(name: &str) -> bool {
     TAKEN_OVER.lock().iter().any(|own| own == name)

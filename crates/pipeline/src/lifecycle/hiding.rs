@@ -15,7 +15,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::apply::plan_spec;
-use crate::execute::reservation::take_over;
+use crate::execute::reservation::{reserve, take_over};
 use crate::file::PipelineSpec;
 use crate::model::Context;
 use crate::model::pipeline::{Kind, Observed, Pipeline};
@@ -62,7 +62,14 @@ pub async fn exposed_parts(
 /// Adds a file's column exclusions to the stored parts. Only the leader can do that.
 pub async fn hide_first(context: Context<'_>, spec: &PipelineSpec) -> Result<()> {
     let observed = Observed::read(context).await?;
-    let Some((pipeline, _)) = lacking_in(context, spec, &observed) else { return Ok(()) };
+    let Some((pipeline, lacking)) = lacking_in(context, spec, &observed) else { return Ok(()) };
+
+    // A retry must not interrupt the whole change, which can succeed where the patches have failed.
+    if without(&lacking, &pipeline.record.unconfirmed).is_empty() {
+        let _reservation = reserve(&pipeline.name)?;
+        let observed = Observed::read(context).await?;
+        return add_exclusions(context, spec, observed.named(&pipeline.name)?).await;
+    }
 
     // A change that is still running would store its older lists afterwards.
     let _reservation = take_over(&pipeline.name).await?;
@@ -85,6 +92,14 @@ pub async fn hide_first(context: Context<'_>, spec: &PipelineSpec) -> Result<()>
         }
     }
 
+    add_exclusions(context, spec, pipeline).await
+}
+
+async fn add_exclusions(
+    context: Context<'_>,
+    spec: &PipelineSpec,
+    pipeline: &Pipeline,
+) -> Result<()> {
     let lists = HiddenLists { context, pipeline };
     store_lists(context, &lists.additions(&lists.wanted_by(spec))).await
 }
@@ -135,7 +150,8 @@ pub(super) async fn confirm(
     let Some(stored) = stored.cloned() else { return Ok(None) };
 
     let lists = HiddenLists { context, pipeline: &stored };
-    let wanted = lists.in_force(&lists.wanted_by(spec));
+    let listed = lists.wanted_by(spec);
+    let wanted = lists.in_force(&listed);
     let unconfirmed = lists.in_force(&stored.record.unconfirmed);
     let mut dropped = without(&unconfirmed, &wanted);
     let kept = without(&unconfirmed, &dropped);
@@ -159,6 +175,11 @@ pub(super) async fn confirm(
         dropped.retain(|entry| is_redundant(entry, &wanted, &columns));
         patches = lists.removals(&std::mem::take(&mut dropped));
     }
+
+    // The entries that could not be stored stay listed, so that the next attempt counts as a retry.
+    let lacking = lists.lacking(&listed);
+    let failed = stored.record.unconfirmed.iter().filter(|entry| lacking.contains(entry));
+    dropped.extend(failed.cloned());
 
     let mut confirmed = with_patches(&stored, &patches);
     confirmed.record.unconfirmed = dropped;

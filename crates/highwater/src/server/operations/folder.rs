@@ -16,7 +16,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, post, url_flag};
 use highwater_control::text::shell_word;
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
-use highwater_pipeline::internal::{held, pipelines_of_file, report_file};
+use highwater_pipeline::internal::{held, interrupt_change, pipelines_of_file, report_file};
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED, applied_files};
 use highwater_worker::Worker;
 use highwater_worker::internal::{FileProblem, file_errors, file_problem};
@@ -97,6 +97,8 @@ async fn apply_files(caller: &Caller, interval: Duration) {
     let api = LocalApi { caller, operator: &() };
     let mut attempts = BTreeMap::<PathBuf, FileAttempt>::new();
     let mut running = FuturesUnordered::new();
+    // The pipeline of each running attempt, also after its file has changed or gone.
+    let mut changing = BTreeMap::<(PathBuf, Instant), Option<String>>::new();
 
     loop {
         let listed = if worker.leads() { worker.followed_files() } else { None };
@@ -109,7 +111,9 @@ async fn apply_files(caller: &Caller, interval: Duration) {
         for (path, file) in files {
             let due = attempts.get(&path).map_or(Some(FIRST_RETRY), |it| it.next(&file, &records));
             let Some(pause) = due else { continue };
+            let is_newer = file.obstacle.is_none() && changing.values().any(|it| *it == file.name);
             if attempts.values().any(FileAttempt::has_head_start)
+                && !is_newer
                 && !urgent.contains(&path.display().to_string())
             {
                 continue;
@@ -118,7 +122,14 @@ async fn apply_files(caller: &Caller, interval: Duration) {
             let began = Instant::now();
             attempts
                 .insert(path.clone(), FileAttempt { file: file.clone(), began, pause, end: None });
-            running.push(async move { (attempt(caller, &path, file).await, path, began) });
+            changing.insert((path.clone(), began), file.name.clone());
+            running.push(async move {
+                // The older version would create the remaining parts without the new exclusions.
+                if is_newer && let Some(name) = &file.name {
+                    interrupt_change(name).await;
+                }
+                (attempt(caller, &path, file).await, path, began)
+            });
         }
 
         findings.extend(attempts.values().filter_map(|it| it.end.as_ref()?.finding.clone()));
@@ -127,6 +138,7 @@ async fn apply_files(caller: &Caller, interval: Duration) {
         tokio::select! {
             () = tokio::time::sleep(interval.min(LONGEST_TICK)) => {}
             Some((end, path, began)) = running.next() => {
+                changing.remove(&(path.clone(), began));
                 if let Some(latest) = attempts.get_mut(&path).filter(|it| it.began == began) {
                     latest.end = Some(end);
                 }

@@ -17,12 +17,16 @@ use highwater_pipeline::internal::{PartName, exposed_parts, hide_first, pipeline
 use highwater_pipeline::lifecycle::Notes;
 use highwater_reports::response::http_error;
 use highwater_worker::internal::{TaskHolds, hold_tasks, is_folder_read};
+use tokio::time::Instant;
 
 use super::Operations;
 use super::caller::Caller;
 use crate::security::AccessRequest;
 
 const TICK: Duration = Duration::from_millis(250);
+
+/// The pause before exclusions that could not be stored are tried again. That needs no login.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// The time for which a client's request waits for a held stream.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -82,10 +86,21 @@ impl<'a> ExclusionGuard<'a> {
 
     /// Follows the files and the stored parts, until the future is dropped.
     pub(crate) async fn follow(mut self) -> Infallible {
+        let mut since = Instant::now();
         loop {
             tokio::time::sleep(TICK).await;
             self.read_files();
             self.update().await;
+
+            let pending: Vec<_> = self.files.values().flat_map(|it| &it.pending).collect();
+            if pending.is_empty() || !self.caller.operations.worker.leads() {
+                since = Instant::now();
+            } else if since.elapsed() >= RETRY_PAUSE {
+                for spec in pending {
+                    hide(self.caller, spec).await;
+                }
+                since = Instant::now();
+            }
         }
     }
 
