@@ -45,7 +45,7 @@ pub mod internal {
     pub use crate::lifecycle::file::{held, report_file};
     pub use crate::lifecycle::hiding::{exposed_parts, hide_first};
     pub use crate::model::platform::with_log_inspector;
-    pub use crate::model::record::pipelines_of_file;
+    pub use crate::model::record::{file_progress, pipelines_of_file};
     pub use crate::plan::exclusions::PartName;
     pub use crate::plan::url_references::referenced_login;
 }

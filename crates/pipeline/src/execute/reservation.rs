@@ -25,7 +25,7 @@ static TAKEN_OVER: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// The time that a change gets to reach its next request to the server.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(60);
-const TAKEOVER_POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Keeps a second request from creating a pipeline of the same name. Its command would adopt the
 /// first one's connectors, and replace their excluded columns and their destination.
@@ -87,15 +87,21 @@ impl Drop for PriorityReservation {
 pub(crate) async fn take_over(name: &str) -> Result<PriorityReservation, CommandError> {
     TAKEN_OVER.lock().push(name.to_owned());
     let mut priority = PriorityReservation { name: name.to_owned(), reservation: None };
-    let deadline = Instant::now() + TAKEOVER_TIMEOUT;
 
+    priority.reservation = Some(reserve_within(name, TAKEOVER_TIMEOUT).await?);
+    Ok(priority)
+}
+
+/// Reserves a pipeline once its running change has ended.
+pub(crate) async fn reserve_within(
+    name: &str,
+    timeout: Duration,
+) -> Result<Reservation, CommandError> {
+    let deadline = Instant::now() + timeout;
     loop {
         match reserve(name) {
-            Err(_) if Instant::now() < deadline => tokio::time::sleep(TAKEOVER_POLL).await,
-            reserved => {
-                priority.reservation = Some(reserved?);
-                return Ok(priority);
-            }
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(POLL_INTERVAL).await,
+            reserved => return reserved,
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Plans or applies a request's file. An unattended file hides its columns first, and leaves the
 //! reason why it was not applied in its pipeline's record, where every server finds it.
 
+use std::time::Duration;
+
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, url_flag};
@@ -8,7 +10,7 @@ use highwater_control::text::shell_word;
 
 use super::apply::{apply_spec, plan_spec};
 use super::hiding::{confirm, hide_first, store_lists};
-use crate::execute::reservation::reserve;
+use crate::execute::reservation::{reserve, reserve_within};
 use crate::file::PipelineSpec;
 use crate::model::pipeline::Observed;
 use crate::model::record::{Record, UnappliedFile, pipelines_of_file};
@@ -16,6 +18,9 @@ use crate::model::{Context, UNCONFIRMED};
 use crate::plan::identity::FileIdentity;
 
 type Result<T> = std::result::Result<T, CommandError>;
+
+/// The time that an operator's request waits for another one, such as the folder's check of the file.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Checks a file, and returns its plan. Changes nothing.
 pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<PipelinePlan> {
@@ -43,7 +48,9 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
         context.api.operator().warn(&error.what);
     }
 
-    let reservation = reserve(spec.name())?;
+    // An unattended request does not queue, because a newer version could overtake it.
+    let timeout = if request.unattended { Duration::ZERO } else { QUEUE_TIMEOUT };
+    let reservation = reserve_within(spec.name(), timeout).await?;
     let api = reservation.interruptible(context.api);
     let context = Context { api: &api, ..context };
     let result = Box::pin(apply_reserved(context, request, &spec)).await;
@@ -60,7 +67,14 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
     if let Err(error) = reported {
         context.api.operator().warn(&error.what);
     }
-    result
+
+    let record = context.platform.records().get(spec.name()).map(Record::read);
+    let has_hidden = request.unattended && record.is_some_and(|it| !it.unconfirmed.is_empty());
+    match result {
+        Err(error) if has_hidden && error.details.is_unchanged => Err(error
+            .kept("the stored pipeline, apart from the new exclusions, which apply as written")),
+        result => result,
+    }
 }
 
 async fn apply_reserved(

@@ -193,6 +193,12 @@ pub fn pipelines_of_file(records: &BTreeMap<String, Value>, path: &str) -> Vec<S
     own.map(|(name, _)| name.clone()).collect()
 }
 
+/// Returns the part of a record that changes when a file is applied, and not by background work.
+pub fn file_progress(record: &Value) -> Value {
+    let Record { phase, file, digest, unapplied, .. } = Record::read(record);
+    json!([phase, file, digest, unapplied])
+}
+
 /// Returns true if a stored record belongs to an unfinished change, whose snapshots may not have
 /// been requested yet.
 pub fn is_changing(record: &Value) -> bool {

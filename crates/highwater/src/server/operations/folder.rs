@@ -16,7 +16,9 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, post, url_flag};
 use highwater_control::text::shell_word;
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
-use highwater_pipeline::internal::{held, interrupt_change, pipelines_of_file, report_file};
+use highwater_pipeline::internal::{
+    file_progress, held, interrupt_change, pipelines_of_file, report_file,
+};
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED, applied_files};
 use highwater_worker::Worker;
 use highwater_worker::internal::{FileProblem, file_errors, file_problem};
@@ -58,7 +60,7 @@ struct FileAttempt {
 
 struct AttemptEnd {
     at: Instant,
-    /// The records of the file's pipelines. Somebody else's change calls for another attempt.
+    /// The progress of the file's pipelines. Somebody else's change calls for another attempt.
     records: BTreeMap<String, Option<Value>>,
     finding: Option<Finding>,
 }
@@ -71,7 +73,8 @@ impl FileAttempt {
         }
 
         let end = self.end.as_ref()?;
-        if end.records.iter().any(|(name, record)| records.get(name) != record.as_ref()) {
+        if end.records.iter().any(|(name, record)| records.get(name).map(file_progress) != *record)
+        {
             return Some(FIRST_RETRY);
         }
 
@@ -203,7 +206,7 @@ async fn attempt(caller: &Caller, path: &Path, followed: FollowedFile) -> Attemp
 
     let stored = caller.operations.worker.pipeline_records();
     let names = pipelines_of_file(&stored, &file).into_iter().chain(name);
-    let records = names.map(|name| (name.clone(), stored.get(&name).cloned())).collect();
+    let records = names.map(|name| (name.clone(), stored.get(&name).map(file_progress))).collect();
 
     let finding = error.map(|CommandError { code, what, remedy, .. }| {
         tracing::warn!(file, why = format!("{code}: {what}"), "a pipeline file was not applied");
