@@ -172,7 +172,8 @@ class Overwrite(CutoverTest):
         source, target = self.pair("postgres", "postgres")
         file = self.file(source, target)
         self.apply(file)
-        cutover = f"highwater cutover {source.url()} {target.url().replace('127.0.0.1', 'localhost')}"
+        alias = target.url().replace("127.0.0.1", "localhost")
+        cutover = f"highwater cutover {source.url()} {alias} --name {source.name}"
         self.shell(f"{cutover} && {cutover} --finish")
         target.run(f"{WRITE}; {DROP_MARKERS}")
 

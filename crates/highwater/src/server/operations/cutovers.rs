@@ -52,7 +52,10 @@ async fn store(caller: &Caller, body: &[u8]) -> Result<RecordedCutover, CommandE
 fn target_of_sink(operations: &Operations, sink: &str) -> Option<String> {
     let stored = operations.worker.stored_settings(sink)?.stored;
     let settings = operations.worker.resolve_references(&stored).map_or(stored, |it| it.settings);
-    let kind = operations.kinds.target_of_class(settings.get("connector.class")?)?;
+
+    // The summary has the canonical name of the class, and the settings may have an alias.
+    let summary = operations.worker.summaries().into_iter().find(|it| it.name == sink)?;
+    let kind = operations.kinds.target_of_class(&summary.class?)?;
     Some(kind.target(&kind.url_of(&settings)?.url, &Notes::default()).ok()?.label())
 }
 
