@@ -36,6 +36,7 @@ pub mod replicate;
 pub mod source;
 pub mod verify;
 pub mod waiting;
+mod webhook;
 
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]

@@ -23,6 +23,7 @@ OF_THE_ROUTE = {
     "consumers.apply.defaults",
     "database.server.id",
 }
+TABLES = ["orders", "people", "events"]
 COLUMNS = ["amount decimal(9, 2) DEFAULT 1.5", "code varchar(9) NOT NULL DEFAULT 'x'", "qty int CHECK (qty > 0)"]
 MIGRATIONS = [
     "ALTER TABLE {table} ADD added int DEFAULT 7",
@@ -30,6 +31,11 @@ MIGRATIONS = [
     "CREATE VIEW {table}_ids AS SELECT id FROM {table}",
     "ALTER TABLE {table} RENAME COLUMN spare TO renamed",
 ]
+
+
+def tables_of(database):
+    relations = compare.read(database.engine, default_schema(database), database.run)
+    return {name: contents for name, contents in relations.items() if not name.endswith("_ids")}
 
 
 class Route:
@@ -47,7 +53,10 @@ class Route:
             "lake": {"url": self.lake.url(), "settings": {"iceberg.commit.interval.ms": 200}},
             "stream": {"stream": {}, "name": self.name},
         }
-        source = {"url": self.test.source.url(), "tables": sorted(tables), "exclude_columns": hidden}
+        source = {"url": self.test.source.url(), "exclude_columns": hidden}
+        # Only a copy of all tables gets the views.
+        if len(tables) < len(TABLES):
+            source["tables"] = sorted(tables)
         file = self.test.lake.folder / f"{self.name}.yaml"
         chosen = {key: known[key] for key in destinations}
         file.write_text(json.dumps({"name": self.name, "source": source, "destinations": chosen}))
@@ -72,7 +81,7 @@ class Route:
         return {line for line in lines if "highwater" not in line}
 
     def wrong_rows(self, source):
-        copy = compare.read(self.test.engine, default_schema(self.copy), self.copy.run)
+        copy = tables_of(self.copy)
         lake = lake_contents.read(self.lake, default_schema(self.test.source), source)
         return [str(it) for target in (copy, lake) for it in compare.differences(source, target)]
 
@@ -89,7 +98,7 @@ class FromPostgres(LakeTest):
 
     def test_all_routes_end_alike(self):
         draw = random.Random(int(os.environ.get("HW_SEED", "1")))
-        tables = draw.sample(["orders", "people", "events"], 3)
+        tables = draw.sample(TABLES, 3)
         for table in tables:
             rest = self.partitioned if table == "events" else ""
             columns = ", ".join(draw.sample(COLUMNS, 2))
@@ -117,20 +126,19 @@ class FromPostgres(LakeTest):
         by_command.apply(tables, destinations, hidden)
         at_once.apply(tables, destinations, hidden)
 
-        source = compare.read(self.engine, default_schema(self.source), self.sql)
+        source = tables_of(self.source)
         del source[tables[0]].columns["card"]
         for route in at_once, forwards, backwards, by_command:
-            with self.subTest(route=route.name, tables=tables, destinations=destinations):
-                self.compare(route, at_once, source)
+            self.compare(route, at_once, source)
 
     def compare(self, route, reference, source):
         def differences():
-            return route.wrong_rows(source) + sorted(route.definitions() ^ reference.definitions())
+            return sorted(route.definitions() ^ reference.definitions()) or route.wrong_rows(source)
 
         def details():
             return "\n".join([*differences(), self.server.run(["pipeline", "show", route.name]).stdout])
 
-        wait_until("the route ends like the file alone", lambda: not differences(), 180, 3, details)
+        wait_until(f"{route.name} ends like the file alone", lambda: not differences(), 180, 3, details)
         self.assertEqual(route.settings(), reference.settings())
 
 

@@ -30,13 +30,13 @@ use crate::execute::executor::StepExecutor;
 use crate::model::intent::{DestinationIntent, PartIntent, PipelineIntent};
 use crate::model::pipeline::Kind;
 use crate::model::policy::EntryPolicy;
-use crate::model::webhook::Address;
 use crate::observe::checks::topic_exists;
 use crate::observe::command::keep_valid_login;
 use crate::plan::defaults::{TrailReader, of_new_source};
 use crate::plan::steps::plan_steps;
 use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, Plan, SourceRequest, TABLES, TRAIL};
 use crate::source::{checked_config, sharing};
+use crate::webhook::Address;
 
 const PRINT_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use highwater_connector::{SinkConnector as _, mask_url_passwords};
 use highwater_control::error::{CommandError, Exit, listed};
-use highwater_control::internal::Client;
+use highwater_control::internal::{Client, reads_only};
 use highwater_control::kind::Settings;
 use highwater_control::operator::{Event, Operator};
 use highwater_control::remedy;
@@ -19,11 +19,11 @@ use crate::execute::webhooks::{is_unauthorized, test_failure};
 use crate::membership::webhook_name;
 use crate::model::intent::{DestinationIntent, PartIntent};
 use crate::model::pipeline::Kind;
-use crate::model::webhook::{
+use crate::plan::defaults::webhook_begin;
+use crate::webhook::{
     Address, WEBHOOK_MODE as MODE, WEBHOOK_RULES as RULES, WEBHOOK_SECRET as SECRETS,
     WEBHOOK_URL as URL, has_mode,
 };
-use crate::plan::defaults::webhook_begin;
 
 /// The variable with a webhook's signing secret.
 pub const SECRET_VARIABLE: &str = "WEBHOOK_SECRET";
@@ -94,7 +94,7 @@ fn is_not_allowed(error: &CommandError, config: &Value) -> bool {
 fn is_webhook_of(config: &Value, trail: &Value) -> bool {
     let class = config["connector.class"].as_str().unwrap_or_default().trim();
     let classes = HttpSink::new(AllowedUrls::default()).classes();
-    config["topics"] == *trail && classes.iter().any(|own| own.eq_ignore_ascii_case(class))
+    reads_only(config, &plain(trail)) && classes.iter().any(|own| own.eq_ignore_ascii_case(class))
 }
 
 /// Describes the change of a stored webhook's URL, without a path or a query.

@@ -16,7 +16,7 @@ use highwater_control::text::{plain, safe};
 use serde_json::Value;
 
 use crate::model::intent::{DestinationIntent, PartIntent};
-use crate::model::webhook::{Address, WEBHOOK_RULES, WEBHOOK_URL, has_mode};
+use crate::webhook::{Address, WEBHOOK_RULES, WEBHOOK_URL, has_mode};
 
 /// The number of times that a new source is asked for its tables, and the pause after each.
 const DESCRIPTION_POLLS: u32 = 20;

@@ -8,7 +8,7 @@ use highwater_control::kind::Kinds;
 use serde::{Deserialize, Serialize};
 
 use super::{PartSpec, PipelineSpec, Text};
-use crate::model::webhook::Address;
+use crate::webhook::Address;
 
 /// The parameters of database URLs whose values are files or folders.
 const FILE_PARAMETERS: [&str; 10] = [

@@ -14,7 +14,6 @@ pub(crate) mod removal;
 pub(crate) mod schema_progress;
 pub(crate) mod selection;
 pub(crate) mod step;
-pub(crate) mod webhook;
 
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::Settings;

@@ -15,10 +15,10 @@ use serde_json::json;
 use crate::model::Context;
 use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
 use crate::model::removal::{SourceDatabase, SourceRelease, Undelivered, UndeliveredBySink};
-use crate::model::webhook::WEBHOOK_URL;
 use crate::plan::changes::{Changes, DestinationChange};
 use crate::plan::removal::{removal, removal_with_losses, rename_advice};
 use crate::plan::wanted::CLASS;
+use crate::webhook::WEBHOOK_URL;
 
 /// No record is later than this time.
 pub(crate) const TRAIL_END: &str = "9000-01-01T00:00:00Z";

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::direct;
 use crate::model::pipeline::Kind;
 use crate::model::policy::EntryPolicy;
-use crate::model::webhook::WEBHOOK_MODE;
+use crate::webhook::WEBHOOK_MODE;
 
 pub(crate) const COMPRESSION: &str = "producer.override.compression.type";
 pub(crate) const CODEC: &str = "zstd";

@@ -9,8 +9,8 @@ use crate::file::PipelineSpec;
 use crate::model::pipeline::Kind;
 use crate::model::refused;
 use crate::model::selection::Lists;
-use crate::model::webhook::WEBHOOK_MODE;
 use crate::source::plan::writes_trail;
+use crate::webhook::WEBHOOK_MODE;
 
 const CONVERTERS: [&str; 2] = ["key.converter", "value.converter"];
 const DEBEZIUM_DEFAULTS: &str = "debezium.defaults";

@@ -22,11 +22,11 @@ use crate::model::Context;
 use crate::model::pipeline::Kind;
 use crate::model::policy::EntryPolicy;
 use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS, list_keys, to_lists, to_rules};
-use crate::model::webhook::Address;
-pub(crate) use crate::model::webhook::{WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL};
 use crate::source::DEFAULT_POLICY;
 use crate::source::plan::{MAX_NAME, Plan, SourceRequest, name_for};
 use crate::source::spelling::Spelling;
+use crate::webhook::Address;
+pub(crate) use crate::webhook::{WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL};
 
 pub(crate) const CLASS: &str = "connector.class";
 pub(crate) const AUDIT: &str = crate::audit::ENABLED;
