@@ -37,12 +37,14 @@ class PipelinePage(ConsoleTest):
 
         activate(page, link(page, "Choose tables and columns of replica"))
         page.get_by_label("note").check()
+        page.get_by_label("Leave out before they exist").fill("orders.tax_id")
         press(page, "Show the plan")
         expect(page.locator("#consent")).to_be_visible()
         press(page, "Apply the plan")
         wait_until("the column arrives", lambda: "first" in postgres().run("SELECT * FROM orders", "outlet_copy"))
 
         self.assertEqual(self.server.rest("GET", "/highwater/v1/pipelines/outlet/status")["phase"], "applied")
+        self.assertIn("exclude_columns: ['orders.tax_id?']", page.request.get("pipelines/outlet/file").text())
 
         activate(page, link(page, "Back to the pipeline"))
         press(page, "Remove replica")

@@ -74,9 +74,7 @@ class Case(unittest.TestCase):
         self.lake = self.folder / "lake"
         self.lake.mkdir()
         self.server = Server(binary, self.folder)
-        self.server.configure(
-            f'worker.allowed_paths = ["{self.lake}"]\nworker.allowed_env = ["SERVICENOW_PASSWORD"]\n'
-        )
+        self.server.configure(f'worker.allowed_paths = ["{self.lake}"]\nworker.allowed_env = ["SERVICENOW_PASSWORD"]\n')
         self.addCleanup(self.server.stop)
         self.serve()
 
@@ -337,13 +335,17 @@ class Long(Case):
         self.assertEqual(self.server.rest("GET", "/connectors"), [])
 
     def test_a_file_copies_into_iceberg_without_an_excluded_field(self):
-        source = {"url": self.source, "password": "${env:SERVICENOW_PASSWORD}", "tables": ["inc*"]}
-        source["exclude_columns"] = ["incident.priority"]
+        secret = self.lake / "url"
+        secret.write_text(self.source.replace("@", f":{PASSWORD}@"))
+        source = {"url": f"${{file:{secret}}}", "tables": ["inc*"]}
+        source["exclude_columns"] = ["incident.priority", "incident.u_later?"]
         pipeline = {"name": "itsm", "source": source, "destinations": {"lake": {"url": f"iceberg:{self.lake}"}}}
         (self.folder / "itsm.yaml").write_text(json.dumps(pipeline))
         self.highwater("pipeline", "apply", "itsm.yaml")
         self.highwater("pipeline", "verify", "itsm")
-        self.assertIn(f"servicenow://{USER}@", self.highwater("pipeline", "export", "itsm"))
+        self.assertIn(source["url"], self.highwater("pipeline", "export", "itsm"))
+        self.assertIn(f"servicenow://{USER}@", self.highwater("pipeline", "show", "itsm"))
+        self.assertNotIn("********", str(self.server.rest("GET", "/connectors/itsm/config")))
         metadata = "".join(path.read_text() for path in self.lake.glob("public/incident/metadata/*.json"))
         self.assertIn('"timestamptz"', metadata)
         self.assertNotIn('"priority"', metadata)

@@ -134,7 +134,7 @@ destinations:
         target = Schema.create("postgres")
         command = "replicate", self.url, target.url(), "--until-caught-up", "--schema", "tables", "--exclude-columns"
         self.assertIn("correct --exclude-columns", self.command(*command, "Customers.Mial", code=1))
-        printed = self.command(*command, "Customers.Mail,Orders.Doubled")
+        printed = self.command(*command, "Customers.Mail,Orders.Doubled,Orders.Later?")
         self.assertNotIn("Doubled", printed)
         self.assertNotIn("a@x", target.run('SELECT * FROM dbo."Customers"'))
 
@@ -152,7 +152,7 @@ destinations:
         self.assertIn("did you mean customers.mail?", apply([], ["Customers.Mial"], code=3))
         self.assertIn("table's key", apply([], ["Customers.Id"], code=3))
         self.assertEqual(self.server.rest("GET", "/connectors"), [])
-        apply(["[Orders]"], ["Customers.Mail", "Code"])
+        apply(["[Orders]"], ["Customers.Mail", "Code", "Customers.Later?"])
         self.command("pipeline", "verify", "shop")
         self.assertEqual(self.command("pipeline", "export", "shop").count("Customers.Mail"), 2)
         offered = self.server.rest("GET", "/highwater/v1/pipelines/shop/tables?destination=feed")["tables"]
@@ -169,7 +169,7 @@ destinations:
         self.sql("INSERT INTO Sales (Customer) VALUES (10); INSERT INTO Customers (Name, Address) VALUES ('Di', 'd@x')")
         self.captured()
         self.command("pipeline", "verify", "shop")
-        apply(["[Orders]"], ["Customers.Mail", "Code"])
+        apply(["[Orders]"], ["Customers.Mail", "Code", "Customers.Later?"])
         self.assertIn("d@x", whole.run('SELECT * FROM dbo."Customers"'))
         self.assertNotIn("@x", narrow.run('SELECT * FROM dbo."Customers"'))
         self.assertNotRegex(narrow.run("SELECT tablename FROM pg_tables WHERE schemaname = 'dbo'"), "Orders|Sales")
