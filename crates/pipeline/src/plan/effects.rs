@@ -349,7 +349,8 @@ impl Planner<'_> {
         let Some(stored) = &change.before else { return self.creation(destination, &after) };
         let before = self.changes.present_lists(stored, None);
         let own = members.iter().chain(outdated).map(|member| (*member).to_owned());
-        let keys: Vec<_> = own.chain(change.keys()).collect();
+        let changed = change.keys();
+        let keys: Vec<_> = own.filter(|key| !changed.contains(key)).chain(change.keys()).collect();
         self.say(Effect::Change, part, keys.clone(), |list| {
             format!("Change {list} of destination {key}.")
         });
