@@ -100,6 +100,21 @@ class AnyServer(MigrationTest):
         self.assertEqual(self.events("u"), ["table_renamed", "snapshot_begin", "r", "snapshot_end"])
         self.assertEqual(self.copy("t"), [])
 
+    def test_a_listed_table_stays_in_its_pipeline_until_another_takes_its_name(self) -> None:
+        self.table("t", "id int PRIMARY KEY, card varchar(9)", "(1, 'secret')")
+        self.table("other", "id int PRIMARY KEY", "(9)")
+        self.start({"table.include.list": "dbo.t", "column.exclude.list": "dbo.t.card", "recovery.policy": "manual"})
+        self.sql("EXEC sp_rename 't', 'u'")
+        self.assertEqual(self.copy("u"), [{"id": 1}])
+
+        self.stop()
+        self.sql("EXEC sp_rename 'u', 'v'; INSERT INTO v VALUES (2, 'secret')")
+        self.connector.resume()
+        self.assertEqual([self.copy("u"), self.copy("v")], [[], [{"id": 1}, {"id": 2}]])
+
+        self.sql("EXEC sp_rename 'other', 't'")
+        self.assertEqual([self.copy("t"), self.copy("v")], [[{"id": 9}], []])
+
     def test_swapped_tables_are_not_read_again_if_consumers_follow_ids(self) -> None:
         self.table("t", "id int PRIMARY KEY", "(1)")
         self.table("u", "id int PRIMARY KEY", "(2)")
