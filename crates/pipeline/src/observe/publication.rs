@@ -130,7 +130,7 @@ impl Checks<'_> {
         let mut consequences = Vec::new();
         if !roots.is_empty() {
             let sentence = format!(
-                "Read {} again, and send its changes under that name to every reader. Nothing more is sent \
+                "Read {} again. Every reader then gets changes under the partitioned table's name, and none \
                  under the names of its partitions.",
                 listed(&roots)
             );
