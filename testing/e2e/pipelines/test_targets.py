@@ -54,7 +54,10 @@ class TargetTest(LakeTest):
         return sorted(self.copy.run(sql).split())
 
     def expect_visits(self, ids):
-        self.wait("the lake has the rows", lambda: "visits" in self.lake.tables("public") and self.column("visits", "id") == ids)
+        self.wait(
+            "the lake has the rows",
+            lambda: "visits" in self.lake.tables("public") and self.column("visits", "id") == ids,
+        )
         self.assertEqual(sorted(self.lake.tables("public")), ["sales", "visits"])
         self.settle()
         self.assertEqual(self.copy.run("SELECT id FROM visits ORDER BY id").split(), [str(it) for it in ids])
@@ -72,7 +75,9 @@ class Plans(TargetTest):
             ({"iceberg.column.public.sales.id.type": "decimal(9,2)"}, 0, "matches no unbounded number"),
         ]:
             self.assertIn(expected, self.send("plan", self.in_lake(settings), code))
-        self.assertIn("does not receive", self.send("plan", self.in_lake({PARTITIONS: "code"}), 3, exclude_columns=["code"]))
+        self.assertIn(
+            "does not receive", self.send("plan", self.in_lake({PARTITIONS: "code"}), 3, exclude_columns=["code"])
+        )
 
     def test_names_and_types_must_fit(self):
         long_names = {"table.name.format": "x" * 60 + "${source.table}"}
