@@ -5,7 +5,6 @@
 # suite: part=iceberg/changes-readers only=.Polars. full
 
 import re
-import shutil
 from pathlib import Path
 
 from testing.e2e.iceberg import partitioned
@@ -50,10 +49,9 @@ class Long(LakeTest):
         self.replicate(*partitioned.SETTINGS)
         self.sql("""BEGIN; DELETE FROM sales WHERE id = 1; ALTER TABLE sales ALTER at TYPE timestamptz;
             DELETE FROM sales WHERE id = 2; COMMIT""")
-        self.assertIn("drop the Iceberg table", self.replicate(code=1))
+        self.assertIn(f"pipeline repair {self.name}", self.replicate(code=1))
         self.assertEqual(len(self.column("sales", "id")), 120)
-        shutil.rmtree(self.table("sales"))
-        self.cli(["connector", "restart", self.sink])
+        self.cli(["pipeline", "repair", self.name, "--yes", "--recheck=0s"])
         self.assert_mirrored()
 
     def test_a_thousand_partitions_need_little_memory(self):

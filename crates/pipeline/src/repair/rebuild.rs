@@ -24,8 +24,11 @@ pub async fn check_rebuild(server: &impl AuditServer) -> Result<(), CommandError
     if let Some(reason) = obstacle {
         let sink = &pipeline.sink.name;
         let what = format!("the tables of {} cannot be rebuilt, because {reason}", safe(sink));
-        let remedy =
-            format!("follow another remedy of highwater connector show {}", shell_word(sink));
+        let remedy = format!(
+            "follow another remedy of highwater connector show {}. To replace an Iceberg table \
+             yourself, drop it with all its rows, restart the sink, and request a snapshot",
+            shell_word(sink)
+        );
         return Err(refused(what, remedy));
     }
 
