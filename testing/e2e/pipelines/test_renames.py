@@ -119,7 +119,9 @@ class FromPostgres(ShopTest):
         self.assertNotIn("CARD-", self.trail())
 
     def rebuild(self, table, name):
-        self.change(f"CREATE TABLE rebuilt {self.like.format(table)}; INSERT INTO rebuilt VALUES (1, '{name}', 'CARD-9')")
+        self.change(
+            f"CREATE TABLE rebuilt {self.like.format(table)}; INSERT INTO rebuilt VALUES (1, '{name}', 'CARD-9')"
+        )
 
     def test_the_table_that_takes_a_name_replaces_the_renamed_one(self):
         self.begin(has_webhook=False)
@@ -184,7 +186,9 @@ class Partitions(ShopTest):
             CREATE TABLE first PARTITION OF pay FOR VALUES IN (1, 2); INSERT INTO pay VALUES (1, 'CARD-1')""")
         self.serve()
         destinations = {"replica": self.login("copy"), "app": {"stream": {}, "tables": ["pay"]}}
-        self.write(destinations, tables=["pay"], exclude_columns=["pay.card"], settings={"consumers.follow.ids": "true"})
+        self.write(
+            destinations, tables=["pay"], exclude_columns=["pay.card"], settings={"consumers.follow.ids": "true"}
+        )
         self.apply()
         self.expect("pay", "1")
 

@@ -100,7 +100,7 @@ class NarrowedCopy(ReplicateTest):
             INSERT INTO paid VALUES (11, 'b', 'PIN-2')""")
         self.catch_up()
         self.assertEqual(self.columns(), ["paid.id", "paid.note"])
-        self.catch_up(lists("public.pay", "public.pay.pin,public.paid.note"))
+        self.catch_up(lists("public.paid", "public.pay.pin,public.paid.note"))
         for key in 12, 13:
             self.source.run(f"INSERT INTO paid VALUES ({key}, 'c', 'PIN-3')")
             self.assertNotIn("warning", self.catch_up().lower())

@@ -103,7 +103,8 @@ class AnyServer(MigrationTest):
     def test_a_listed_table_stays_in_its_pipeline_until_another_takes_its_name(self) -> None:
         self.table("t", "id int PRIMARY KEY, card varchar(9)", "(1, 'secret')")
         self.table("other", "id int PRIMARY KEY", "(9)")
-        self.start({"table.include.list": "dbo.t", "column.exclude.list": "dbo.t.card", "recovery.policy": "manual"})
+        lists = {"table.include.list": "dbo.t,dbo.zz_marker", "column.exclude.list": "dbo.t.card"}
+        self.start(lists | {"recovery.policy": "manual"})
         self.sql("EXEC sp_rename 't', 'u'")
         self.assertEqual(self.copy("u"), [{"id": 1}])
 
