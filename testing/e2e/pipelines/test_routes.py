@@ -82,6 +82,10 @@ class Route:
 
     def wrong_rows(self, source):
         copy = tables_of(self.copy)
+        # A PostgreSQL copy has an excluded column, without values.
+        for table in copy.values():
+            if all(row.get("card") is None for row in table.rows):
+                table.columns.pop("card", None)
         lake = lake_contents.read(self.lake, default_schema(self.test.source), source)
         return [str(it) for target in (copy, lake) for it in compare.differences(source, target)]
 

@@ -229,7 +229,9 @@ mod tests {
         ) -> Result<Value, CommandError> {
             let end = END.to_string();
             Ok(match path.rsplit('/').next().unwrap() {
-                "offsets" => json!({ "offsets": [{ "offset": { "kafka_offset": self.next() } }] }),
+                "offsets" => {
+                    json!({ "offsets": [{ "partition": {}, "offset": { "kafka_offset": self.next() } }] })
+                }
                 "barrier" => {
                     if self.polls.get() == 0 {
                         self.checkpoint.set(END);
