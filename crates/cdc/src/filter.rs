@@ -42,6 +42,12 @@ impl Patterns {
         self.0.iter().any(|(_, regex)| regex.is_match(name))
     }
 
+    /// Returns the patterns of the columns that need not exist yet.
+    pub(crate) fn optional_columns(&self) -> Self {
+        let optional = self.0.iter().filter(|(text, _)| internal::is_optional_column(text));
+        Self(optional.cloned().collect())
+    }
+
     /// Returns true if a pattern matches the qualified `name` and contains the table name `table`
     /// literally, rather than matching it by a wildcard.
     pub fn spells_out(&self, name: &str, table: &str) -> bool {

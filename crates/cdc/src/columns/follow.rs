@@ -4,6 +4,7 @@
 //! Each stored table description lists its hidden columns, with the names that the configured rules
 //! matched. A renamed column keeps those names, so it stays hidden until the rule is removed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_connector::{
@@ -92,6 +93,7 @@ impl ColumnRules {
         let mut memory = Memory::new(self, with_originals);
         if let Some(own) = &own {
             memory.inherit(own);
+            memory.match_optional(history, own);
         }
         if let Some(newest) = newest.filter(|newest| Some(newest) != own.as_ref()) {
             memory.inherit_later(&newest, own.as_deref());
@@ -327,6 +329,32 @@ impl<'a> Memory<'a> {
             }
             if is_hidden(&hidden) && !(is_own && self.settle(&hidden)) {
                 self.inherit_unproven(before, &hidden, is_own);
+            }
+        }
+    }
+
+    /// Matches the optional exclusions against the names that the table and its parents had up to
+    /// the version `own`. A column that is added after a rename has nothing to inherit.
+    fn match_optional(&mut self, history: &SchemaHistory, own: &TableDescription) {
+        let optional = self.rules.filter.exclude.optional_columns();
+        if optional.is_empty() {
+            return;
+        }
+
+        let mut tables = BTreeSet::new();
+        for known in history.identified(own.identity.id.as_deref()) {
+            if known.identity.revision <= own.identity.revision {
+                let parents = known.identity.parents.iter().map(|parent| &parent.table);
+                tables.extend(parents.chain([&known.table]).map(|it| name_parts(it).join(".")));
+            }
+        }
+
+        for column in &mut self.columns {
+            for table in &tables {
+                let name = QualifiedColumn { table: table.clone(), column: column.name.clone() };
+                if optional.matches(&name.to_string()) && !column.matched.contains(&name) {
+                    column.matched.push(name);
+                }
             }
         }
     }

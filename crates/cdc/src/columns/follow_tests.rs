@@ -113,6 +113,15 @@ fn a_rule_follows_renames_until_it_is_removed() {
 }
 
 #[test]
+fn an_optional_column_is_hidden_if_it_is_added_after_a_rename_of_its_table() {
+    let pattern = crate::filter::internal::optional_column("s.t", "pin");
+    let mut source = Source::with(EXCLUDE, &pattern);
+    assert_eq!(source.observe("s.t", seen("T", "1=id")), "id");
+    assert_eq!(source.observe("s.u", seen("T", "1=id")), "id");
+    assert_eq!(source.observe("s.u", seen("T", "1=id 2=pin 3=a")), "id a");
+}
+
+#[test]
 fn a_mask_follows_a_rename_and_its_salt_is_not_stored() {
     let mut source = Source::with("column.mask.hash.SHA-256.with.salt.pepper", "s.t.ssn");
     source.observe("s.t", seen("T", "1=id 2=ssn"));
