@@ -11,6 +11,7 @@ use std::path::{Component, Path};
 use std::sync::Arc;
 use std::{env, fmt};
 
+use highwater_connector::text::shell_word;
 use highwater_connector::{AllowedPaths, Problem, files, mask_connection_string, url_passwords};
 use highwater_kafka::properties;
 
@@ -176,7 +177,15 @@ impl SecretResolver<'_> {
         let url = self.url(reference.url)?;
         let read = self.providers.logins.as_ref().ok_or("can be resolved only by a server")?;
         let login = read(key, url.trim(), reference.is_login.then_some(config)).map_err(|why| {
-            format!("refers to {}, but {why}", mask_connection_string(reference.url))
+            let shown = mask_connection_string(reference.url);
+            let problem = format!("refers to {shown}, but {why}");
+            if read(key, url.trim(), None).is_err() {
+                return problem;
+            }
+
+            // The stored reference can spell out the old address, so no patch of the address passes.
+            let setting = shell_word(&format!("{key}=${{url-password:{shown}}}"));
+            format!("{problem}; if this URL still has the old address, also set {setting}")
         })?;
 
         // The other parts of the URL are stored and shown, so they are not masked.

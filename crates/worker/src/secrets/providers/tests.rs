@@ -150,3 +150,19 @@ fn debug_output_contains_no_secret() {
     let (_dir, providers) = providers();
     assert!(!format!("{providers:?}").contains(SECRET));
 }
+
+#[test]
+fn a_url_with_the_old_address_names_a_setting_that_passes() {
+    let mut providers = SecretProviders::new(AllowedPaths::new("none", []), "none", ["P".into()])
+        .with_environment(|_| Some("s3cret".into()));
+    read_logins_with(&mut providers, |key, _, config| match config {
+        Some(_) => Err("it has moved".to_owned()),
+        None => Ok([(key.to_owned(), "s3cret".to_owned())].into()),
+    });
+    let resolve = |value: &str| providers.resolve(&[("key".to_owned(), value.to_owned())].into());
+
+    let problems = resolve("${url-login:mysql://u@old/d?password=${env:P}}").err().unwrap();
+    let remedy = "${url-password:mysql://u@old/d?password=${env:P}}";
+    assert!(problems[0].message.ends_with(&format!("'key={remedy}'")));
+    assert!(resolve(remedy).is_ok());
+}
