@@ -77,7 +77,10 @@ pub(super) fn concerns_table(error: &ConnectorError) -> bool {
 /// Returns the steps that replace the copy of `source`. A rebuild needs the source in this cluster.
 pub(super) fn replacement(source: &str, rebuilds: &Rebuilds) -> String {
     match rebuilds.command() {
-        Some(command) => format!("rebuild the table: {command}"),
+        Some(command) => format!(
+            "rebuild the table: {command}; if that is refused, drop the Iceberg table with all its \
+             rows, restart the sink, and request a snapshot of {source}"
+        ),
         None => format!(
             "drop the Iceberg table with all its rows, and run {RESTART}; then request a snapshot of {source}"
         ),
