@@ -197,8 +197,13 @@ fn add_findings_of_targets(intent: &mut PipelineIntent, changes: &Changes<'_>, c
     let destinations = intent.destinations.iter_mut().zip(&changes.destinations);
     for (copy, change) in destinations.filter(|(it, _)| it.kind == Kind::Copy) {
         let sink = &change.wanted.part.name;
-        let mut drafts = checked.copies.iter().map(|it| &it.draft);
-        let Some(draft) = drafts.find(|draft| draft.sink == *sink) else { continue };
+        let Some(own) = checked.copies.iter().find(|it| it.draft.sink == *sink) else { continue };
+        let draft = &own.draft;
+
+        // The file has withdrawn an interrupted change, whose rebuild the server would now refuse.
+        if own.keeps_rows() {
+            copy.rebuilds.clear();
+        }
 
         copy.is_examined = true;
         copy.rebuilds.extend(draft.tables_to_rebuild.iter().cloned());

@@ -108,20 +108,29 @@ impl CheckedCopy {
         Ok(())
     }
 
+    fn connectors(&self) -> Pipeline {
+        let Draft { name, sink, source_config, sink_config, .. } = &self.draft;
+        Pipeline::new(
+            Connector::new(name, source_config.clone()),
+            Connector::new(sink, sink_config.clone()),
+        )
+    }
+
+    /// Returns true if the copy keeps rows that the source no longer has, so it cannot be rebuilt.
+    pub(crate) fn keeps_rows(&self) -> bool {
+        is_history(&self.draft.sink_config) || scope::keeps_rows(&self.connectors())
+    }
+
     /// Rejects the changed settings if they need a rebuild that the server would refuse.
     fn require_rebuildable(&self, form: &dyn UrlForm) -> Result<()> {
-        let Draft { name, sink, source_config, sink_config, tables_to_rebuild, .. } = &self.draft;
+        let Draft { sink, source_config, tables_to_rebuild, .. } = &self.draft;
         if tables_to_rebuild.is_empty() {
             return Ok(());
         }
 
-        let pipeline = Pipeline::new(
-            Connector::new(name, source_config.clone()),
-            Connector::new(sink, sink_config.clone()),
-        );
         let reason = if !form.kind().is_comparable() {
             "this source cannot read a table again for only one destination"
-        } else if is_history(sink_config) || scope::keeps_rows(&pipeline) {
+        } else if self.keeps_rows() {
             "the copy keeps rows that the source no longer has"
         } else {
             let captured = SourceTables {
@@ -129,7 +138,9 @@ impl CheckedCopy {
                 takes_requests: !is_set(source_config, "snapshot.mode", "initial_only"),
                 ..SourceTables::default()
             };
-            let Some(reason) = scope::obstacle(&pipeline, &captured) else { return Ok(()) };
+            let Some(reason) = scope::obstacle(&self.connectors(), &captured) else {
+                return Ok(());
+            };
             reason
         };
 
