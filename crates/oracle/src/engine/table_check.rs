@@ -66,6 +66,8 @@ impl<O: RecordOutput> Engine<O> {
             self.check_redo(&version, described.contains(&version.table))?;
             self.check_national_text(&version)?;
         }
+
+        self.report_vanished_tables(described);
         for warning in self.unmatched_settings().into_iter().chain(self.unmatched_conditions()) {
             self.warn_until_restart(warning);
         }

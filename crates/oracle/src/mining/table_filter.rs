@@ -17,6 +17,7 @@ pub struct TableFilter {
     pdbs: Vec<String>,
     /// Whether an include pattern explicitly names materialized view log tables (`MLOG$_`).
     includes_view_logs: bool,
+    is_of_pipeline: bool,
 }
 
 impl TableFilter {
@@ -31,13 +32,30 @@ impl TableFilter {
     ) -> Result<Self, regex::Error> {
         let names = NameFilter::new(include, exclude, is_case_sensitive)?;
         let includes_view_logs = include.iter().any(|it| it.to_uppercase().contains("MLOG"));
-        Ok(Self { names, pdbs: Vec::new(), includes_view_logs })
+        Ok(Self { names, pdbs: Vec::new(), includes_view_logs, is_of_pipeline: false })
     }
 
     /// Restricts the filter to these PDBs (`cdc.database.pdbs`). An empty list allows all.
     #[must_use]
     pub fn within(self, pdbs: Vec<String>) -> Self {
         Self { pdbs, ..self }
+    }
+
+    pub(crate) fn of_pipeline(self, is_of_pipeline: bool) -> Self {
+        Self { is_of_pipeline, ..self }
+    }
+
+    /// Returns true if the list of a pipeline has this table's exact name.
+    pub(crate) fn lists(&self, table: &TableName) -> bool {
+        self.is_of_pipeline
+            && self.captures(table)
+            && self.names.include.spells_out(&table.to_string(), &table.table)
+    }
+
+    /// Returns true if a rename takes a listed table out of its pipeline, and is neither a drop nor
+    /// a step of an online rebuild.
+    pub(crate) fn loses_listed(&self, table: &TableName, to: &TableName) -> bool {
+        self.lists(table) && !self.captures(to) && !to.is_recycled() && !self.is_work_table(to)
     }
 
     /// Returns true if a table is captured. Internal tables that Oracle creates in a user's schema

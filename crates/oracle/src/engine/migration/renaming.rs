@@ -3,6 +3,7 @@
 //! The dictionary shows only the present, so it may lack the name that a statement uses. The
 //! statement's object number still identifies the table.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::engine::output::RecordOutput;
@@ -145,10 +146,12 @@ impl<O: RecordOutput> Engine<O> {
         let table = &before.table;
         let mut consequences = Vec::new();
         if self.migrations.rereads && !self.settings.output.debezium.skips_deletes() {
+            let is_listed = self.settings.tables.loses_listed(table, to);
+            let state = if is_listed { "outdated" } else { "empty" };
             consequences.push(format!(
-                "copies cannot follow that rename: they keep an empty table, which becomes \
+                "copies cannot follow that rename: they keep an {state} table, which becomes \
                  {}__old_HASH if another table is renamed to {table}; in each copy, recreate its \
-                 views and grants on the table that replaces it, then drop the empty table",
+                 views and grants on the table that replaces it, then drop the {state} table",
                 table.table
             ));
         }
@@ -162,6 +165,20 @@ impl<O: RecordOutput> Engine<O> {
         if !consequences.is_empty() {
             let warning = format!("{table} was renamed to {to}, and {}", consequences.join(". "));
             self.warnings.raise(UNFOLLOWED, table, warning);
+        }
+    }
+
+    /// Warns at a start about the listed tables that have vanished, whose copies may still have rows.
+    pub(in crate::engine) fn report_vanished_tables(&mut self, described: &BTreeSet<TableName>) {
+        let existing = self.miner.objects().tables();
+        for table in described {
+            if self.settings.tables.lists(table) && !existing.contains(table) {
+                let warning = format!(
+                    "{table} was renamed or dropped, so its copies are no longer updated; update the \
+                     name in the pipeline file, or in cdc.tables.include"
+                );
+                self.warnings.raise(UNFOLLOWED, table, warning);
+            }
         }
     }
 

@@ -116,7 +116,9 @@ impl<O: RecordOutput> Engine<O> {
                 if !is_captured || self.layouts.current(table).is_none() {
                     self.warnings.clear(UNFOLLOWED, &to);
                 }
-                self.empty(row, table)?;
+                if !self.keeps_copies(row, table, &to) {
+                    self.empty(row, table)?;
+                }
                 // Consumers that know only names have no rows under the new one.
                 if self.migrations.rereads && self.settings.tables.captures(&to) {
                     self.outdate(&to, &format!("{table} was renamed to it"));
@@ -125,6 +127,15 @@ impl<O: RecordOutput> Engine<O> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns true if the copies of a renamed table keep their rows. They must be complete, because
+    /// only a snapshot closes a gap.
+    fn keeps_copies(&self, rename: &RedoRow, table: &TableName, to: &TableName) -> bool {
+        self.settings.tables.loses_listed(table, to)
+            && self.miner.objects().holds(rename.object)
+            && !self.is_stale(table)
+            && !self.snapshots.progress.wants(&table.to_string())
     }
 
     /// Writes an empty snapshot of a table whose name ceases to exist.
