@@ -187,6 +187,11 @@ impl Verified {
         Ok(plans)
     }
 
+    /// Returns true if [`Self::repair_plans`] has a copy to plan for.
+    pub fn has_rows_to_repair(&self) -> bool {
+        self.0.iter().any(Compared::needs_repair)
+    }
+
     /// Returns the plan for each copy that differs, with the destination's name.
     pub async fn repair_plans(
         &self,

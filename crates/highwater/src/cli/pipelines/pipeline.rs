@@ -13,6 +13,7 @@ use highwater_control::server::{Server, fetch, post, url_flag};
 use highwater_control::text::{columns, facts, or_dash, safe, shell_word};
 use highwater_pipeline::file::JSON_SCHEMA;
 use highwater_pipeline::lifecycle::{self, NOT_FOUND, PIPELINES, UNCONFIRMED, Verified, route};
+use highwater_pipeline::repair::REFUSED;
 use serde_json::{Value, json};
 
 use super::{plans, recover};
@@ -108,7 +109,14 @@ pub(super) async fn repair(
     mut verified: Verified,
     yes: bool,
 ) -> Result<(), CommandError> {
-    let mut done = rebuild(api, format, &mut verified, yes).await?;
+    // A copy that cannot be rebuilt must not prevent the repair of rows.
+    let mut done = match rebuild(api, format, &mut verified, yes).await {
+        Err(error) if error.code == REFUSED && verified.has_rows_to_repair() => {
+            api.operator().warn(&error.what);
+            Vec::new()
+        }
+        done => done?,
+    };
 
     let plans = verified.repair_plans(api).await?;
     carry_out(api, format, &mut verified, &plans, yes).await?;
