@@ -36,6 +36,10 @@ pub struct Identity {
     /// The names of excluded or masked columns that vanished from the table without a known DROP
     /// statement. They are remembered because the columns may reappear after a later DDL statement.
     lost: Vec<FormerName>,
+    /// The table's former names that have a rule for a column which need not exist yet. Their
+    /// `column` is empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    optional_as: Vec<FormerName>,
     /// The hidden columns that the statements mined so far have renamed.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) renamed: RenamedColumns,
@@ -226,6 +230,30 @@ impl LayoutVersion {
             lost,
             ..Identity::default()
         };
+        self.inherit_optional_rules(before, hides);
+    }
+
+    /// Applies the rules for optional columns under the names that `before` had. A column that is
+    /// added after its table's rename has no earlier version from which to inherit them.
+    fn inherit_optional_rules(&mut self, before: &Self, hides: &IsExcluded) {
+        let mut tables = [&self.identity.optional_as[..], &before.identity.optional_as].concat();
+        // Such a rule matches the empty name. Wildcards and include lists also hide any other.
+        if before.table != self.table && !hides(&before.table, "\0") {
+            tables.extend(before.hidden_names("", hides));
+        }
+        tables.sort();
+        tables.dedup();
+
+        for former in &tables {
+            let FormerName { pdb, owner, table, .. } = former.clone();
+            let table = TableName { pdb, owner, table };
+            let names = self.columns.iter().map(|column| column.name.clone());
+            let hidden: Vec<_> = names.filter(|name| hides(&table, name)).collect();
+            for name in hidden {
+                self.hide(&name, &[FormerName { column: name.clone(), ..former.clone() }]);
+            }
+        }
+        self.identity.optional_as = tables;
     }
 
     /// Keeps excluded and masked data hidden when this table replaces the table `before`.
@@ -243,6 +271,7 @@ impl LayoutVersion {
                 self.withhold(&new, &hidden);
             }
         }
+        self.inherit_optional_rules(before, hides);
     }
 
     /// Hides every column that might be an excluded or masked column of `before` under another
@@ -311,6 +340,7 @@ impl LayoutVersion {
             hidden.retain(|name| !own.contains(name));
             self.hide(&column.name, &hidden);
         }
+        self.inherit_optional_rules(other, hides);
     }
 
     /// Hides the columns to which mined statements have renamed hidden ones.

@@ -292,3 +292,23 @@ fn a_hidden_column_is_followed_through_names_that_the_dictionary_no_longer_has()
     }
     assert_eq!(Migration { layouts, table, scn: 0 }.visible(), ["ID", "A"]);
 }
+
+#[test]
+fn an_optional_column_is_hidden_if_it_is_added_after_a_rename_of_its_table() {
+    let hides: super::IsExcluded =
+        Arc::new(|table, column| table.table == "T" && matches!(column, "" | "PIN"));
+    let version = |table, columns: &[&str]| LayoutVersion {
+        table: named(table),
+        columns: columns.iter().copied().map(sample::column).collect(),
+        ..sample::version(1, 100)
+    };
+
+    let mut last = version("T", &["ID"]);
+    for mut next in [version("U", &["ID"]), version("U", &["ID", "PIN", "A"])] {
+        next.identify(super::Predecessor::Same(&last), &super::ColumnEdit::None, &hides);
+        last = next;
+    }
+
+    let is_hidden = ["PIN", "A"].map(|column| !last.hidden_names(column, &hides).is_empty());
+    assert_eq!(is_hidden, [true, false]);
+}
