@@ -98,7 +98,8 @@ class FromPostgres(LakeTest):
         SELECT table_name, column_name, data_type, is_nullable, column_default
             FROM information_schema.columns WHERE table_schema = 'public';
         SELECT indexdef FROM pg_indexes WHERE schemaname = 'public';
-        SELECT conrelid::regclass, pg_get_constraintdef(oid) FROM pg_constraint WHERE connamespace = 'public'::regnamespace"""
+        SELECT conrelid::regclass, pg_get_constraintdef(oid)
+            FROM pg_constraint WHERE connamespace = 'public'::regnamespace"""
 
     def test_all_routes_end_alike(self):
         draw = random.Random(int(os.environ.get("HW_SEED", "1")))
@@ -153,4 +154,5 @@ class FromMariaDb(FromPostgres):
         SELECT table_name, column_name, column_type, is_nullable, column_default
             FROM information_schema.columns WHERE table_schema = database();
         SELECT table_name, index_name, column_name FROM information_schema.statistics WHERE table_schema = database();
-        SELECT table_name, check_clause FROM information_schema.check_constraints WHERE constraint_schema = database()"""
+        SELECT table_name, check_clause
+            FROM information_schema.check_constraints WHERE constraint_schema = database()"""
