@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Patterns;
 use crate::schema::SchemaHistory;
-use crate::settings::is_per_table;
 
 const INCLUDE_LIST: &str = "table.include.list";
 
@@ -131,7 +130,7 @@ pub struct ListedTables {
 impl ListedTables {
     /// Reads a source's settings. Only the source of a pipeline has a recovery policy.
     pub fn read(config: &Config) -> Self {
-        if config.given(RECOVERY_POLICY).is_none() || is_per_table(config) {
+        if config.given(RECOVERY_POLICY).is_none() || config.text("topic.routing") == "table" {
             return Self::default();
         }
 

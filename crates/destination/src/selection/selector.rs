@@ -295,7 +295,9 @@ impl Selector {
     pub(super) fn outdated_names(&self) -> Vec<String> {
         let present: BTreeSet<_> = self.current().flat_map(|it| own_names(&it.table)).collect();
         let warning = |table: &str| {
-            let mut former = self.named(table)?.former_names.difference(&present);
+            let verdict = self.named(table)?;
+            let table = own_names(&verdict.table).pop()?;
+            let mut former = verdict.former_names.difference(&present);
             let listed = former.find(|name| self.selection.selects(std::slice::from_ref(*name)))?;
             Some(format!(
                 "table {table} stays selected by the former name {listed}; update the name in the \
@@ -303,7 +305,9 @@ impl Selector {
             ))
         };
 
-        self.selected_by_former_names().filter_map(warning).collect()
+        // A partitioned table has one warning for all its partitions.
+        let warnings: BTreeSet<_> = self.selected_by_former_names().filter_map(warning).collect();
+        Vec::from_iter(warnings)
     }
 
     /// Returns the names of a described table's hidden columns.
