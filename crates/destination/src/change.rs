@@ -34,12 +34,14 @@ impl Change {
         let names: Vec<_> = table.columns.iter().map(|column| column.name.clone()).collect();
         let mut before = event.envelope.before.map(|image| cells(image, &names)).transpose()?;
         let mut after = event.envelope.after.map(|image| cells(image, &names)).transpose()?;
+
         let images = Images { before: before.as_deref_mut(), after: after.as_deref_mut() };
         images.remove_placeholders(&names, &event.states, PLACEHOLDER);
         if let (Some(before), Some(after)) = (&mut before, &mut after) {
             let key: Vec<_> = (0..names.len()).filter(|at| table.columns[*at].key).collect();
             join_keys(&key, before, after);
         }
+
         let schema_change = event.schema_change().map_err(|_| "its schema change is invalid")?;
         let actions = schema_change.map(|change| change.actions).unwrap_or_default();
         Ok(Self { operation: event.operation, table, before, after, actions })
@@ -97,6 +99,7 @@ fn event_of(record: &LogRecord) -> Result<ChangeEvent<'_>, String> {
     if event.server() != Some(&from.topic) {
         return Err("it is not an event of a trail".to_owned());
     }
+
     let value = value.as_deref().unwrap_or_default();
     if event.table_key().is_some() && !is_source_envelope(stated_format(headers), value) {
         return Err("its values are not in the source's text form".to_owned());

@@ -68,7 +68,7 @@ pub struct Net<T> {
     pub merged: Option<Vec<Cell<T>>>,
 }
 
-struct Write<'a, T: Clone> {
+struct PendingWrite<'a, T: Clone> {
     index: usize,
     layout: u64,
     is_patch: bool,
@@ -76,10 +76,10 @@ struct Write<'a, T: Clone> {
 }
 
 /// The net change of one key: a delete, a write, or a delete followed by a write.
-struct Slot<'a, T: Clone> {
+struct KeySlot<'a, T: Clone> {
     first: Image<'a, T>,
     delete: Option<usize>,
-    write: Option<Write<'a, T>>,
+    write: Option<PendingWrite<'a, T>>,
 }
 
 /// Collects the changes of one table, in the source's order. It copies only rows that it merges.
@@ -87,7 +87,7 @@ struct Slot<'a, T: Clone> {
 pub struct Reducer<'a, T: Clone> {
     done: Vec<Net<T>>,
     /// The keys that have changed since the last barrier.
-    slots: Vec<Slot<'a, T>>,
+    slots: Vec<KeySlot<'a, T>>,
     /// The index in `slots` for the hash of each key's exact cells.
     by_hash: HashMap<u64, usize>,
 }
@@ -114,7 +114,8 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
     pub fn delete(&mut self, image: Image<'a, T>) {
         let index = image.index;
         let slot = self.slot(image, None);
-        (slot.delete, slot.write) = (Some(index), None);
+        slot.delete = Some(index);
+        slot.write = None;
     }
 
     /// Adds a change that no other change of the table may pass, such as a key change.
@@ -131,13 +132,15 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
 
     fn write(&mut self, image: Image<'a, T>, is_patch: bool) {
         let Image { index, row, layout, .. } = image;
-        let own = Write { index, layout, is_patch, row: Cow::Borrowed(row) };
+        let own = PendingWrite { index, layout, is_patch, row: Cow::Borrowed(row) };
         let slot = self.slot(image, Some(layout));
         let Some(earlier) = &mut slot.write else {
             slot.write = Some(own);
             return;
         };
 
+        // A complete row replaces the earlier one without a copy, unless it lacks a value that the
+        // earlier one has. All other rows are merged.
         let keeps = |(old, new): (&Cell<T>, &Cell<T>)| new.is_missing() && !old.is_missing();
         if !is_patch && !earlier.row.iter().zip(row).any(keeps) {
             *earlier = own;
@@ -152,12 +155,14 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
     }
 
     /// Returns the slot of a change's key. `layout` is that of a row to be merged into the slot.
-    fn slot(&mut self, image: Image<'a, T>, layout: Option<u64>) -> &mut Slot<'a, T> {
+    fn slot(&mut self, image: Image<'a, T>, layout: Option<u64>) -> &mut KeySlot<'a, T> {
+        // Only the exact cells are hashed, so keys that the target may consider equal collide.
         let mut hasher = self.by_hash.hasher().build_hasher();
         image.key().take(image.exact).for_each(|cell| cell.hash(&mut hasher));
         let hash = hasher.finish();
+
         if let Some(at) = self.by_hash.get(&hash).copied() {
-            let Slot { first, write, .. } = &self.slots[at];
+            let KeySlot { first, write, .. } = &self.slots[at];
             let layouts = write.as_ref().map(|write| write.layout).zip(layout);
             if first.key().eq(image.key()) && layouts.is_none_or(|(old, new)| old == new) {
                 return &mut self.slots[at];
@@ -168,14 +173,14 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
 
         let at = self.slots.len();
         self.by_hash.insert(hash, at);
-        self.slots.push(Slot { first: image, delete: None, write: None });
+        self.slots.push(KeySlot { first: image, delete: None, write: None });
         &mut self.slots[at]
     }
 
     fn flush(&mut self) {
         self.by_hash.clear();
         let mut writes = Vec::with_capacity(self.slots.len());
-        for Slot { delete, write, .. } in self.slots.drain(..) {
+        for KeySlot { delete, write, .. } in self.slots.drain(..) {
             self.done.extend(delete.map(|index| Net { index, merged: None }));
             writes.extend(write);
         }
@@ -186,7 +191,7 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
             let kinds = (first.layout, first.is_patch).cmp(&(second.layout, second.is_patch));
             kinds.then_with(|| own.cmp(other))
         });
-        self.done.extend(writes.into_iter().map(|Write { index, row, .. }| match row {
+        self.done.extend(writes.into_iter().map(|PendingWrite { index, row, .. }| match row {
             Cow::Borrowed(_) => Net { index, merged: None },
             Cow::Owned(row) => Net { index, merged: Some(row) },
         }));

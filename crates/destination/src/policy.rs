@@ -68,21 +68,28 @@ impl CommitPolicy {
             Self::Interval(_) => BATCH_BYTES / MIN_RECORD_BYTES,
         };
         let batch = &pending[..pending.len().min(limit)];
-        let end = match is_open && self.holds_locks() {
-            true => batch.iter().position(|entry| entry.is_boundary),
-            false => batch.iter().rposition(|entry| entry.is_boundary),
+
+        // An open transaction that holds locks commits at the first opportunity.
+        let boundary = if is_open && self.holds_locks() {
+            batch.iter().position(|entry| entry.is_boundary)
+        } else {
+            batch.iter().rposition(|entry| entry.is_boundary)
         };
-        let is_ready = || {
-            is_open && !self.holds_locks()
-                || batch.len() == limit
-                || batch.iter().map(Entry::bytes).sum::<usize>() >= BATCH_BYTES
-        };
-        let end = end.or_else(|| {
-            let last = batch.len().checked_sub(1).filter(|_| is_ready())?;
-            let ends_batch = |entry: &Entry<T>| entry.is_boundary || !needs_next(entry);
-            pending[last..].iter().position(ends_batch).map(|more| last + more)
-        });
-        end.map_or(0, |end| end + 1)
+        if let Some(boundary) = boundary {
+            return boundary + 1;
+        }
+
+        let Some(last) = batch.len().checked_sub(1) else { return 0 };
+        let is_ready = is_open && !self.holds_locks()
+            || batch.len() == limit
+            || batch.iter().map(Entry::bytes).sum::<usize>() >= BATCH_BYTES;
+        if !is_ready {
+            return 0;
+        }
+
+        // The batch grows beyond its limit until its last entry does not need the next one.
+        let ends_batch = |entry: &Entry<T>| entry.is_boundary || !needs_next(entry);
+        pending[last..].iter().position(ends_batch).map_or(0, |more| last + more + 1)
     }
 }
 

@@ -50,10 +50,14 @@ impl<T> Queue<T> {
     ) -> Option<(usize, OwnedSemaphorePermit)> {
         let mut count = 0;
         let mut bytes = 0;
-        while let Some(record) = records.get(count).filter(|_| bytes < BATCH_BYTES / 4) {
+        while bytes < BATCH_BYTES / 4
+            && let Some(record) = records.get(count)
+        {
             count += 1;
             bytes += record.original.value.as_deref().map_or(0, <[u8]>::len).max(MIN_RECORD_BYTES);
         }
+
+        // A record that is larger than the queue reserves all of it, instead of waiting forever.
         let bytes = bytes.clamp(self.min_message_bytes, BATCH_BYTES);
         let room = Arc::clone(&self.room).acquire_many_owned(bytes as u32);
         Some((count, timeout(PUT_TIMEOUT, room).await.ok()?.ok()?))

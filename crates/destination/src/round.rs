@@ -38,6 +38,7 @@ impl Round {
             progress.committed = stored.collect();
             progress.is_partial = false;
         });
+
         let schedule = Schedule::new(policy, Instant::now());
         Self {
             checkpoints,
@@ -94,6 +95,7 @@ impl Round {
         destination.commit(self).await?;
         self.is_open = false;
         self.schedule.note_commit(Instant::now());
+
         let stored = std::mem::take(&mut self.changed).into_iter().filter_map(|partition| {
             let offset = self.checkpoints.get(&partition)?.next_offset?;
             Some((partition, offset))
@@ -123,6 +125,7 @@ impl Round {
             }
             self.changed.insert(partition.clone());
         }
+
         self.is_open = !last.is_boundary;
         self.schedule.note_change(Instant::now());
     }

@@ -68,12 +68,14 @@ impl Sequencer {
         }
 
         let is_echo = is_echo(state, original);
-        let mut decoded = match is_echo {
-            true => Decoded { is_trail: Some(false), ..Decoded::new(R::Item::default()) },
-            false if !is_selected => Decoded::new(R::Item::default()),
-            false => reader.read(record, hw.as_ref()).await?,
+        let mut decoded = if is_echo {
+            Decoded { is_trail: Some(false), ..Decoded::new(R::Item::default()) }
+        } else if is_selected {
+            reader.read(record, hw.as_ref()).await?
+        } else {
+            Decoded::new(R::Item::default())
         };
-        state.deleted_key = original.key.as_ref().filter(|_| decoded.is_delete).cloned();
+        state.deleted_key = if decoded.is_delete { original.key.clone() } else { None };
         if is_applied {
             return Ok(());
         }
@@ -92,9 +94,12 @@ impl Sequencer {
             self.open += usize::from(state.is_open);
         }
 
+        // The target must not commit between the two halves of a key change, even if the delete's
+        // tombstone lies between them.
         let is_held = decoded.is_key_change && decoded.is_delete || is_echo && self.held.is_some();
         self.held =
             is_held.then(|| HeldDelete { partition: original.from.clone(), has_seen_flush: false });
+
         let skipped = state.skipped.len();
         state.skipped.retain(|offset| *offset > original.offset);
         state.next_offset = Some(original.offset + 1);
@@ -142,13 +147,16 @@ impl Sequencer {
     /// Moves the checkpoints past transaction markers and other consumers' baselines. Otherwise
     /// their deletion by retention would look like lost records.
     pub(crate) fn pass_offsets<T: Default>(&mut self, accepted: &SinkOffsets) -> Vec<Entry<T>> {
-        let may_commit = self.may_commit();
+        if !self.may_commit() {
+            return Vec::new();
+        }
+
         let mut entries = Vec::new();
         for (partition, state) in &mut self.partitions {
-            let passed = accepted
-                .get(partition)
-                .filter(|it| state.next_offset.is_some_and(|next| **it > next));
-            if let Some(offset) = passed.filter(|_| may_commit && state.skipped.is_empty()) {
+            if let Some(offset) = accepted.get(partition)
+                && state.next_offset.is_some_and(|next| *offset > next)
+                && state.skipped.is_empty()
+            {
                 state.next_offset = Some(*offset);
                 entries.push(Entry::boundary(partition.clone(), *offset));
             }

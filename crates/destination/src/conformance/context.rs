@@ -16,7 +16,7 @@ use crate::Result;
 pub(super) type DeadLetters = Arc<Mutex<BTreeSet<i64>>>;
 
 #[derive(Default)]
-pub(super) struct Context {
+pub(super) struct ScenarioContext {
     pub(super) topic_id: u32,
     /// `None` if bad records are not tolerated.
     pub(super) dead_letters: Option<DeadLetters>,
@@ -26,7 +26,7 @@ pub(super) struct Context {
 }
 
 #[async_trait]
-impl SinkContext for Context {
+impl SinkContext for ScenarioContext {
     fn rewind(&self, _partition: &TopicPartition, offset: i64) {
         *self.rewound.lock() = Some(offset);
     }

@@ -35,12 +35,15 @@ impl Countdown {
     }
 
     fn pass(&self) -> Result<()> {
-        match Some(self.passed.fetch_add(1, Ordering::SeqCst)) == self.point {
-            true => {
-                Err(ConnectorError::again(CRASH, ErrorKind::Sink, "the suite injected a crash"))
-            }
-            false => Ok(()),
+        let point = self.passed.fetch_add(1, Ordering::SeqCst);
+        if self.point == Some(point) {
+            return Err(ConnectorError::again(
+                CRASH,
+                ErrorKind::Sink,
+                "the suite injected a crash",
+            ));
         }
+        Ok(())
     }
 
     async fn around<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::Subject;
 use super::context::DeadLetters;
 use super::trail::Then::{Commit, More};
-use super::trail::{Slot, partition};
+use super::trail::{TrailSlot, partition};
 use super::worker::Worker;
 use crate::policy::BATCH_BYTES;
 use crate::selection::{EXCLUDED_TABLES, Selection};
@@ -96,10 +96,12 @@ async fn snapshot(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.snapshot("r", &row(1, "read"));
     worker.trail.change("c", &Null, &row(3, "streamed"), Commit);
     worker.settle().await;
-    match worker.subject.hides_snapshots() {
-        true => worker.has("t", &["gone", "old"]).await,
-        false => worker.has("t", &["gone", "read", "streamed"]).await,
+    if worker.subject.hides_snapshots() {
+        worker.has("t", &["gone", "old"]).await;
+    } else {
+        worker.has("t", &["gone", "read", "streamed"]).await;
     }
+
     worker.stop().await;
     worker.trail.snapshot("snapshot_end", &Null);
     worker.settle().await;
@@ -112,6 +114,7 @@ async fn repeats(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("b", More);
     worker.hold().await;
     worker.stop().await;
+
     worker.trail.repeat(0..2);
     worker.trail.add("c", Commit);
     worker.trail.start_generation();
@@ -123,6 +126,7 @@ async fn repeats(worker: &mut Worker<'_, impl Subject>) {
 async fn large_transaction(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("a", Commit);
     worker.settle().await;
+
     worker.trail.padding = BATCH_BYTES / 2;
     worker.trail.add("b", More);
     worker.trail.add("c", More);
@@ -131,6 +135,7 @@ async fn large_transaction(worker: &mut Worker<'_, impl Subject>) {
     worker.hold().await;
     worker.stop().await;
     worker.has("bag", &["a"]).await;
+
     worker.trail.add("e", Commit);
     worker.settle().await;
     worker.has("bag", &["a", "b", "c", "d", "e"]).await;
@@ -157,10 +162,10 @@ async fn bad_record(worker: &mut Worker<'_, impl Subject>) {
 
 async fn withheld_offsets(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("a", More);
-    worker.trail.slots.push(Slot::Marker);
+    worker.trail.slots.push(TrailSlot::Marker);
     worker.hold().await;
     worker.trail.hidden_end();
-    worker.trail.slots.push(Slot::Marker);
+    worker.trail.slots.push(TrailSlot::Marker);
     worker.settle().await;
     worker.has("bag", &["a"]).await;
 
@@ -196,6 +201,7 @@ async fn restored_log(worker: &mut Worker<'_, impl Subject>) {
 async fn fencing(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("a", Commit);
     worker.settle().await;
+
     let previous = worker.running.take().expect("a settled task runs");
     worker.settle().await;
     worker.trail.add("b", Commit);

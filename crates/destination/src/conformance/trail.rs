@@ -36,7 +36,7 @@ pub(super) fn descriptions() -> Vec<TableDescription> {
 
 /// The content of one offset.
 #[derive(Clone)]
-pub(super) enum Slot {
+pub(super) enum TrailSlot {
     Record(LogRecord),
     /// The last record of a transaction, which the worker withholds.
     HiddenEnd(Hw),
@@ -52,7 +52,7 @@ pub(super) enum Then {
 }
 
 /// The end of a source transaction.
-struct Version {
+struct BagVersion {
     next_offset: i64,
     /// The number of rows in `bag`.
     rows: usize,
@@ -60,7 +60,7 @@ struct Version {
 
 #[derive(Default)]
 pub(super) struct Trail {
-    pub(super) slots: Vec<Slot>,
+    pub(super) slots: Vec<TrailSlot>,
     pub(super) topic_id: u32,
     /// The number of line breaks that enlarge each of the following records.
     pub(super) padding: usize,
@@ -70,7 +70,7 @@ pub(super) struct Trail {
     clock: i64,
     /// The rows of `bag`, which only grows. It has no key, so a repeated change shows.
     bag: Vec<String>,
-    versions: Vec<Version>,
+    versions: Vec<BagVersion>,
 }
 
 impl Trail {
@@ -98,14 +98,14 @@ impl Trail {
 
     pub(super) fn hidden_end(&mut self) {
         let hw = self.next_position(Then::Commit);
-        self.slots.push(Slot::HiddenEnd(hw));
+        self.slots.push(TrailSlot::HiddenEnd(hw));
     }
 
     /// Writes records again, as a source does after a crash.
     pub(super) fn repeat(&mut self, offsets: Range<usize>) {
         for offset in offsets {
-            if let Slot::Record(record) = self.slots[offset].clone() {
-                self.slots.push(Slot::Record(LogRecord { offset: self.end(), ..record }));
+            if let TrailSlot::Record(record) = self.slots[offset].clone() {
+                self.slots.push(TrailSlot::Record(LogRecord { offset: self.end(), ..record }));
             }
         }
     }
@@ -119,7 +119,7 @@ impl Trail {
     pub(super) fn recreate_topic(&mut self) {
         self.topic_id += 1;
         self.slots.clear();
-        self.versions = vec![Version { next_offset: 0, rows: self.bag.len() }];
+        self.versions = vec![BagVersion { next_offset: 0, rows: self.bag.len() }];
     }
 
     /// Returns true if the sorted `notes` are `bag` at the end of a source transaction, and include
@@ -128,7 +128,7 @@ impl Trail {
         let mut expected: Vec<_> = self.bag.iter().take(notes.len()).cloned().collect();
         expected.sort();
         let is_whole = notes.is_empty() || self.versions.iter().any(|it| it.rows == notes.len());
-        let is_lost = |it: &Version| it.next_offset <= confirmed && it.rows > notes.len();
+        let is_lost = |it: &BagVersion| it.next_offset <= confirmed && it.rows > notes.len();
         notes == expected && is_whole && !self.versions.iter().any(is_lost)
     }
 
@@ -153,7 +153,7 @@ impl Trail {
         if then == Then::Commit {
             hw.count = Some(std::mem::take(&mut self.index));
             self.position += 1;
-            self.versions.push(Version { next_offset: self.end() + 1, rows: self.bag.len() });
+            self.versions.push(BagVersion { next_offset: self.end() + 1, rows: self.bag.len() });
         }
         hw
     }
@@ -166,8 +166,9 @@ impl Trail {
         let value = format!(
             r#"{{"before":{before},"after":{after},"source":{source},"op":"{op}"}}{padding}"#
         );
+
         self.clock += 1;
-        self.slots.push(Slot::Record(LogRecord {
+        self.slots.push(TrailSlot::Record(LogRecord {
             from: partition(),
             offset: self.end(),
             timestamp: self.clock,

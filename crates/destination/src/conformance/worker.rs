@@ -9,9 +9,9 @@ use highwater_connector::{
 use tokio::time::{Instant, sleep};
 
 use super::Subject;
-use super::context::{Context, DeadLetters};
+use super::context::{DeadLetters, ScenarioContext};
 use super::crash::{Countdown, Crashing};
-use super::trail::{Slot, Trail, partition};
+use super::trail::{Trail, TrailSlot, partition};
 use crate::selection::Selection;
 use crate::{ApplyTask, Result};
 
@@ -23,7 +23,7 @@ const POLL: Duration = Duration::from_millis(10);
 const MAX_RESTARTS: u32 = 2;
 
 /// A task that has opened the trail.
-pub(super) struct Running {
+pub(super) struct RunningTask {
     pub(super) task: Box<dyn SinkTask>,
     /// The next offset to deliver.
     position: i64,
@@ -31,23 +31,24 @@ pub(super) struct Running {
     confirmed: i64,
 }
 
-impl Running {
+impl RunningTask {
     /// Offers the next records, and asks for the durable offset.
     async fn turn(&mut self, trail: &Trail) -> Result<()> {
         let unread = trail.slots.get(self.position as usize..).unwrap_or_default();
         let records = unread.iter().map_while(|slot| match slot {
-            Slot::Record(record) => Some(SinkRecord::raw(record.clone())),
+            TrailSlot::Record(record) => Some(SinkRecord::raw(record.clone())),
             _ => None,
         });
         self.position += match unread.first() {
             None => 0,
-            Some(Slot::Record(_)) => self.task.put(&records.collect::<Vec<_>>()).await? as i64,
-            Some(Slot::HiddenEnd(hw)) => {
+            Some(TrailSlot::Record(_)) => self.task.put(&records.collect::<Vec<_>>()).await? as i64,
+            Some(TrailSlot::HiddenEnd(hw)) => {
                 self.task.passed_transaction(&partition(), hw);
                 1
             }
-            Some(Slot::Marker) => 1,
+            Some(TrailSlot::Marker) => 1,
         };
+
         sleep(POLL).await;
         let durable = self.task.pre_commit(&self.accepted()).await?;
         self.confirmed = durable.get(&partition()).copied().unwrap_or(0);
@@ -79,7 +80,7 @@ pub(super) struct Worker<'a, S> {
     pub(super) dead_letters: Option<DeadLetters>,
     /// The selection of the tasks that start from now on.
     pub(super) selection: Selection,
-    pub(super) running: Option<Running>,
+    pub(super) running: Option<RunningTask>,
     /// The scenario and its crash point, for the message of a failure.
     pub(super) label: String,
     pub(super) subject: &'a mut S,
@@ -108,7 +109,7 @@ impl<'a, S: Subject> Worker<'a, S> {
     /// Runs until the task has read the whole trail, and waits for the rest of a transaction.
     pub(super) async fn hold(&mut self) {
         let end = self.trail.end();
-        let is_holding = |running: &Running| {
+        let is_holding = |running: &RunningTask| {
             let progress = running.task.progress(&running.accepted());
             running.position == end && progress.is_some_and(|progress| progress.is_holding)
         };
@@ -125,7 +126,7 @@ impl<'a, S: Subject> Worker<'a, S> {
 
     /// Shuts the task down cleanly.
     pub(super) async fn stop(&mut self) {
-        let Some(Running { mut task, confirmed, .. }) = self.running.take() else { return };
+        let Some(RunningTask { mut task, confirmed, .. }) = self.running.take() else { return };
         task.drain(&[partition()]).await;
         task.close(&[partition()]).await;
         task.stop().await;
@@ -150,7 +151,7 @@ impl<'a, S: Subject> Worker<'a, S> {
     }
 
     /// Checks `bag` at the end, and after each failure.
-    async fn run_until(&mut self, is_done: impl Fn(&Running) -> bool) -> Result<()> {
+    async fn run_until(&mut self, is_done: impl Fn(&RunningTask) -> bool) -> Result<()> {
         let deadline = Instant::now() + TIMEOUT;
         let mut restarts = 0;
         loop {
@@ -164,7 +165,9 @@ impl<'a, S: Subject> Worker<'a, S> {
             }
 
             let confirmed = self.running.as_ref().map_or(0, |running| running.confirmed);
-            self.running.take_if(|_| outcome.is_err());
+            if outcome.is_err() {
+                self.running = None;
+            }
             self.check_bag(confirmed).await;
             match outcome {
                 Err(error) if error.retry == Retry::Backoff && restarts < MAX_RESTARTS => {
@@ -176,22 +179,23 @@ impl<'a, S: Subject> Worker<'a, S> {
     }
 
     async fn start(&mut self) -> Result<()> {
-        let context = Arc::new(Context {
+        let context = Arc::new(ScenarioContext {
             topic_id: self.trail.topic_id,
             dead_letters: self.dead_letters.clone(),
-            ..Context::default()
+            ..ScenarioContext::default()
         });
         let store = Crashing {
             inner: self.subject.store(),
             countdown: Arc::clone(&self.countdown),
             selection: self.selection.clone(),
         };
+
         let mut task = Box::new(ApplyTask::new(store));
         task.start(Arc::clone(&context) as _).await?;
         // The group's offset is wrong on purpose: only the target's checkpoint counts.
         task.open(&[(partition(), self.trail.end())].into()).await?;
         let position = context.rewound.lock().expect("the task rewinds to its checkpoint");
-        self.running = Some(Running { task, position, confirmed: 0 });
+        self.running = Some(RunningTask { task, position, confirmed: 0 });
         Ok(())
     }
 }

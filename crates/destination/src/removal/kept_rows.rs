@@ -28,7 +28,7 @@ impl KeptRows {
         }
     }
 
-    /// Returns the clause that says why the rows are kept.
+    /// Returns the clause that explains why the rows are kept.
     pub fn reason(&self) -> String {
         match &self.cause {
             Cause::OtherWriter(connector) => format!("connector {connector} writes the table too"),

@@ -40,15 +40,16 @@ impl Omission {
 
     /// Returns the stored form, or `None` if the copy lacks nothing.
     pub(crate) fn json(&self) -> Option<String> {
-        serde_json::to_string(self).ok().filter(|_| !self.is_empty())
+        if self.is_empty() { None } else { serde_json::to_string(self).ok() }
     }
 
     /// Replaces the table's entry in `all`.
     pub(crate) fn store_in(self, all: &mut Omissions) {
-        match self.is_empty() {
-            true => all.remove(&self.id),
-            false => all.insert(self.id.clone(), self),
-        };
+        if self.is_empty() {
+            all.remove(&self.id);
+        } else {
+            all.insert(self.id.clone(), self);
+        }
     }
 
     /// Returns a table's omission after one of its records, or `None` if it stays the same.
@@ -61,6 +62,8 @@ impl Omission {
         let table = &verdict.table;
         let name = &verdict.table.table;
         let hidden = || verdict.hidden.iter().map(|it| it.id.as_ref().unwrap_or(&it.name));
+
+        // Applies `change` to a copy of the omission, and returns the copy only if it differs.
         let changed = |change: &dyn Fn(&mut Self)| {
             let blank =
                 || Self { id: verdict.id().to_owned(), name: name.clone(), ..Self::default() };
@@ -68,6 +71,7 @@ impl Omission {
             change(&mut new);
             Some(new).filter(|new| old.map_or(!new.is_empty(), |old| old != new))
         };
+
         match operation {
             Operation::Ddl if table.identity.is_dropped => {
                 old.map(|old| Self { id: old.id.clone(), ..Self::default() })
@@ -75,7 +79,10 @@ impl Omission {
             Operation::Ddl => changed(&|new| new.name.clone_from(name)),
             _ if !is_written => match old {
                 Some(old) if old.lacks_rows && old.snapshot.is_none() => None,
-                _ => changed(&|new| (new.lacks_rows, new.snapshot) = (true, None)),
+                _ => changed(&|new| {
+                    new.lacks_rows = true;
+                    new.snapshot = None;
+                }),
             },
             // A renamed table has an empty snapshot under its former name, which fills nothing.
             Operation::SnapshotBegin | Operation::SnapshotEnd
@@ -86,7 +93,9 @@ impl Omission {
             Operation::SnapshotBegin => changed(&|new| new.snapshot = Some(BTreeSet::new())),
             Operation::SnapshotEnd => changed(&|new| {
                 if let Some(columns) = new.snapshot.take() {
-                    (new.lacks_rows, new.columns) = (false, columns);
+                    // The copy now lacks only what was left out during the snapshot.
+                    new.lacks_rows = false;
+                    new.columns = columns;
                 }
             }),
             Operation::Gap => changed(&|new| new.snapshot = None),
@@ -97,7 +106,9 @@ impl Omission {
                 }
                 changed(&|new| {
                     new.columns.extend(hidden().cloned());
-                    new.snapshot.iter_mut().for_each(|own| own.extend(hidden().cloned()));
+                    if let Some(snapshot) = &mut new.snapshot {
+                        snapshot.extend(hidden().cloned());
+                    }
                 })
             }
         }

@@ -11,8 +11,11 @@ use super::selector::Verdict;
 
 /// Returns the name of a hidden column that is part of the table's or the record's key.
 pub(super) fn hidden_key<'a>(verdict: &'a Verdict, event: &ChangeEvent<'_>) -> Option<&'a str> {
-    let first = verdict.hidden.first().and(event.key);
-    let key = first.and_then(key_columns).and_then(Image::parse);
+    if verdict.hidden.is_empty() {
+        return None;
+    }
+
+    let key = event.key.and_then(key_columns).and_then(Image::parse);
     verdict.hidden.iter().map(|column| column.name.as_str()).find(|name| {
         verdict.table.key_columns().any(|own| own == *name)
             || key.as_ref().is_some_and(|key| key.value(name).is_some())
@@ -23,18 +26,19 @@ pub(super) fn hidden_key<'a>(verdict: &'a Verdict, event: &ChangeEvent<'_>) -> O
 /// values.
 pub(super) fn statement_of(value: &[u8]) -> Option<&RawValue> {
     #[derive(Deserialize)]
-    struct Envelope<'a> {
+    struct QueryEnvelope<'a> {
         #[serde(borrow)]
-        source: Source<'a>,
+        source: QuerySource<'a>,
     }
     #[derive(Deserialize)]
-    struct Source<'a> {
+    struct QuerySource<'a> {
         #[serde(borrow)]
         query: Option<&'a RawValue>,
     }
+
     // Most records have none, and need no second parse.
     let text = std::str::from_utf8(value).ok().filter(|text| text.contains(r#""query":""#))?;
-    serde_json::from_str::<Envelope<'_>>(text).ok()?.source.query
+    serde_json::from_str::<QueryEnvelope<'_>>(text).ok()?.source.query
 }
 
 /// Returns the record without the hidden columns, or `None` if it is malformed. `event` must have
@@ -95,11 +99,11 @@ pub(super) fn narrowed(
 
 fn narrowed_defaults(json: &[u8], verdict: &Verdict) -> Option<Vec<u8>> {
     #[derive(Deserialize)]
-    struct Defaults<'a> {
+    struct DefaultsImage<'a> {
         #[serde(borrow)]
         after: Option<&'a RawValue>,
     }
-    let Defaults { after } = serde_json::from_slice(json).ok()?;
+    let DefaultsImage { after } = serde_json::from_slice(json).ok()?;
     let Some(after) = after else { return Some(json.to_vec()) };
     Some([&br#"{"before":null,"after":"#[..], &narrowed_row(after, verdict)?, b"}"].concat())
 }
