@@ -2,9 +2,8 @@
 //!
 //! The server calls [`step`] whenever the [`Ledger`] has work and the [`Schedule`] allows it. `step`
 //! does the I/O. `scope` decides which pipelines and tables can be compared, `schedule` when, and
-//! `ledger` what the results mean. `report` describes them, and `extra_rows` passes
-//! some on to the sink. `server` is what the audit and a
-//! repair need from the server.
+//! `ledger` what the results mean. `report` describes them, and `extra_rows` passes some on to the
+//! sink. `server` is what the audit and a repair need from the server.
 
 pub(crate) mod extra_rows;
 mod ledger;

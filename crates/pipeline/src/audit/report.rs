@@ -43,6 +43,7 @@ impl Ledger {
             (0, 0, 1..) => AuditState::Matched,
             _ => AuditState::Unchecked,
         };
+
         let tables = different.iter().take(LISTED_TABLES).map(|(name, it)| it.entry(name));
         let others = explained.into_iter().take(LISTED_TABLES).map(|(name, reason)| {
             build!(AuditedTable {
@@ -51,6 +52,7 @@ impl Ledger {
                 what: reason.clone()
             })
         });
+
         build!(AuditOverview {
             state,
             matched: matched.len(),

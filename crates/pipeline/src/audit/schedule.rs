@@ -89,11 +89,11 @@ pub struct Schedule {
     not_before: Option<Instant>,
     failures: u32,
     hindrance: Option<Hindrance>,
-    rejection: Option<Rejection>,
+    rejection: Option<RejectedLogin>,
 }
 
 /// A login that must not be repeated.
-struct Rejection {
+struct RejectedLogin {
     side: Side,
     /// The connector's settings, with the secrets of that time.
     settings: Settings,
@@ -115,7 +115,7 @@ impl Schedule {
 
     pub(super) fn note_rejection(&mut self, side: Side, settings: &Settings, what: &str) {
         self.rejection =
-            Some(Rejection { side, settings: settings.clone(), what: what.to_owned() });
+            Some(RejectedLogin { side, settings: settings.clone(), what: what.to_owned() });
     }
 
     /// Allows one more login, because a connector has restarted and so has logged in again.
@@ -130,8 +130,10 @@ impl Schedule {
 
     /// Records a step that kept the connections busy for this time.
     pub(super) fn note_step(&mut self, busy: Duration, hindrance: Option<Hindrance>, now: Instant) {
+        // After this rest, the busy time is `percent` percent of the elapsed time.
         let percent = self.pace.map_or(1, |pace| pace.percent);
         let rest = busy * (100 - percent) / percent;
+
         let has_failed = matches!(hindrance, Some(Hindrance::Failed(_)));
         let wait = match hindrance {
             None => Duration::ZERO,
@@ -141,6 +143,7 @@ impl Schedule {
             Some(Hindrance::Obstacle(_)) => OBSTACLE_WAIT,
             Some(Hindrance::Failed(_)) => LAST_RETRY.min(FIRST_RETRY * (1 << self.failures.min(8))),
         };
+
         self.failures = if has_failed { self.failures.saturating_add(1) } else { 0 };
         self.not_before = Some(now + rest.max(wait));
         self.hindrance = hindrance;

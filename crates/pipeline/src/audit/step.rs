@@ -48,7 +48,8 @@ const MAX_ERROR_WIDTH: usize = 200;
 
 /// Does the work that is due, records its results in `ledger`, and schedules the next step.
 pub async fn step(server: &impl AuditServer, ledger: &mut Ledger, schedule: &mut Schedule) {
-    let mut meter = Meter { began: Instant::now(), idle: Duration::ZERO, charged: Duration::ZERO };
+    let mut meter =
+        BusyMeter { began: Instant::now(), idle: Duration::ZERO, charged: Duration::ZERO };
     let hindrance = run(server, ledger, schedule, &mut meter).await.err().map(|it| match it {
         Hindrance::Login(side, what) => Hindrance::Login(side, quoted(server, &what)),
         Hindrance::Failed(what) => Hindrance::Failed(quoted(server, &what)),
@@ -71,14 +72,14 @@ fn now() -> i64 {
 }
 
 /// Measures the time for which a step keeps the databases busy.
-struct Meter {
+struct BusyMeter {
     began: Instant,
     idle: Duration,
     /// The estimated work that the step causes on other connections.
     charged: Duration,
 }
 
-impl Meter {
+impl BusyMeter {
     fn busy(&self) -> Duration {
         self.began.elapsed().saturating_sub(self.idle) + self.charged
     }
@@ -103,6 +104,7 @@ async fn caught_up(server: &impl AuditServer, offset: u64) -> Result<Observation
     let seen = server.observe().await?;
     let pipeline = seen.connectors();
     scope::admit(&pipeline, &seen.captured)?;
+
     // The end is read after the source's state, so it covers every snapshot that has finished.
     let trail = pipeline.trail();
     let end = server.trail_end(&trail).await?.max(offset);
@@ -117,7 +119,7 @@ async fn run(
     server: &impl AuditServer,
     ledger: &mut Ledger,
     schedule: &mut Schedule,
-    meter: &mut Meter,
+    meter: &mut BusyMeter,
 ) -> Result<(), Hindrance> {
     let seen = meter.wait(in_time(caught_up(server, 0))).await?;
     let pace = *schedule.pace.insert(Pace::of(&seen.settings[1]));
@@ -126,6 +128,7 @@ async fn run(
     let address = verifier.address().ok_or_else(unsupported)?;
     // A MySQL session can read every captured database.
     let source = seen.pipeline.addresses(&seen.settings[0])?.into_iter().next();
+
     schedule.allow_logins(&seen.settings)?;
     let mut failed = |side: Side, error: Error| {
         if error.cause != Cause::Login {
@@ -136,6 +139,7 @@ async fn run(
     };
     let target =
         async || Database::connect(address, "target", STATEMENT_TIMEOUT).await.map(Box::new);
+
     let rows = seen.pipeline.open_rows(&seen.settings[0], REQUEST_TIMEOUT).await;
     let sessions = match (rows.map_err(|error| failed(Side::Source, error))?, source) {
         (Some(rows), _) => {
@@ -155,16 +159,17 @@ async fn run(
             return Ok(());
         }
     };
+
     let pipeline = seen.connectors();
     let doubted = ledger.doubts.keys().cloned().collect();
     let rereads_until = Duration::ZERO;
     let mut step =
-        Step { server, meter, verifier, pipeline, seen, sessions, doubted, rereads_until };
+        AuditStep { server, meter, verifier, pipeline, seen, sessions, doubted, rereads_until };
     step.work(ledger, pace).await
 }
 
 /// The tables to compare, by their names in the source.
-struct Plan {
+struct AuditPlan {
     all: Vec<Listed>,
     options: CopyOptions,
     tables: BTreeMap<String, CopiedTable>,
@@ -193,9 +198,9 @@ impl From<Hindrance> for Interruption {
     }
 }
 
-struct Step<'a, S> {
+struct AuditStep<'a, S> {
     server: &'a S,
-    meter: &'a mut Meter,
+    meter: &'a mut BusyMeter,
     verifier: Box<dyn Verifier>,
     pipeline: Pipeline,
     /// The state at the last barrier.
@@ -207,7 +212,7 @@ struct Step<'a, S> {
     rereads_until: Duration,
 }
 
-impl<S: AuditServer> Step<'_, S> {
+impl<S: AuditServer> AuditStep<'_, S> {
     async fn work(&mut self, ledger: &mut Ledger, pace: Pace) -> Result<(), Hindrance> {
         let plan = self.plan().await?;
         if plan.tables.len() > MAX_TABLES {
@@ -215,6 +220,8 @@ impl<S: AuditServer> Step<'_, S> {
         }
 
         ledger.list(plan.tables.keys().cloned(), now());
+
+        // Comparing gets at least as much time as connecting and planning have taken.
         let until = self.meter.busy() + self.meter.busy().max(pace.step_time());
         while self.meter.busy() < until
             && let Some((name, work)) = ledger.next(pace, now())
@@ -247,35 +254,40 @@ impl<S: AuditServer> Step<'_, S> {
         Ok(())
     }
 
-    fn remedy(&self, plan: &Plan, table: &CopiedTable, difference: &Difference) -> String {
+    fn remedy(&self, plan: &AuditPlan, table: &CopiedTable, difference: &Difference) -> String {
         let report = difference.as_report(table.source(), table.target());
         let advice = advice(&self.pipeline, &plan.all, &[&report]);
         let keeps_extra = report.counts[DifferenceKind::Extra as usize] > 0
             && scope::kept_rows(&self.pipeline).is_some();
-        match advice.has_snapshot && !keeps_extra && !self.seen.pipeline.reads_rows() {
-            true => {
-                format!("run highwater pipeline repair {}", shell_word(&self.pipeline.source.name))
-            }
-            false => advice.text,
+
+        if advice.has_snapshot && !keeps_extra && !self.seen.pipeline.reads_rows() {
+            format!("run highwater pipeline repair {}", shell_word(&self.pipeline.source.name))
+        } else {
+            advice.text
         }
     }
 
-    /// Has the source read the table's missing and different rows for this sink. The next step waits
-    /// for that read.
+    /// Asks the source to read the table's missing and different rows for this sink. The next
+    /// step waits for that read.
     async fn repair(
         &mut self,
-        plan: &Plan,
+        plan: &AuditPlan,
         table: &CopiedTable,
         entry: &mut Table,
     ) -> Result<(), Interruption> {
         let Some((columns, keys)) = entry.rows_to_repair() else { return Ok(()) };
         let Sessions::Databases(databases) = &mut self.sessions else { return Ok(()) };
         let [source, target] = &mut **databases;
+
         let names = scope::captured_names(table.source(), &plan.all, &self.seen.captured);
         let has_keys = names.iter().all(|name| self.seen.pipeline.record_key(name).is_some());
-        let key = source.source_key(table.source(), &columns).await?.filter(|_| has_keys);
+        let key = source.source_key(table.source(), &columns).await?;
+        if !has_keys {
+            return Ok(());
+        }
         let conditions = key.and_then(|key| key.conditions(&keys)).unwrap_or_default();
         let Some((condition, keys)) = conditions.first() else { return Ok(()) };
+
         // A wrong row that stays could hold a unique value of a repaired one, and stop the sink.
         let is_complete = conditions.len() == 1
             && entry.has_only_rows_to_repair()
@@ -284,7 +296,7 @@ impl<S: AuditServer> Step<'_, S> {
             return Ok(());
         }
 
-        // So could a parent row that is missing too.
+        // A missing parent row could stop the sink too.
         if scope::enforces_foreign_keys(&self.pipeline) {
             let links = target.foreign_keys(std::slice::from_ref(table.target())).await?;
             if links.iter().any(|link| link.table == *table.target()) {
@@ -301,7 +313,7 @@ impl<S: AuditServer> Step<'_, S> {
         Err(Hindrance::Waiting("the source is reading rows for a repair".to_owned()).into())
     }
 
-    async fn plan(&mut self) -> Result<Plan, Hindrance> {
+    async fn plan(&mut self) -> Result<AuditPlan, Hindrance> {
         let all = self.sessions.tables().await?;
         let mut options = CopyOptions::default();
         let publication = setting(&self.seen.settings[0], "publication.name");
@@ -311,10 +323,12 @@ impl<S: AuditServer> Step<'_, S> {
             }
             _ => Vec::new(),
         };
+
         let stored = &self.seen.pipeline;
         let api = self.server.api();
         let selected =
             stored.select(api, &*self.verifier, &self.pipeline, &all, &mut options).await?;
+
         let mut captured = self.seen.captured.tables.clone().unwrap_or_default();
         for (name, state) in &mut captured {
             if *state == ReadState::Stale && self.doubted.contains(name) {
@@ -322,13 +336,16 @@ impl<S: AuditServer> Step<'_, S> {
             }
         }
 
-        // Such a connector selects tables that it cannot capture, and the audit must not hide them.
-        let selected = match stored.reads_rows() {
-            true => selected,
-            false => scope::captured_tables(selected, &all, &captured),
+        // A connector that reads the rows itself selects tables that it cannot capture, and the
+        // audit must not hide them.
+        let selected = if stored.reads_rows() {
+            selected
+        } else {
+            scope::captured_tables(selected, &all, &captured)
         };
         let mut exemptions = scope::exemptions(&selected, &captured, &partly_published);
         let tables = self.sessions.copies(&selected, &options).await?;
+
         let mut writers = BTreeMap::new();
         for table in &tables {
             if let Some(other) = writers.insert(table.target(), table.source()) {
@@ -336,13 +353,14 @@ impl<S: AuditServer> Step<'_, S> {
                 exemptions.extend([other, table.source()].map(|name| (name.clone(), reason)));
             }
         }
+
         let tables = tables.into_iter().map(|table| (qualified(table.source()), table)).collect();
-        Ok(Plan { all, options, tables, exemptions })
+        Ok(AuditPlan { all, options, tables, exemptions })
     }
 
     async fn compare(
         &mut self,
-        plan: &Plan,
+        plan: &AuditPlan,
         table: &CopiedTable,
         ledger: &mut Ledger,
         work: Work,
@@ -435,13 +453,16 @@ impl<S: AuditServer> Step<'_, S> {
         mut suspects: Suspects,
     ) -> Result<Vec<JudgedRow>, Interruption> {
         self.rereads_until = self.meter.busy() + REREAD_TIME;
-        // Most rows are only on their way, and need no barrier.
+        // Most rows are only lagging, and need no barrier.
         self.reread(pair, &mut suspects).await?;
+
         let mut barriers = Vec::new();
         while !suspects.is_empty() {
             barriers.push(Instant::now());
             self.pass_barrier(Some((pair, &mut suspects))).await?;
             self.reread(pair, &mut suspects).await?;
+
+            // A wrong value counts only if it has lasted through the last `BARRIERS` barriers.
             let Some(since) = barriers.iter().nth_back(BARRIERS - 1) else { continue };
             let judged = pair.judge(&suspects, *since);
             let is_decided = judged.iter().all(|row| row.kind != DifferenceKind::Unsettled);
@@ -457,7 +478,10 @@ impl<S: AuditServer> Step<'_, S> {
         loop {
             let is_changing = self.sessions.reread(pair, suspects).await?;
             let pause = reads.pause_after(is_changing, self.meter.busy() < self.rereads_until);
-            let Some(pause) = pause.filter(|_| !suspects.is_empty()) else { return Ok(()) };
+            let Some(pause) = pause else { return Ok(()) };
+            if suspects.is_empty() {
+                return Ok(());
+            }
             self.meter.wait(tokio::time::sleep(pause)).await;
         }
     }
@@ -477,6 +501,7 @@ impl<S: AuditServer> Step<'_, S> {
             caught_up(server, offset).await
         }));
         self.meter.charged += BARRIER_COST;
+
         let mut is_changing = true;
         let seen = loop {
             let waiting = tokio::time::timeout(watch_pause(is_changing), &mut passing);
@@ -492,6 +517,7 @@ impl<S: AuditServer> Step<'_, S> {
                 }
             }
         };
+
         if seen.settings != self.seen.settings {
             return Err(Hindrance::Waiting("the settings have changed".to_owned()).into());
         }

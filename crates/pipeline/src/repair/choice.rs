@@ -34,7 +34,11 @@ impl ListedRows {
             && !report.is_abandoned
             && !report.is_missing
             && report.missing_columns.is_empty();
-        let first = report.differences.first().filter(|_| is_complete)?;
+        if !is_complete {
+            return None;
+        }
+
+        let first = report.differences.first()?;
         let columns = first.key.iter().map(|(name, _)| name.clone()).collect();
         let mut listed = Self { columns, ..Self::default() };
         for row in &report.differences {
@@ -48,8 +52,8 @@ impl ListedRows {
         Some(listed)
     }
 
-    /// Sorts the unsettled rows. If rows may be removed, they count as extra until the source is
-    /// asked for their keys. Otherwise they are only read, and no row is extra.
+    /// Classifies the unsettled rows. If rows may be removed, they count as extra until the source
+    /// is asked for their keys. Otherwise they are only read, and no row is extra.
     pub(super) fn settle(&mut self, may_remove: bool) {
         if may_remove {
             self.extra.append(&mut self.unsettled);
@@ -113,7 +117,7 @@ pub(super) struct Circumstances {
     pub(super) rows: Option<RowReads>,
 }
 
-enum Read {
+enum RepairRead {
     Rows(RowReads),
     /// Every row, without marks, so that nothing is removed.
     AllRows,
@@ -124,7 +128,7 @@ enum Read {
 
 /// The repair of one table.
 pub(super) struct Choice {
-    read: Read,
+    read: RepairRead,
     /// The reason why the table's extra rows stay, if it has some.
     kept: Option<&'static str>,
     has_key: bool,
@@ -132,37 +136,43 @@ pub(super) struct Choice {
 
 pub(super) fn choose(report: &TableReport, circumstances: Circumstances) -> Choice {
     let Circumstances { obstacle, kept, has_key, has_unique_index, is_stale, rows } = circumstances;
+
     // Outside a whole snapshot, the sink lets a row wait for a unique value only briefly. The row that
     // holds the value must therefore be repaired by the same read.
     let rows = rows.filter(|rows| !has_unique_index || rows.reads.len() <= 1);
-    let rows = rows.filter(|_| !is_stale || kept.is_some());
+
+    // A stale copy needs a whole snapshot, unless that would remove rows which must stay.
+    let rows = if is_stale && kept.is_none() { None } else { rows };
+
     let [missing, extra, different, unsettled] = report.counts;
     let has_only_extra = missing + different + unsettled == 0
         && !report.is_abandoned
         && !report.is_missing
         && report.missing_columns.is_empty();
     let read = match (obstacle, kept, rows) {
-        (Some(obstacle), ..) => Read::Nothing(obstacle),
-        (_, Some(reason), _) if has_only_extra => Read::Nothing(format!(
+        (Some(obstacle), ..) => RepairRead::Nothing(obstacle),
+        (_, Some(reason), _) if has_only_extra => RepairRead::Nothing(format!(
             "its extra rows stay, because {reason}; delete them in the target if you do not need them"
         )),
         (_, Some(reason), rows) if has_unique_index && (extra > 0 || rows.is_none()) => {
-            Read::Nothing(format!(
+            RepairRead::Nothing(format!(
                 "a row that stays could hold the unique value of a repaired one, and {reason}"
             ))
         }
-        (.., Some(rows)) => Read::Rows(rows),
-        _ if !report.is_different() => Read::Nothing(
+        (.., Some(rows)) => RepairRead::Rows(rows),
+        _ if !report.is_different() => RepairRead::Nothing(
             "its rows may only be lagging, and cannot be read one by one; repeat this when fewer change"
                 .to_owned(),
         ),
-        (_, None, None) => Read::Table,
-        (_, Some(_), None) if has_key => Read::AllRows,
-        (_, Some(reason), None) => {
-            Read::Nothing(format!("it has no key and {reason}, so its rows would be repeated"))
-        }
+        (_, None, None) => RepairRead::Table,
+        (_, Some(_), None) if has_key => RepairRead::AllRows,
+        (_, Some(reason), None) => RepairRead::Nothing(format!(
+            "it has no key and {reason}, so its rows would be repeated"
+        )),
     };
-    Choice { read, kept: kept.filter(|_| extra > 0), has_key }
+
+    let kept = if extra > 0 { kept } else { None };
+    Choice { read, kept, has_key }
 }
 
 fn rows(count: usize) -> String {
@@ -173,7 +183,7 @@ impl Choice {
     /// Describes the repair.
     pub(super) fn step(&self, table: String) -> TableRepair {
         let (method, removes, mut sentence) = match &self.read {
-            Read::Rows(reads) => {
+            RepairRead::Rows(reads) => {
                 let removed = reads.removals.iter().map(|(_, keys)| keys.len()).sum();
                 let sentence = match (reads.read_rows, removed) {
                     (read, 0) => format!("Read {} again.", rows(read)),
@@ -186,23 +196,25 @@ impl Choice {
                 };
                 (RepairMethod::Rows, removed > 0, sentence)
             }
-            Read::AllRows => (RepairMethod::Table, false, "Read the whole table again.".to_owned()),
-            Read::Table => {
-                let sentence = match self.has_key {
-                    true => {
-                        "Read the whole table again, and remove the rows that only the target has."
-                    }
-                    false => {
-                        "Empty the copy, because the table has no key, and read the whole table again."
-                    }
+            RepairRead::AllRows => {
+                (RepairMethod::Table, false, "Read the whole table again.".to_owned())
+            }
+            RepairRead::Table => {
+                let sentence = if self.has_key {
+                    "Read the whole table again, and remove the rows that only the target has."
+                } else {
+                    "Empty the copy, because the table has no key, and read the whole table again."
                 };
                 (RepairMethod::Table, true, sentence.to_owned())
             }
-            Read::Nothing(reason) => {
+            RepairRead::Nothing(reason) => {
                 (RepairMethod::None, false, format!("Not repaired: {reason}."))
             }
         };
-        if let Some(reason) = self.kept.filter(|_| method != RepairMethod::None) {
+
+        if let Some(reason) = self.kept
+            && method != RepairMethod::None
+        {
             sentence += &format!(" Its extra rows stay, because {reason}.");
         }
         build!(TableRepair { table, method, removes, sentence })
@@ -222,19 +234,26 @@ impl Choice {
             repair
         };
         let rows = match &self.read {
-            Read::Rows(rows) => rows,
-            Read::AllRows => return vec![read(all_rows)],
-            Read::Table => return vec![whole()],
-            Read::Nothing(_) => return Vec::new(),
+            RepairRead::Rows(rows) => rows,
+            RepairRead::AllRows => return vec![read(all_rows)],
+            RepairRead::Table => return vec![whole()],
+            RepairRead::Nothing(_) => return Vec::new(),
         };
+
         // Removals come first, because an extra row can hold the unique value of a missing one.
         let removals = rows.removals.iter().map(|(condition, keys)| {
             let mut repair = read(condition);
-            (repair.key_columns, repair.removals) = (rows.columns.clone(), keys.clone());
+            repair.key_columns.clone_from(&rows.columns);
+            repair.removals.clone_from(keys);
             repair
         });
-        // One partition's removal can follow the read that another has made of the same key.
-        let again = rows.removals.iter().filter(|_| is_partition).map(|(condition, _)| condition);
-        removals.chain(again.chain(&rows.reads).map(|condition| read(condition))).collect()
+        let mut requests: Vec<_> = removals.collect();
+
+        // One partition's removal can follow another partition's read of the same key.
+        if is_partition {
+            requests.extend(rows.removals.iter().map(|(condition, _)| read(condition)));
+        }
+        requests.extend(rows.reads.iter().map(|condition| read(condition)));
+        requests
     }
 }

@@ -38,6 +38,7 @@ impl Hazards {
         let tables = report.feeds.into_iter().flat_map(|feed| feed.tables);
         let stale = tables.filter(|it| it.state == TableState::Stale).map(|it| it.table).collect();
         let mut hazards = Self { stale, ..Self::default() };
+
         let verifier = seen.pipeline.verifier(server.host(), &seen.settings[1])?;
         let Some(address) = verifier.address() else { return Ok(hazards) };
         let mut target = Database::connect(address, "target", STATEMENT_TIMEOUT).await?;

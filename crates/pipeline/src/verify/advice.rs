@@ -74,6 +74,7 @@ pub(crate) fn obstacle(
             .iter()
             .any(|key| sink.setting(key) == "false");
     let transforming = [source, sink].into_iter().find(|own| !own.setting("transforms").is_empty());
+
     Some(if !is_captured {
         format!(
             "connector {} does not capture {table}, so leave it out with --tables, or add it to the pipeline",
@@ -108,18 +109,19 @@ pub(super) fn general_advice(different: &[&TableReport]) -> String {
     let has_rows = |report: &&TableReport| report.is_missing || report.counts != [0; 4];
     let snapshot =
         format!("to repair other differences, {DISCARDS}, run highwater snapshot CONNECTOR TABLE");
-    let sentences = [
-        different.iter().any(has_column).then_some(
+
+    let mut sentences = Vec::new();
+    if different.iter().any(has_column) {
+        sentences.push(
             "if the pipeline excludes, masks or converts columns, pass its server with --url, or add \
              --ignore-columns or --sink-set",
-        ),
-        Some("check with highwater status that the pipeline runs without lag"),
-        different
-            .iter()
-            .any(has_rows)
-            .then_some(snapshot.as_str()),
-    ];
-    sentences.into_iter().flatten().collect::<Vec<_>>().join("; ")
+        );
+    }
+    sentences.push("check with highwater status that the pipeline runs without lag");
+    if different.iter().any(has_rows) {
+        sentences.push(snapshot.as_str());
+    }
+    sentences.join("; ")
 }
 
 #[cfg(test)]

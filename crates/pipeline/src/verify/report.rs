@@ -23,6 +23,7 @@ pub(crate) fn text(comparison: &Comparison, has_notes: bool) -> String {
     let rows: Vec<_> = comparison.reports.iter().map(table_row).collect();
     let mut sections = vec![columns(&["TABLE", "ROWS", "RESULT", "DIFFERENCES"], &rows)];
     sections.extend(comparison.reports.iter().filter_map(details));
+
     let notes: Vec<_> = notes(comparison).map(|(kind, what)| (kind, safe(what))).collect();
     if has_notes && !notes.is_empty() {
         let lines = facts(&notes).replace('\n', "\n  ");
@@ -35,7 +36,9 @@ pub(crate) fn text(comparison: &Comparison, has_notes: bool) -> String {
         sections.push(format!("Not compared\n  {}", facts(&lines).replace('\n', "\n  ")));
         verdict = "The compared values are equal.";
     }
-    sections.extend(comparison.is_equal().then(|| verdict.to_owned()));
+    if comparison.is_equal() {
+        sections.push(verdict.to_owned());
+    }
     sections.join("\n\n")
 }
 
@@ -61,13 +64,16 @@ fn table_row(report: &TableReport) -> Vec<String> {
 /// Returns `None` if there are none.
 fn details(report: &TableReport) -> Option<String> {
     let mut lines = Vec::new();
-    lines.extend(report.is_missing.then(|| ("missing", format!("table {}", safe(&report.target)))));
+    if report.is_missing {
+        lines.push(("missing", format!("table {}", safe(&report.target))));
+    }
     lines.extend(
         report.missing_columns.iter().map(|it| ("missing", format!("column {}", safe(it)))),
     );
     lines.extend(
         report.ignored_columns.iter().map(|it| ("ignored", format!("column {}", safe(it)))),
     );
+
     for Difference { verdict, key, columns } in &report.differences {
         let part = |(name, value): &(String, Option<String>)| {
             let value = match value.as_deref() {
@@ -80,7 +86,9 @@ fn details(report: &TableReport) -> Option<String> {
             format!("{}={}", safe(name), cut(safe(value), MAX_VALUE_WIDTH))
         };
         let mut parts: Vec<_> = key.iter().map(part).collect();
-        parts.extend((!columns.is_empty()).then(|| format!("in {}", safe(columns.join(", ")))));
+        if !columns.is_empty() {
+            parts.push(format!("in {}", safe(columns.join(", "))));
+        }
         lines.push((verdict.name(), parts.join("  ")));
     }
 
@@ -88,13 +96,19 @@ fn details(report: &TableReport) -> Option<String> {
         lines.push(("…", "more rows differ; --max-keys limits the list".to_owned()));
     }
 
-    let abandoned = "too many rows differ, so the rest of the table was not compared";
-    lines.extend(report.is_abandoned.then(|| ("stopped", abandoned.to_owned())));
+    if report.is_abandoned {
+        let abandoned = "too many rows differ, so the rest of the table was not compared";
+        lines.push(("stopped", abandoned.to_owned()));
+    }
     lines.extend(
         report.error.iter().map(|it| ("error", format!("{}: {}", it.code, safe(&it.what)))),
     );
-    let lines = (!lines.is_empty()).then(|| facts(&lines).replace('\n', "\n  "));
-    lines.map(|lines| format!("{}\n  {lines}", safe(&report.source)))
+
+    if lines.is_empty() {
+        return None;
+    }
+    let lines = facts(&lines).replace('\n', "\n  ");
+    Some(format!("{}\n  {lines}", safe(&report.source)))
 }
 
 pub(super) fn body(comparison: &Comparison) -> ComparisonReport {
@@ -110,10 +124,12 @@ pub(super) fn body(comparison: &Comparison) -> ComparisonReport {
 }
 
 fn result(report: &TableReport) -> VerifyState {
-    match (report.is_equal(), report.is_different()) {
-        (true, _) => VerifyState::Equal,
-        (_, true) => VerifyState::Different,
-        _ => VerifyState::Incomplete,
+    if report.is_equal() {
+        VerifyState::Equal
+    } else if report.is_different() {
+        VerifyState::Different
+    } else {
+        VerifyState::Incomplete
     }
 }
 
@@ -127,6 +143,7 @@ fn compared_table(report: &TableReport) -> ComparedTable {
         .error
         .as_ref()
         .map(|it| build!(ErrorDetails { code: it.code.to_owned(), what: it.what.clone() }));
+
     build!(ComparedTable {
         source: report.source.to_string(),
         target: report.target.to_string(),
