@@ -1,4 +1,5 @@
-//! Refuses the cut-over of a source that has met only a simulator, and prints the steps instead.
+//! Refuses the cut-over of a source that was tested only against a simulator, and prints the manual
+//! steps instead.
 
 use highwater_connector::definitions::Detail;
 use highwater_control::connector::PASSWORD;
@@ -45,15 +46,18 @@ pub async fn refuse_unproven_source(
             vec![format!("-- The SQL is not known, because {}; {}", error.what, error.remedy)]
         }
     };
+
     let shown =
         highwater_connector::mask_connection_string(source_url).replacen(":********@", "@", 1);
     let urls = format!("{} {}", shell_word(&shown), shell_word(&target.url()));
     let flag = name.map(|name| format!(" --name {}", shell_word(name))).unwrap_or_default();
+    let heading = if shown.contains("********") {
+        "cut over by hand, with the source's password in place of ********:"
+    } else {
+        "cut over by hand:"
+    };
     let steps = [
-        match shown.contains("********") {
-            true => "cut over by hand, with the source's password in place of ********:".to_owned(),
-            false => "cut over by hand:".to_owned(),
-        },
+        heading.to_owned(),
         "1. Stop the applications that write to the source.".to_owned(),
         format!(
             "2. Complete the copy: highwater replicate {urls}{flag} --schema full --until-caught-up"
@@ -66,6 +70,7 @@ pub async fn refuse_unproven_source(
         "7. Point the applications at the target.".to_owned(),
         format!("8. Remove the pipeline: highwater pipeline delete {}", plan.name),
     ];
+
     let what = format!(
         "highwater cutover does not support {}, because it has not been tested with a real server",
         plan.form.kind().product()
@@ -83,6 +88,7 @@ async fn counters(
     let config = Value::from(plan.config(None)?);
     let reader = reader.with_secrets(plan.given_secret(PASSWORD));
     let definitions = reader.read(operator, &config, Detail::Tables).await?;
+
     let sink = json!({ "name": name.map(sink_name) });
     let statements = target.counter_statements(operator, &definitions, &sink).await?;
     let unread = definitions.unread.iter().flat_map(|sentence| sentence.lines());

@@ -18,7 +18,7 @@ pub(super) const CHANGED: &str = "CUTOVER_SOURCE_CHANGED";
 
 const PAGE: usize = 100;
 
-/// Returns true for a record of another sink's repair or bookkeeping, which is no change of the
+/// Returns true for a record of another sink's repair or bookkeeping, which does not change the
 /// source's data.
 pub(super) fn is_for_another(record: &Record, sink: &str) -> bool {
     let table = record.row.as_ref().and_then(|row| row.table.rsplit('.').next());
@@ -55,6 +55,7 @@ async fn first_change(
             Err(error) if error.exit == Exit::Denied => return Ok(Some(unknown())),
             page => page?,
         };
+
         let is_empty = page.records.is_empty();
         let mut records = page.records.into_iter();
         if let Some(record) = records.find(|record| !is_for_another(record, &pipeline.sink.name)) {
@@ -69,6 +70,7 @@ async fn first_change(
             _ => return Ok(Some(unknown())),
         }
     };
+
     let text = record.value.flatten().unwrap_or_default();
     let value: Value = serde_json::from_str(&text).unwrap_or_default();
     Ok(Some(

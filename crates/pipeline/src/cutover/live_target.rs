@@ -39,6 +39,7 @@ async fn has_record(
     loop {
         let path = format!("/highwater/v1/topics/{trail}/records?from={from}&limit=1&q={text}");
         let page: RecordPage = through_outage(async || fetch(api, &path).await).await?;
+
         // A row can contain the same text. A truncated record cannot be parsed, and counts as a match.
         let is_match = |record: Record| {
             let text = record.value.flatten().unwrap_or_default();
@@ -48,6 +49,7 @@ async fn has_record(
         if page.records.into_iter().filter(|record| !is_for_another(record, sink)).any(is_match) {
             return Ok(true);
         }
+
         match page.next.parse() {
             Ok(next) if page.stopped != PageEnd::End => from = next,
             _ => return Ok(false),
@@ -71,6 +73,7 @@ impl Run<'_> {
             }
             applied.map_err(|error| self.about_live_target(pipeline, &marker, error))?;
         }
+
         if marker.phase == Phase::Reopened {
             let checked = self.check_again(pipeline, &mut marker).await;
             checked.map_err(|error| self.about_live_target(pipeline, &marker, error))?;
@@ -97,6 +100,8 @@ impl Run<'_> {
         marker: &mut Marker,
     ) -> Result<(), CommandError> {
         marker.phase = Phase::Reopened;
+
+        // The marker is stored even if the sink cannot be stopped.
         let stopped = self.stop_sink(pipeline).await;
         let stored = self.databases.store(marker).await;
         stopped.map_err(|error| {
@@ -121,8 +126,10 @@ impl Run<'_> {
         self.databases.reach_source().await?;
         let end = catch_up::barrier(api, &source.name).await?.offset;
         self.refuse_sweeping_changes(marker, &sink.name).await?;
+
         self.log.say("changes", "resuming the sink; after an interruption, run this command again");
-        (marker.phase, marker.until) = (Phase::Applying, end);
+        marker.phase = Phase::Applying;
+        marker.until = end;
         self.databases.store(marker).await?;
         self.resume_sink(pipeline).await?;
         while self.is_sink_stopped(pipeline).await? {
@@ -170,6 +177,7 @@ impl Run<'_> {
         } else {
             self.refuse_later_changes(pipeline, marker).await?;
         }
+
         let checked = self.run_steps(pipeline, marker).await;
         // `--finish` must know of the large objects that were copied, even if a later step failed.
         let stored = self.databases.store(marker).await;

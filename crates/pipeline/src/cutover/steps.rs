@@ -41,6 +41,7 @@ impl Run<'_> {
         self.refuse_changes(pipeline, marker).await?;
         self.verify(pipeline, &all, &options, marker.large_objects.is_some() && !is_live).await?;
         self.databases.warn_of_hidden_definitions(pipeline).await?;
+
         // An object of another kind may depend on one that is created after the sink has stopped.
         rejected.retain(|object| object.is_essential);
         self.refuse_rejected(&rejected).await?;
@@ -116,7 +117,9 @@ impl Run<'_> {
             }
         }
 
-        comparison.notes.iter().for_each(|note| self.log.warn(&note.what));
+        for note in &comparison.notes {
+            self.log.warn(&note.what);
+        }
         verdict::outcome(&comparison, Some(pipeline), all, self.options.strict)?;
         self.log.say("verify", &format!("{} tables are equal", comparison.reports.len()));
         Ok(())

@@ -20,21 +20,21 @@ use crate::waiting::catch_up::through_outage;
 const PAGE: usize = 500;
 
 #[derive(Deserialize)]
-struct Envelope {
+struct TrailEnvelope {
     op: String,
-    source: Origin,
+    source: TrailOrigin,
     before: Option<Map<String, Value>>,
 }
 
 #[derive(Deserialize)]
-struct Origin {
+struct TrailOrigin {
     db: String,
     schema: Option<String>,
     table: String,
 }
 
 #[derive(Deserialize)]
-struct Header {
+struct ValueFormatHeader {
     /// The format of the record's values.
     vf: String,
 }
@@ -48,7 +48,7 @@ pub(super) async fn changes(
     all: &[Listed],
 ) -> Result<Option<Changes>, CommandError> {
     let trail = segment(&pipeline.trail());
-    let mut collector = Collector::new(all);
+    let mut collector = ChangeCollector::new(all);
     let mut from = offsets.start;
     let mut limit = PAGE;
     while from < offsets.end {
@@ -57,32 +57,34 @@ pub(super) async fn changes(
             Err(error) if error.exit == Exit::Denied => return Ok(None),
             page => page?,
         };
+
         // The server divides a page's bytes among its records, so wide rows need shorter pages.
-        let cut = page.records.iter().position(|record| record.omitted_bytes.is_some());
-        let (whole, rest) = page.records.split_at(cut.unwrap_or(page.records.len()));
+        let truncated = page.records.iter().position(|record| record.omitted_bytes.is_some());
+        let (whole, rest) = page.records.split_at(truncated.unwrap_or(page.records.len()));
         let mut own = whole.iter().filter(|record| !is_for_another(record, &pipeline.sink.name));
         if page.from.parse() != Ok(from) || !own.all(|record| collector.add(record).is_some()) {
             return Ok(None);
         }
 
+        // Resume at the truncated record. Give up if it does not fit into a page of its own.
         let next = rest.first().map_or(&page.next, |record| &record.offset);
         match next.parse() {
-            Ok(next) if next > from || cut.is_some() && limit > 1 => from = next,
+            Ok(next) if next > from || truncated.is_some() && limit > 1 => from = next,
             _ => return Ok(None),
         }
-        limit = if cut.is_some() { limit.div_ceil(4) } else { (limit * 2).min(PAGE) };
+        limit = if truncated.is_some() { limit.div_ceil(4) } else { (limit * 2).min(PAGE) };
     }
     Ok(Some(collector.changes))
 }
 
 /// Turns records into changes. No I/O.
-struct Collector<'a> {
+struct ChangeCollector<'a> {
     all: &'a [Listed],
     names: BTreeSet<&'a TableName>,
     changes: Changes,
 }
 
-impl<'a> Collector<'a> {
+impl<'a> ChangeCollector<'a> {
     fn new(all: &'a [Listed]) -> Self {
         let names = all.iter().map(|table| &table.name).collect();
         Self { all, names, changes: Changes::default() }
@@ -90,10 +92,13 @@ impl<'a> Collector<'a> {
 
     /// Returns `None` if the record may concern any table.
     fn add(&mut self, record: &Record) -> Option<()> {
-        let Envelope { op, source, before } =
+        let TrailEnvelope { op, source, before } =
             serde_json::from_str(record.value.as_ref()?.as_ref()?).ok()?;
         let table = TableName { schema: source.schema.unwrap_or(source.db), table: source.table };
-        self.names.get(&table)?;
+        if !self.names.contains(&table) {
+            return None;
+        }
+
         if self.add_row(&table, record, &op, before).is_none() {
             self.changes.add_table(&table);
         }
@@ -120,10 +125,13 @@ impl<'a> Collector<'a> {
             "d" => RowEffect::Removed,
             _ => return None,
         };
+
         let header = record.headers.iter().find(|header| header.name == HW_HEADER)?;
-        serde_json::from_str(header.value.as_ref()?)
-            .ok()
-            .filter(|it: &Header| it.vf == "source")?;
+        let header: ValueFormatHeader = serde_json::from_str(header.value.as_ref()?).ok()?;
+        if header.vf != "source" {
+            return None;
+        }
+
         let columns: Map<_, _> = serde_json::from_str(record.key.as_ref()?.as_ref()?).ok()?;
         let key_in = |row: &Map<String, Value>| -> Option<NamedKey> {
             columns.keys().map(|name| Some((name.clone(), text(row.get(name)?)?))).collect()
@@ -171,7 +179,7 @@ mod tests {
             headers: vec![build!(RecordHeader { name: HW_HEADER.to_owned(), value: header })],
         });
         let all = [Listed { name: name(), is_partitioned: false, ancestors: Vec::new() }];
-        let mut collector = Collector::new(&all);
+        let mut collector = ChangeCollector::new(&all);
         collector.add(&record).map(|()| collector.changes)
     }
 
