@@ -40,9 +40,9 @@ pub(super) fn shown(key: &str) -> &str {
 }
 
 /// The members of a mapping that have not been read yet.
-struct Members(BTreeMap<String, Node>);
+struct UnreadMembers(BTreeMap<String, Node>);
 
-impl Members {
+impl UnreadMembers {
     fn of(node: Node, subject: &str, known: &[&str]) -> Result<Self> {
         let members = mapping(node, subject)?;
         match members.iter().find(|(key, _)| !known.contains(&key.as_str())) {
@@ -66,6 +66,7 @@ impl Members {
         if choices.contains(&value.as_str()) {
             return Ok(Some(Text { value, line }));
         }
+
         let near = nearest(&value, choices.iter().copied()).map(str::to_owned);
         let suggestion = format!("write {key}: {}", near.unwrap_or_else(|| choices.join(" or ")));
         Err(Mistake::new(line, format!("{key} has an unknown value"), suggestion))
@@ -92,6 +93,7 @@ impl Members {
             Content::List(items) => items,
             content => vec![Node { line, content }],
         };
+
         let mut names = Vec::new();
         for item in items {
             let Text { value, line } = text(item, &format!("an entry of {key}"))?;
@@ -161,16 +163,21 @@ fn text(Node { line, content }: Node, subject: &str) -> Result<Text> {
 
 pub(super) fn pipeline(root: Node) -> Result<PipelineSpec> {
     let line = root.line;
-    let mut members = Members::of(root, "a pipeline", PIPELINE_KEYS)?;
+    let mut members = UnreadMembers::of(root, "a pipeline", PIPELINE_KEYS)?;
     let missing = |key: &str, example: &str| {
         Mistake::new(line, format!("the pipeline has no {key}"), format!("add {key}: {example}"))
     };
+
     let name = members.word("name")?.filter(|name| !name.value.is_empty());
     let name = name.ok_or_else(|| missing("name", "shop"))?;
+
     let source = members.0.remove("source");
     let source = source.ok_or_else(|| missing("source", "{url: postgres://USER@HOST/DATABASE}"))?;
-    let source =
-        part(source.line, "the source", &mut Members::of(source, "the source", SOURCE_KEYS)?)?;
+    let source = part(
+        source.line,
+        "the source",
+        &mut UnreadMembers::of(source, "the source", SOURCE_KEYS)?,
+    )?;
     if source.url.is_none() && !source.settings.contains_key("connector.class") {
         let suggestion = "add url: postgres://USER@HOST/DATABASE, or connector.class in settings";
         return Err(Mistake::new(source.line, "the source has no url", suggestion));
@@ -199,7 +206,7 @@ fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {
         return Err(Mistake::new(line, format!("{key} is not below a destination"), suggestion));
     }
 
-    let mut members = Members::of(node, &subject, &[SOURCE_KEYS, DESTINATION_KEYS].concat())?;
+    let mut members = UnreadMembers::of(node, &subject, &[SOURCE_KEYS, DESTINATION_KEYS].concat())?;
     let schema = members.choice("schema", &["none", "tables", "full"])?;
     let destination = DestinationSpec {
         key,
@@ -212,6 +219,7 @@ fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {
         stream: members.0.remove("stream").map(stream).transpose()?,
         part: part(line, &subject, &mut members)?,
     };
+
     let PartSpec { url, settings, .. } = &destination.part;
     match (url, &destination.stream) {
         (Some(url), Some(_)) => {
@@ -237,7 +245,7 @@ fn stream(node: Node) -> Result<Map<String, Value>> {
     }
 }
 
-fn part(line: usize, subject: &str, members: &mut Members) -> Result<PartSpec> {
+fn part(line: usize, subject: &str, members: &mut UnreadMembers) -> Result<PartSpec> {
     let selection = Selection {
         tables: members.names("tables")?,
         exclude_tables: members.names("exclude_tables")?,
@@ -288,6 +296,7 @@ fn flatten(
             content @ Content::List(_) => Node { line, content }.into_json().to_string(),
             content => text(Node { line, content }, &subject)?.value,
         };
+
         if settings.insert(key, Text { value, line }).is_some() {
             return Err(Mistake::new(line, format!("{subject} is repeated"), "keep only one"));
         }

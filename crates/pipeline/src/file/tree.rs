@@ -26,7 +26,7 @@ pub(super) struct Node {
 #[derive(Clone)]
 pub(super) enum Content {
     Null,
-    /// A scalar. Only one without quotes can stand for a number or a truth value.
+    /// A scalar. Only one without quotes can be a number or a boolean.
     Text {
         text: String,
         is_plain: bool,
@@ -37,7 +37,7 @@ pub(super) enum Content {
 }
 
 impl Node {
-    /// Converts the node to JSON, with YAML's numbers and truth values.
+    /// Converts the node to JSON, with YAML's numbers and booleans.
     pub(super) fn into_json(self) -> Value {
         match self.content {
             Content::Null => Value::Null,
@@ -71,19 +71,21 @@ pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
         }
     }
 
-    let mut reader = Reader { events: events.into_iter(), anchors: HashMap::new(), bytes: 0 };
+    let mut reader = NodeReader { events: events.into_iter(), anchors: HashMap::new(), bytes: 0 };
     let mut documents = Vec::new();
     while let Some(node) = reader.node(0)? {
-        documents.extend((!matches!(node.content, Content::Null)).then_some(node));
+        if !matches!(node.content, Content::Null) {
+            documents.push(node);
+        }
     }
 
-    match (documents.get(1).map(|second| second.line), documents.into_iter().next()) {
-        (Some(line), _) => {
-            Err(Mistake::new(line, "a second document begins", "keep one pipeline in each file"))
-        }
-        (None, Some(document)) => Ok(document),
-        (None, None) => Err(Mistake::new(1, "the file is empty", "begin with name: and source:")),
+    if let Some(second) = documents.get(1) {
+        let suggestion = "keep one pipeline in each file";
+        return Err(Mistake::new(second.line, "a second document begins", suggestion));
     }
+    documents
+        .pop()
+        .ok_or_else(|| Mistake::new(1, "the file is empty", "begin with name: and source:"))
 }
 
 /// Removes a byte order mark, and replaces the no-break spaces with which a web page indents.
@@ -98,6 +100,7 @@ fn readable(text: &str) -> String {
 fn syntax_error(text: &str, error: &ScanError) -> Mistake {
     let line = error.marker().line().min(text.lines().count().max(1));
     let source = text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
+
     // After a value without quotes, the parser reports a tab at the line of that value.
     let has_tab = |own: &str| own.trim_start_matches(' ').starts_with('\t');
     if let Some(later) = text.lines().skip(line.saturating_sub(1)).take(2).position(has_tab) {
@@ -112,6 +115,7 @@ fn syntax_error(text: &str, error: &ScanError) -> Mistake {
     } else {
         "check the indentation, quotes and brackets; a value with special characters such as * needs quotes"
     };
+
     // The parser names an unknown alias, which may be a password that begins with an asterisk.
     let cause =
         if source.contains('*') { "the line is not valid YAML".into() } else { error.info() };
@@ -125,14 +129,14 @@ fn ends_with_plain_text(members: &[(String, Node)], line: usize) -> bool {
     })
 }
 
-struct Reader {
+struct NodeReader {
     events: std::vec::IntoIter<(Event<'static>, usize)>,
     /// The anchored nodes with their sizes.
     anchors: HashMap<usize, (Node, usize)>,
     bytes: usize,
 }
 
-impl Reader {
+impl NodeReader {
     /// Reads a node. Returns `None` at the end of a collection or of the file.
     fn node(&mut self, depth: usize) -> Result<Option<Node>, Mistake> {
         let Some((event, line)) = self.events.next().filter(|(event, _)| event.is_node()) else {
@@ -166,8 +170,10 @@ impl Reader {
                 None => self.alias(event.alias_id(), line)?,
             },
         };
+
         let node = Node { line, content };
         if let Some(anchor) = event.anchor_id() {
+            // The copy that is kept for aliases counts towards the limit too.
             let size = self.bytes - before;
             self.grow(size, line)?;
             self.anchors.insert(anchor, (node.clone(), size));
@@ -215,6 +221,8 @@ impl Reader {
                 (_, content) => members.push((key, Node { line, content })),
             }
         }
+
+        // The mapping's own keys take precedence over those that `<<` has merged.
         members.extend(merged.into_iter().filter(|(key, _)| keys.insert(key.clone())));
         Ok(Content::Map(members))
     }

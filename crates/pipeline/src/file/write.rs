@@ -13,11 +13,15 @@ impl PipelineSpec {
     pub fn to_yaml(&self) -> String {
         let mut lines = vec![format!("name: {}", scalar(self.name())), "source:".to_owned()];
         lines.extend(indented(1, part(&self.source, Vec::new())));
-        lines.extend((!self.destinations.is_empty()).then(|| "destinations:".to_owned()));
+
+        if !self.destinations.is_empty() {
+            lines.push("destinations:".to_owned());
+        }
         for destination in &self.destinations {
             lines.push(format!("  {}:", scalar(&destination.key)));
             lines.extend(indented(2, part(&destination.part, members(destination))));
         }
+
         if lines.iter().any(|line| line.contains(MASK)) {
             let note =
                 "keeps a stored secret. For another server, write a reference such as ${env:NAME}.";
@@ -54,11 +58,15 @@ fn part(part: &PartSpec, own: Vec<String>) -> Vec<String> {
     let mut lines = Vec::from_iter(member("url", &part.url));
     lines.extend(member("password", &part.password));
     lines.extend(own);
+
     for (key, list) in part.selection.lists().into_iter().filter(|(_, list)| !list.is_empty()) {
         let names: Vec<_> = list.iter().map(|name| scalar(&name.value)).collect();
         lines.push(format!("{key}: [{}]", names.join(", ")));
     }
-    lines.extend((!part.settings.is_empty()).then(|| "settings:".to_owned()));
+
+    if !part.settings.is_empty() {
+        lines.push("settings:".to_owned());
+    }
     let setting = |(key, text): (&String, &Text)| match text.value.as_str() {
         value @ ("true" | "false") => format!("  {}: {value}", scalar(key)),
         value => format!("  {}: {}", scalar(key), scalar(value)),
@@ -98,6 +106,7 @@ fn quoted(text: &str) -> String {
     if !text.contains(needs_escape) {
         return format!("'{}'", text.replace('\'', "''"));
     }
+
     let escaped = text.chars().map(|letter| match letter {
         '"' | '\\' => format!("\\{letter}"),
         _ if needs_escape(letter) => format!("\\u{:04x}", u32::from(letter)),

@@ -83,9 +83,10 @@ impl Operator for Requester {
             _ => {}
         }
 
-        let Some(mut message) = event.message().filter(|_| answer.notes.len() <= MAX_NOTES) else {
+        let Some(mut message) = event.message() else { return };
+        if answer.notes.len() > MAX_NOTES {
             return;
-        };
+        }
 
         message.text = message.text.trim().to_owned();
         if answer.notes.len() == MAX_NOTES {

@@ -1,4 +1,4 @@
-//! A request for a new pipeline, and the command that is equivalent to it. No I/O but for the
+//! A request for a new pipeline, and the command that is equivalent to it. The only I/O is the
 //! resolution of paths.
 
 use std::collections::BTreeMap;
@@ -47,6 +47,7 @@ pub fn forms(kinds: &Kinds) -> Vec<Form> {
     ));
     webhook.modes = MODES;
     webhook.passed = "The database passed the checks, and the receiver accepted the test request.";
+
     [stream, webhook].into_iter().chain(kinds.targets().map(TargetKind::form)).collect()
 }
 
@@ -123,7 +124,7 @@ impl Admitted {
             Some(kind) => {
                 let is_database = kind.form().is_database;
                 if is_database {
-                    // This names a product that can only be a source.
+                    // Rejects a product that can only be a source, with an error that names it.
                     kinds.target(url)?;
                 }
                 let login = Box::new(kind.admit(&destination, allowed)?);
@@ -132,6 +133,7 @@ impl Admitted {
             }
         };
         variables.retain(|_, value| !value.is_empty());
+
         let name = Some(name).filter(|name| !name.is_empty());
         let source = SourceRequest {
             url: login.url.clone(),
@@ -157,7 +159,9 @@ impl Admitted {
         let SourceRequest { name, tables, exclude_columns, .. } = &self.source;
         let mut flags: String = name.iter().map(|name| option("--name", name)).collect();
         for (name, list) in [("--tables", tables), ("--exclude-columns", exclude_columns)] {
-            flags.extend((!list.is_empty()).then(|| option(name, &list.join(","))));
+            if !list.is_empty() {
+                flags.push_str(&option(name, &list.join(",")));
+            }
         }
 
         let source = shell_word(&self.login.shown);
@@ -168,7 +172,9 @@ impl Admitted {
                 format!("highwater capture {source}{flags}{} --count 0", option("--webhook", url))
             }
             Destination::Copy { login, overwrite } => {
-                flags.extend(overwrite.then_some(" --overwrite"));
+                if *overwrite {
+                    flags.push_str(" --overwrite");
+                }
                 format!("highwater replicate {source} {}{flags} --detach", shell_word(&login.shown))
             }
         }

@@ -27,9 +27,9 @@ const MIN_RATE_WINDOW: Duration = Duration::from_secs(1);
 /// Recent samples of the sink's total number of written rows, from which its write rate is
 /// computed.
 #[derive(Default)]
-struct Rate(VecDeque<(Instant, u64)>);
+struct WriteRate(VecDeque<(Instant, u64)>);
 
-impl Rate {
+impl WriteRate {
     fn add(&mut self, now: Instant, written: u64) {
         // The count begins again when the task restarts, and the time before its first row is no sample.
         if self.0.back().is_some_and(|(_, earlier)| *earlier > written || written == 0) {
@@ -47,7 +47,11 @@ impl Rate {
     fn seconds_for(&self, rows: u64) -> Option<u64> {
         let (began, first) = self.0.front()?;
         let (now, last) = self.0.back()?;
-        let period = Some(*now - *began).filter(|period| *period >= MIN_RATE_WINDOW)?;
+        let period = *now - *began;
+        if period < MIN_RATE_WINDOW {
+            return None;
+        }
+
         let millis =
             (u128::from(rows) * period.as_millis()).checked_div(u128::from(last - first))?;
         u64::try_from(millis.div_ceil(1000)).ok()
@@ -67,15 +71,22 @@ pub struct FirstCopy {
     reported: Option<Instant>,
     /// Whether a snapshot has started and the target database does not have all its rows yet.
     is_active: bool,
-    rate: Rate,
+    rate: WriteRate,
 }
 
 impl FirstCopy {
     /// Creates a snapshot progress tracker. `source` is the database from which table sizes are
     /// read. Without it, the sizes of queued tables are unknown.
     pub(super) fn new(source: Option<Address>) -> Self {
-        let (sizes, pending, rate) = Default::default();
-        Self { source, sizes, pending, finished: 0, reported: None, is_active: false, rate }
+        Self {
+            source,
+            sizes: BTreeMap::new(),
+            pending: Vec::new(),
+            finished: 0,
+            reported: None,
+            is_active: false,
+            rate: WriteRate::default(),
+        }
     }
 
     /// Adds estimates of the snapshot's size and remaining time to the progress report `state`.
@@ -117,7 +128,7 @@ impl FirstCopy {
         let seconds = unread.and_then(|rows| self.rate.seconds_for(rows + lag.unwrap_or(0)));
         self.is_active = table.is_some()
             || self.is_active && lag != Some(0) && seconds.is_none_or(|left| left > 1);
-        state["seconds_left"] = seconds.filter(|_| self.is_active).into();
+        state["seconds_left"] = if self.is_active { seconds.into() } else { Value::Null };
         lines
     }
 
@@ -148,6 +159,7 @@ impl FirstCopy {
             .map(|entry| entry.table.clone());
         let mut ended = std::mem::replace(&mut self.pending, pending.collect());
         ended.retain(|table| !self.pending.contains(table));
+
         let total = self.finished + ended.len() + self.pending.len();
         let line = |table: &String| {
             self.finished += 1;
@@ -175,7 +187,7 @@ mod tests {
 
     #[test]
     fn the_estimate_follows_the_rate_since_the_last_restart() {
-        let mut rate = Rate::default();
+        let mut rate = WriteRate::default();
         let began = Instant::now();
         for (second, written, expected) in [
             (0, 0, None),

@@ -50,14 +50,18 @@ fn changes(before: &Value, after: &Value, tables_key: &str) -> Vec<String> {
     let removed = |key: &str| difference(list(before, key), list(after, key));
     let added = |key: &str| difference(list(after, key), list(before, key));
     let mut lines = Vec::new();
-    let mut say = |text: &str, entries: Vec<String>| {
-        lines.extend((!entries.is_empty()).then(|| format!("{text} {}", names(&entries))));
+    let mut describe = |text: &str, entries: Vec<String>| {
+        if !entries.is_empty() {
+            lines.push(format!("{text} {}", names(&entries)));
+        }
     };
-    say("no longer excluding", removed(EXCLUDED_COLUMNS));
+    describe("no longer excluding", removed(EXCLUDED_COLUMNS));
+
     let concealing = keys(after, MASK).chain([EXCLUDED_COLUMNS]);
     let concealed: Vec<_> = concealing.flat_map(|key| patterns(list(after, key))).collect();
     let exposed = |entry: &String| !concealed.contains(entry);
-    say("no longer masking", keys(before, MASK).flat_map(removed).filter(exposed).collect());
+    describe("no longer masking", keys(before, MASK).flat_map(removed).filter(exposed).collect());
+
     for key in keys(before, TRUNCATION) {
         // Only one truncation applies to a column, so a second, longer one can take its place.
         let longer = keys(after, TRUNCATION).filter(|other| kept_length(other) > kept_length(key));
@@ -69,12 +73,12 @@ fn changes(before: &Value, after: &Value, tables_key: &str) -> Vec<String> {
         };
         let mut entries = patterns(list(before, key));
         entries.retain(|it| exposed(it) && (lengthened.contains(it) || !is_shortened(it)));
-        say("revealing more of the truncated values of", entries);
+        describe("revealing more of the truncated values of", entries);
     }
 
     for key in EXCLUDED_TABLES {
-        say("no longer updating", added(key));
-        say("no longer excluding", removed(key));
+        describe("no longer updating", added(key));
+        describe("no longer excluding", removed(key));
     }
 
     let mut others = Vec::new();
@@ -82,12 +86,14 @@ fn changes(before: &Value, after: &Value, tables_key: &str) -> Vec<String> {
         let [old, new] = [before, after].map(|config| patterns(list(config, key)));
         match (old.is_empty(), new.is_empty()) {
             (true, true) => {}
-            (true, false) => say("no longer updating anything but", new),
+            (true, false) => describe("no longer updating anything but", new),
             (false, true) => others.push(format!("revealing everything that {key} left out")),
             (false, false) => {
-                say("no longer updating", removed(key));
+                describe("no longer updating", removed(key));
                 // Adding a table is the ordinary way to extend a pipeline.
-                say("revealing", if key == INCLUDED_COLUMNS { added(key) } else { Vec::new() });
+                if key == INCLUDED_COLUMNS {
+                    describe("revealing", added(key));
+                }
             }
         }
     }
@@ -107,6 +113,7 @@ fn clearing(
         Some("MySQL or MariaDB") => Engine::MySql,
         _ => return BTreeSet::new(),
     };
+
     let feeds = target.feeds.iter().filter(|feed| feed.source.as_deref() == Some(source));
     let statement = |table: &DescribedTable, copy: &str| {
         let parts = name_parts(&table.table);
@@ -119,6 +126,7 @@ fn clearing(
         let copy: Vec<_> = name_parts(copy).iter().map(|part| engine.quoted(part)).collect();
         (!set.is_empty()).then(|| format!("UPDATE {} SET {};", copy.join("."), set.join(", ")))
     };
+
     let copies = feeds.flat_map(|feed| &feed.tables).filter_map(|copy| {
         statement(tables.iter().find(|table| table.table == copy.table)?, copy.target.as_deref()?)
     });
@@ -131,6 +139,7 @@ pub(super) async fn report(api: &dyn Server, plan: &Plan, stored: &Value, config
     let name = &plan.name;
     let lines = changes(stored, config, plan.key(TABLES));
     let hidden = difference(list(config, EXCLUDED_COLUMNS), list(stored, EXCLUDED_COLUMNS));
+
     if !lines.is_empty() || !hidden.is_empty() {
         let readers = readers(api, name).await;
         let all = destinations(name, readers.as_deref());
@@ -148,6 +157,7 @@ pub(super) async fn report(api: &dyn Server, plan: &Plan, stored: &Value, config
             offer_clearing(api, name, &sinks, &hidden).await;
         }
     }
+
     report_kept_exclusions(api, plan, stored, config);
 }
 
@@ -161,6 +171,7 @@ pub(crate) async fn offer_clearing(
     let described = fetch::<SourceTables>(api, &own_path(source, "/tables")).await;
     let tables = described.ok().and_then(|described| described.tables).unwrap_or_default();
     let Ok(excluded) = Patterns::new(hidden, false) else { return };
+
     for sink in sinks {
         let Ok(target) = fetch::<SinkTarget>(api, &own_path(sink, "/target")).await else {
             continue;
@@ -180,12 +191,13 @@ pub(crate) async fn offer_clearing(
 fn report_kept_exclusions(api: &dyn Server, plan: &Plan, stored: &Value, config: &Value) {
     let [before, after] = [stored, config].map(|it| list(it, EXCLUDED_COLUMNS));
     let revealed = difference(before, after);
-    // This is no error, because an interrupted command must be repeatable.
+    // This is not an error, because an interrupted command must be repeatable.
     for column in plan.revealed.iter().filter(|it| !revealed.iter().any(|entry| it.is_entry(entry)))
     {
         api.operator()
             .warn(&format!("{} is not an entry of the excluded columns", safe(&column.name)));
     }
+
     let kept = difference(after, exclusions(&plan.given));
     if (plan.excludes_columns || !plan.revealed.is_empty()) && !kept.is_empty() {
         api.operator().note(&format!(

@@ -41,9 +41,10 @@ pub(super) async fn readers(api: &dyn Server, name: &str) -> Option<Vec<Step>> {
 pub(super) fn destinations(name: &str, readers: Option<&[Step]>) -> String {
     let readers = readers.into_iter().flatten();
     let named: Vec<_> = readers.map(|it| format!("{} {}", it.kind.as_str(), it.name)).collect();
-    match named.is_empty() {
-        true => format!("every destination of {name}"),
-        false => format!("every destination of {name}: {}", safe(named.join(", "))),
+    if named.is_empty() {
+        format!("every destination of {name}")
+    } else {
+        format!("every destination of {name}: {}", safe(named.join(", ")))
     }
 }
 
@@ -129,6 +130,7 @@ fn keep_tables(plan: &mut Plan, stored: &Value, requested: &Value) -> Result<(),
     let tables_key = plan.key(TABLES);
     let databases_key = plan.form.database_key();
     let databases = lists::union(list(stored, databases_key), list(requested, databases_key));
+
     let tables = list(stored, tables_key);
     if matches!(tables, "" | ".*") {
         // Such a connector would capture a further database whole.
@@ -148,6 +150,7 @@ fn keep_tables(plan: &mut Plan, stored: &Value, requested: &Value) -> Result<(),
         });
         plan.given.insert(tables_key.to_owned(), lists::union(tables, &added.join(",")).into());
     }
+
     plan.given.entry(databases_key).and_modify(|list| *list = databases.into());
     Ok(())
 }

@@ -23,6 +23,7 @@ pub(super) async fn wait(
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     let end = log_end(&mut source.connect(api.operator(), STATEMENT_TIMEOUT).await?).await?;
     while through_outage(stored).await? < Some(end) {
         tokio::time::sleep(POLL_INTERVAL).await;
