@@ -437,6 +437,18 @@ pub(crate) fn addition(
     format!("ALTER TABLE {} ADD COLUMN {definition}", engine.qualified(&table.name))
 }
 
+/// Returns the MySQL statement that resets a column to the definition that [`addition`] gives it.
+pub(crate) fn redefinition(
+    engine: Engine,
+    collation: &str,
+    shape: &Shape,
+    at: usize,
+    table: &Table,
+) -> String {
+    let definition = definition(engine, collation, shape, at, false);
+    format!("ALTER TABLE {} MODIFY COLUMN {definition}", engine.qualified(&table.name))
+}
+
 /// Returns the definition of a new table for a shape. `collation` is the clause for text columns. In
 /// MySQL, `token` goes into the table comment that identifies the table.
 pub(crate) fn creation(

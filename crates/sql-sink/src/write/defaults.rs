@@ -14,7 +14,8 @@ use crate::error::Result;
 use crate::evolve::{Mapping, Planner, Step};
 use crate::record::{Cell, Shape};
 use crate::sql::{
-    Binding, Column, Dialect as _, Table, addition, declared_type, literal, typed_literal,
+    Binding, Column, Dialect as _, Table, addition, declared_type, literal, redefinition,
+    typed_literal,
 };
 use crate::types::{ColumnType, Engine};
 
@@ -43,13 +44,12 @@ impl Applier {
             |at: usize| identity.defaults.get_key_value(shape.columns[at].id.as_ref()?);
         let is_missing = |at: &usize| table.column(engine, &shape.columns[*at].name).is_none();
         let missing: Vec<usize> = (0..shape.columns.len()).filter(is_missing).collect();
-        // The columns are added in the source's order, also those without a default.
-        let Some(&at) =
-            missing.first().filter(|_| missing.iter().any(|at| default_of(*at).is_some()))
-        else {
+        if !missing.iter().any(|at| default_of(*at).is_some()) {
             return Ok(false);
-        };
+        }
 
+        // The columns are added in the source's order, including those without a default.
+        let at = missing[0];
         let plain = addition(engine, collation, &shape, at, table);
         if let Some((id, text)) = default_of(at) {
             let column =
@@ -126,10 +126,7 @@ impl Applier {
             let Some(((id, text), column)) = default.zip(column) else { continue };
             if column.detail.contains(UNFINISHED) {
                 // After DROP DEFAULT, MySQL would reject an insert that omits the column.
-                let plain = addition(engine, collation, &shape, at, table);
-                let head = format!("ALTER TABLE {} ", engine.qualified(&table.name));
-                let definition = plain.strip_prefix(&format!("{head}ADD ")).unwrap_or_default();
-                self.alter_or_stop(&format!("{head}MODIFY {definition}")).await?;
+                self.alter_or_stop(&redefinition(engine, collation, &shape, at, table)).await?;
             }
 
             mapping.unfilled.retain(|unfilled| unfilled != id);
@@ -151,16 +148,18 @@ impl Applier {
         Ok(())
     }
 
-    /// Returns true if `gap` stands for defaults that the target's rows have.
+    /// Returns true if `gap` represents defaults that the target's rows have.
     ///
     /// The present settings do not prove that. When the sink read the `ddl` record, it may have had a
     /// transform, a list of columns or another write mode.
     pub(super) async fn has_defaults(&mut self, gap: &Entry, shape: &Shape) -> Result<bool> {
+        if !self.settings.applies_defaults() {
+            return Ok(false);
+        }
+
         let header = gap.record.headers.iter().find(|(name, _)| name == defaults::HEADER);
         let header = header.and_then(|(_, json)| serde_json::from_slice::<GapHeader>(json).ok());
-        let Some(header) = header.filter(|_| self.settings.applies_defaults()) else {
-            return Ok(false);
-        };
+        let Some(header) = header else { return Ok(false) };
 
         let Some(binding) = gap.binding.as_deref() else { return Ok(true) };
         let mapping = shape.identity.as_ref().and_then(|it| self.mappings.get(&it.table_id));
