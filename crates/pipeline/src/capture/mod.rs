@@ -34,7 +34,9 @@ use crate::observe::checks::topic_exists;
 use crate::observe::command::keep_valid_login;
 use crate::plan::defaults::{TrailReader, of_new_source};
 use crate::plan::steps::plan_steps;
-use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, Plan, SourceRequest, TABLES, TRAIL};
+use crate::source::plan::{
+    EXCLUDED_COLUMNS, EXCLUDED_TABLES, SourceConfigBuilder, SourceRequest, TABLES, TRAIL,
+};
 use crate::source::{checked_config, sharing};
 use crate::webhook::Address;
 
@@ -67,7 +69,7 @@ impl Attachment {
 
 /// A requested capture.
 pub struct Capture {
-    plan: Plan,
+    plan: SourceConfigBuilder,
     webhook: Option<WebhookRequest>,
 }
 
@@ -80,7 +82,7 @@ impl Capture {
         webhook: Option<WebhookRequest>,
     ) -> Result<Self, CommandError> {
         let variable = |name: &str| operator.variable(name);
-        let mut plan = Plan::new(source, kinds, &variable)?;
+        let mut plan = SourceConfigBuilder::new(source, kinds, &variable)?;
         let mut engine = None;
         if let Ok(source) = Endpoint::new("source", &source.url, &variable) {
             source.report_warnings(operator);
@@ -206,7 +208,7 @@ impl Capture {
 /// Decides whether the stream of the pipeline's name can be used. `stream_trail` is the trail that
 /// it reads, if it exists.
 fn stream_warning(
-    plan: &Plan,
+    plan: &SourceConfigBuilder,
     config: &Value,
     stream_trail: Option<&Value>,
     is_source_new: bool,
@@ -232,7 +234,7 @@ fn stream_warning(
 
 /// A capture that has passed its checks.
 pub struct CheckedCapture {
-    plan: Plan,
+    plan: SourceConfigBuilder,
     config: Value,
     stored: Option<Value>,
     is_stream_new: bool,
@@ -308,7 +310,7 @@ impl CheckedCapture {
 
 async fn summary(
     api: &dyn Server,
-    Plan { name, database, form, .. }: &Plan,
+    SourceConfigBuilder { name, database, form, .. }: &SourceConfigBuilder,
     config: &Value,
     is_resumed: bool,
     ending: &str,

@@ -10,7 +10,7 @@ use highwater_control::text::{indented, shell_word};
 use serde_json::{Value, json};
 
 use crate::membership::sink_name;
-use crate::source::plan::{Plan, SourceRequest};
+use crate::source::plan::{SourceConfigBuilder, SourceRequest};
 
 /// Fails with the steps of a cut-over by hand if the source's connector reads its definitions.
 /// Accepts any other source. Reads both databases, changes nothing, and needs no server.
@@ -36,7 +36,7 @@ pub async fn refuse_unproven_source(
         name: name.map(str::to_owned),
         ..SourceRequest::default()
     };
-    let plan = Plan::new(&request, kinds, &|name| operator.variable(name))?;
+    let plan = SourceConfigBuilder::new(&request, kinds, &|name| operator.variable(name))?;
     let sql = match counters(operator, reader, &plan, &mut *target, name).await {
         Ok(sql) if sql.is_empty() => {
             vec!["-- The source has no sequences or identities.".to_owned()]
@@ -81,7 +81,7 @@ pub async fn refuse_unproven_source(
 async fn counters(
     operator: &dyn Operator,
     reader: DefinitionReader,
-    plan: &Plan,
+    plan: &SourceConfigBuilder,
     target: &mut dyn Target,
     name: Option<&str>,
 ) -> Result<Vec<String>, CommandError> {

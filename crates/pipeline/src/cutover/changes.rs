@@ -11,7 +11,7 @@ use highwater_control::server::{Server, fetch, url_flag};
 use highwater_control::text::{indented, printable, segment, shell_word};
 use serde_json::Value;
 
-use super::{Run, STILL_REPLICATING};
+use super::{CutoverRun, STILL_REPLICATING};
 use crate::waiting::catch_up::{self, through_outage};
 
 pub(super) const CHANGED: &str = "CUTOVER_SOURCE_CHANGED";
@@ -98,7 +98,7 @@ fn unlogged_changed_later(tables: &[String]) -> CommandError {
         ))
 }
 
-impl Run<'_> {
+impl CutoverRun<'_> {
     /// Fails if the source database has changed since the marker's offset.
     pub(super) async fn refuse_changes(
         &mut self,

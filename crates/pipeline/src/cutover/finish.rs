@@ -7,12 +7,12 @@ use highwater_control::remedy::RETRY;
 use highwater_control::server::url_flag;
 use highwater_control::text::shell_word;
 
-use super::{CutoverReport, Run};
+use super::{CutoverReport, CutoverRun};
 use crate::observe::topics::visible_topology;
 
 const PUBLICATION: &str = "publication.name";
 
-impl Run<'_> {
+impl CutoverRun<'_> {
     pub(super) async fn finish(
         &mut self,
         connectors: &[Connector],

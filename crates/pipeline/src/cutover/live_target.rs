@@ -12,7 +12,7 @@ use highwater_control::server::{Server, fetch, url_flag};
 use highwater_control::text::{segment, shell_word};
 use serde_json::Value;
 
-use super::Run;
+use super::CutoverRun;
 use super::changes::is_for_another;
 use crate::verify::verdict::DIFFERENT;
 use crate::waiting::catch_up::{self, POLL_INTERVAL, through_outage};
@@ -57,7 +57,7 @@ async fn has_record(
     }
 }
 
-impl Run<'_> {
+impl CutoverRun<'_> {
     /// Continues from the marker of an earlier cut-over. With `--apply-changes`, or if the sink was
     /// resumed, the target is checked again.
     pub(super) async fn repeat(

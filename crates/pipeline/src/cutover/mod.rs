@@ -136,8 +136,15 @@ impl<'a> Cutover<'a> {
             let writes = |own: &Pipeline| target.sink_match(&own.sink.config) == SinkMatch::Exact;
             pipelines.retain(|own| writes(own) || !reads(&own.source, &new));
         }
-        let mut run =
-            Run { api, kinds, options, source, target_label: target.label(), databases, log };
+        let mut run = CutoverRun {
+            api,
+            kinds,
+            options,
+            source,
+            target_label: target.label(),
+            databases,
+            log,
+        };
         let outcome = Box::pin(run.perform(&connectors, &pipelines)).await;
         if outcome.as_ref().err().is_none_or(|error| error.code == CUTOVER_REFUSED) {
             log.warn_of_unmatched();
@@ -147,7 +154,7 @@ impl<'a> Cutover<'a> {
 }
 
 /// The state of one run.
-struct Run<'a> {
+struct CutoverRun<'a> {
     api: &'a dyn Server,
     kinds: Kinds,
     options: CutoverOptions,
@@ -159,7 +166,7 @@ struct Run<'a> {
     log: &'a CutoverLog<'a>,
 }
 
-impl Run<'_> {
+impl CutoverRun<'_> {
     async fn perform(
         &mut self,
         connectors: &[Connector],

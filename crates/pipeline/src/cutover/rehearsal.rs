@@ -19,7 +19,7 @@ use highwater_verify::{Changes, DifferenceKind, Listed, NoteKind, Options, RowEf
 use ring::digest::{SHA256, digest};
 use serde_json::json;
 
-use super::{CutoverReport, Run, STILL_REPLICATING, decision, trail};
+use super::{CutoverReport, CutoverRun, STILL_REPLICATING, decision, trail};
 use crate::verify::{report, verdict};
 
 /// The seconds for which a rehearsal counts. Writes that bypass the trail get likelier with time.
@@ -38,14 +38,14 @@ const CARRIED_KEYS: usize = 100_000;
 const STORED_BYTES: usize = 50_000;
 
 /// The result of checking the target's rows once.
-struct Pass {
+struct RehearsalPass {
     record: Rehearsal,
     all: Vec<Listed>,
     comparison: Comparison,
     failures: Vec<CommandError>,
 }
 
-impl Run<'_> {
+impl CutoverRun<'_> {
     pub(super) fn rehearsal_target(&mut self) -> Result<&mut dyn RehearsalTarget, CommandError> {
         let unsupported = || refused("this target has no rehearsal", "omit --check");
         self.databases.rehearsal().ok_or_else(unsupported)
@@ -103,7 +103,7 @@ impl Run<'_> {
         pipeline: &Pipeline,
         offset: u64,
         earlier: Option<&Rehearsal>,
-    ) -> Result<Pass, CommandError> {
+    ) -> Result<RehearsalPass, CommandError> {
         let mut record = Rehearsal::default();
         record.offset = offset;
         record.fingerprint = self.fingerprint(pipeline).await?;
@@ -125,7 +125,7 @@ impl Run<'_> {
         record.unconfirmed = (reports.iter().filter(|report| !report.is_equal()))
             .map(|report| Unconfirmed::new(report.source.clone(), report.unconfirmed_keys()))
             .collect();
-        Ok(Pass { record, all, comparison, failures })
+        Ok(RehearsalPass { record, all, comparison, failures })
     }
 
     /// Lists the source's tables that a pipeline can keep current.
@@ -140,7 +140,7 @@ impl Run<'_> {
     async fn conclude(
         &mut self,
         pipeline: &Pipeline,
-        Pass { mut record, all, mut comparison, mut failures }: Pass,
+        RehearsalPass { mut record, all, mut comparison, mut failures }: RehearsalPass,
     ) -> Result<Vec<CommandError>, CommandError> {
         for report in &mut comparison.reports {
             // The record leaves these rows to the cut-over.

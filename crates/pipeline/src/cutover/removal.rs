@@ -14,7 +14,7 @@ use highwater_control::kind::{Kinds, Marker};
 use highwater_control::server::{Server, fetch, post, url_flag};
 use highwater_control::text::{plain, shell_word};
 
-use super::Run;
+use super::CutoverRun;
 use crate::execute::removal::{CleanupFailure, RemovalHost, run_removal_step};
 use crate::model::pipeline::{Kind, Member};
 use crate::model::removal::{SourceDatabase, SourceRelease};
@@ -22,12 +22,12 @@ use crate::model::{StoredConnector, route, settings_of};
 use crate::observe::topics::{group_of, visible_topology};
 use crate::plan::removal::plan_removal;
 use crate::plan::wanted::CLASS;
-use crate::source::plan::{Plan, SourceRequest};
+use crate::source::plan::{SourceConfigBuilder, SourceRequest};
 use crate::waiting::catch_up::through_outage;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
-impl Run<'_> {
+impl CutoverRun<'_> {
     /// Deletes the pipeline's connectors, slot, publication, topics and record. Skips those that are
     /// already deleted.
     pub(super) async fn remove_pipeline(&mut self, marker: &Marker) -> Result<()> {
@@ -112,7 +112,7 @@ fn source_database<'a>(
     marker: &Marker,
 ) -> Result<Option<SourceDatabase<'a>>> {
     let request = SourceRequest { url: login.login_url(), ..SourceRequest::default() };
-    let config = Plan::new(&request, kinds, &|_| None)?.config(None)?;
+    let config = SourceConfigBuilder::new(&request, kinds, &|_| None)?.config(None)?;
     let class = config.get(CLASS).map(plain).unwrap_or_default();
     let Some(connector) = kinds.source_of_class(&class) else { return Ok(None) };
 
@@ -124,7 +124,7 @@ fn source_database<'a>(
 }
 
 struct CommandRemoval<'a, 'b> {
-    run: &'a Run<'b>,
+    run: &'a CutoverRun<'b>,
     sink: &'a str,
     /// Without them, the plan deletes no topic.
     brokers: Option<ClusterInspector>,

@@ -16,7 +16,7 @@ use http::Method;
 use serde_json::json;
 
 use super::rehearsal::RECHECK;
-use super::{Cutover, CutoverOptions, CutoverReport, Run};
+use super::{Cutover, CutoverOptions, CutoverReport, CutoverRun};
 use crate::membership::sink_name;
 use crate::replicate::Replication;
 use crate::source::plan::{MAX_NAME, SourceRequest, TABLES};
@@ -38,7 +38,7 @@ pub struct WayBack {
     pub removal: String,
 }
 
-impl Run<'_> {
+impl CutoverRun<'_> {
     fn reversal_target(&mut self) -> Result<&mut dyn ReversalTarget, CommandError> {
         self.databases.reversal().ok_or_else(|| refused("this target cannot be a source", OMIT))
     }
@@ -210,8 +210,15 @@ impl Run<'_> {
         let options = CutoverOptions { statement_timeout, ..CutoverOptions::default() };
         let Cutover { kinds, options, source, target, databases, log } =
             Cutover::new(&self.kinds, self.log, [&new, &old], options)?;
-        let mut back =
-            Run { api, kinds, options, source, target_label: target.label(), databases, log };
+        let mut back = CutoverRun {
+            api,
+            kinds,
+            options,
+            source,
+            target_label: target.label(),
+            databases,
+            log,
+        };
         if back.databases.markers().await?.iter().any(|it| it.sink == pipeline.sink.name) {
             let what = format!("pipeline {name} has been cut over to the old database");
             return Err(refused(&what, "check that the source URL comes first"));

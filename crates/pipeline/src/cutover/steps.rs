@@ -11,11 +11,11 @@ use highwater_control::selection::narrow_comparison;
 use highwater_control::text::indented;
 use highwater_verify::{CopyOptions, Listed, NoteKind, Options};
 
-use super::{Run, decision};
+use super::{CutoverRun, decision};
 use crate::source::report_new_warnings;
 use crate::verify::{ignore_hidden_columns, report, verdict};
 
-impl Run<'_> {
+impl CutoverRun<'_> {
     /// Prepares and verifies a target that has the trail's records before the marker's offset. Updates
     /// the marker's hash of the source's large objects, but does not store the marker.
     pub(super) async fn run_steps(

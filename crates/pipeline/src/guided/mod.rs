@@ -24,9 +24,9 @@ use self::request::Destination;
 use crate::capture::WebhookRequest;
 use crate::capture::{Attachment, Capture};
 use crate::execute::reservation::Reservation;
-use crate::observe::catalog::Catalog;
+use crate::observe::catalog::OfferedCatalog;
 use crate::replicate::Replication;
-use crate::source::plan::{Plan, SourceRequest};
+use crate::source::plan::{SourceConfigBuilder, SourceRequest};
 use crate::source::{checked_config, report_new_warnings};
 
 pub use highwater_api::pipelines::{
@@ -72,12 +72,12 @@ impl Action {
         allowed_urls: &AllowedUrls,
         request: Admitted,
     ) -> Outcome {
-        let mut run = Run { action: self, api, requester, kinds, allowed_urls, request };
+        let mut run = GuidedStart { action: self, api, requester, kinds, allowed_urls, request };
         requester.conclude(within(TIMEOUT + LISTING_TIMEOUT, Box::pin(run.perform())).await)
     }
 }
 
-struct Run<'a> {
+struct GuidedStart<'a> {
     action: Action,
     api: &'a dyn Server,
     requester: &'a Requester,
@@ -86,7 +86,7 @@ struct Run<'a> {
     request: Admitted,
 }
 
-impl Run<'_> {
+impl GuidedStart<'_> {
     async fn perform(&mut self) -> Result<(), CommandError> {
         let Self { action, api, requester, .. } = *self;
         self.request.login.report_warnings(requester);
@@ -130,8 +130,8 @@ impl Run<'_> {
         result
     }
 
-    fn plan(&self, source: &SourceRequest) -> Result<Plan, CommandError> {
-        Plan::new(source, self.kinds, &|name| self.requester.variable(name))
+    fn plan(&self, source: &SourceRequest) -> Result<SourceConfigBuilder, CommandError> {
+        SourceConfigBuilder::new(source, self.kinds, &|name| self.requester.variable(name))
     }
 
     /// Checks the source. Lists its tables even if a check fails, because another choice of tables
@@ -166,7 +166,7 @@ impl Run<'_> {
     }
 
     /// Lists the names of all tables. A user who may not list them can still enter their names.
-    async fn offer_names(&self, plan: &Plan) -> Result<(), CommandError> {
+    async fn offer_names(&self, plan: &SourceConfigBuilder) -> Result<(), CommandError> {
         let Some(reader) = self.kinds.listing(plan.form) else { return Ok(()) };
         let reader = reader.with_secrets(plan.given_secret(PASSWORD));
         let config = Value::from(plan.config(None)?);
@@ -190,7 +190,7 @@ impl Run<'_> {
 
     /// Lists the tables that the source's URL selects. Returns `None` if the source has no
     /// such list, and for too many tables.
-    async fn read_catalog(&mut self) -> Result<Option<Catalog>, CommandError> {
+    async fn read_catalog(&mut self) -> Result<Option<OfferedCatalog>, CommandError> {
         let whole = SourceRequest {
             tables: Vec::new(),
             exclude_columns: Vec::new(),
@@ -200,16 +200,17 @@ impl Run<'_> {
         let everything = Value::from(plan.config(None)?);
         if let Some(reader) = self.kinds.definitions(plan.form) {
             let reader = reader.with_secrets(plan.given_secret(PASSWORD));
-            return Catalog::of_connector(self.requester, &reader, plan.form, &everything).await;
+            return OfferedCatalog::of_connector(self.requester, &reader, plan.form, &everything)
+                .await;
         }
         match &mut self.request.login.endpoint {
-            Some(endpoint) => Catalog::read(self.requester, endpoint, &everything).await,
+            Some(endpoint) => OfferedCatalog::read(self.requester, endpoint, &everything).await,
             None => Ok(None),
         }
     }
 
     /// Fails if the request's names come from the list, but no longer select exactly those entries.
-    fn confirm(&self, catalog: Option<&Catalog>) -> Result<(), CommandError> {
+    fn confirm(&self, catalog: Option<&OfferedCatalog>) -> Result<(), CommandError> {
         let Some(catalog) = catalog.filter(|_| self.request.is_exact) else { return Ok(()) };
         let source = &self.request.source;
         let config = Value::from(self.plan(source)?.config(None)?);

@@ -107,7 +107,7 @@ impl<'a> FileChange<'a> {
 
         let mut effects = Effects::of(name, &changes, checked.catalog.as_ref())?;
         Box::pin(describe_losses(context, &changes, &mut effects.steps)).await;
-        effects.steps.extend(recovery::forgotten_steps(context, name, &changes, &checked));
+        effects.steps.extend(recovery::steps_for_earlier_rules(context, name, &changes, &checked));
         let mut intent = intent::of_file(pipeline, &changes, effects);
         intent.publication.clone_from(&checked.publication);
         add_findings_of_targets(&mut intent, &changes, &checked);

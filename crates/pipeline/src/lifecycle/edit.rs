@@ -17,7 +17,7 @@ use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
 use crate::model::pipeline::{Observed, Pipeline};
 use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS};
 use crate::model::{Context, refused};
-use crate::observe::catalog::Catalog;
+use crate::observe::catalog::OfferedCatalog;
 use crate::observe::checks::Checks;
 use crate::plan::picker::Picker;
 use crate::plan::wanted::Wanted;
@@ -175,11 +175,15 @@ impl Offer {
 
         let config = json!(config);
         let catalog = match (endpoint, reader) {
-            (Some(mut endpoint), _) => Catalog::read(operator, &mut endpoint, &config).await?,
-            (None, Some(reader)) => Catalog::of_connector(operator, &reader, form, &config).await?,
+            (Some(mut endpoint), _) => {
+                OfferedCatalog::read(operator, &mut endpoint, &config).await?
+            }
+            (None, Some(reader)) => {
+                OfferedCatalog::of_connector(operator, &reader, form, &config).await?
+            }
             (None, None) => return Ok(Err(unlisted)),
         };
-        let Some(Catalog { mut tables, .. }) = catalog else {
+        let Some(OfferedCatalog { mut tables, .. }) = catalog else {
             return Ok(Err("the source has more than 1,000 tables or 20,000 columns"));
         };
 

@@ -24,7 +24,7 @@ const MAX_TABLES: usize = 1_000;
 const MAX_COLUMNS: usize = 20_000;
 
 /// The tables that a source offers. A partitioned table stands for its partitions.
-pub(crate) struct Catalog {
+pub(crate) struct OfferedCatalog {
     pub(crate) tables: Vec<OfferedTable>,
     origin: Origin,
 }
@@ -43,7 +43,7 @@ struct Match<'a> {
     argument: &'a str,
 }
 
-impl Catalog {
+impl OfferedCatalog {
     /// Lists the tables that `config` captures. Returns `None` if there are too many.
     pub(crate) async fn read(
         operator: &dyn Operator,

@@ -14,7 +14,7 @@ use highwater_control::server::{Server, configs, fetch, url_flag};
 use highwater_control::text::shell_word;
 use serde_json::json;
 
-use super::catalog::Catalog as Offered;
+use super::catalog::OfferedCatalog;
 use super::copy::CheckedCopy;
 use super::renames;
 use crate::model::intent::PublicationChange;
@@ -29,7 +29,7 @@ use crate::plan::names::{Catalog, Column, confirm};
 use crate::plan::overlap::refuse_overlap;
 use crate::plan::wanted::{CLASS, WEBHOOK_SECRET, WEBHOOK_URL, Wanted, WantedPart};
 use crate::source::check_connector;
-use crate::source::plan::{EXCLUDED_TABLES, Plan};
+use crate::source::plan::{EXCLUDED_TABLES, SourceConfigBuilder};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -266,7 +266,7 @@ impl Checks<'_> {
             let tables = endpoint.connect(operator, STATEMENT_TIMEOUT).await?.tables().await?;
             let config = json!(changes.source.after);
             let config = with_present_names(self.context.api, &self.pipeline.name, &config).await?;
-            let offered = Offered::read(operator, &mut endpoint, &config).await?;
+            let offered = OfferedCatalog::read(operator, &mut endpoint, &config).await?;
             let columns = offered.into_iter().flat_map(|it| it.tables).flat_map(|table| {
                 let column = |it: &highwater_api::pipelines::OfferedColumn| Column {
                     table: table.name.clone(),
@@ -289,7 +289,7 @@ impl Checks<'_> {
             Some(form) => {
                 check_connector(
                     api,
-                    &Plan::of_connector(name, form, &config),
+                    &SourceConfigBuilder::of_connector(name, form, &config),
                     &config,
                     stored.as_ref(),
                 )

@@ -23,13 +23,13 @@ use crate::model::policy::EntryPolicy;
 use crate::model::settings_of;
 use crate::plan::defaults::{TrailReader, of_new_source};
 use crate::plan::direct;
-use crate::source::plan::{Plan, SourceRequest, TABLES};
+use crate::source::plan::{SourceConfigBuilder, SourceRequest, TABLES};
 use crate::source::{checked_config, sharing};
 
 /// A source and one copy, as a command describes them.
 pub(crate) struct RequestedCopy {
     pub(crate) request: SourceRequest,
-    pub(crate) plan: Plan,
+    pub(crate) plan: SourceConfigBuilder,
     pub(crate) copy: CheckedCopy,
     /// Whether both databases are PostgreSQL.
     can_copy_directly: bool,
@@ -50,7 +50,7 @@ impl RequestedCopy {
         }
         let engine = source.as_ref().map(|source| source.engine);
 
-        let mut plan = Plan::new(&request, kinds, &|name| operator.variable(name))?;
+        let mut plan = SourceConfigBuilder::new(&request, kinds, &|name| operator.variable(name))?;
         let kind = kinds.target(target_url)?;
         let mut copy =
             CheckedCopy::new(plan.form, kind, kind.target(target_url, operator)?, options)?;

@@ -27,24 +27,24 @@ struct Item<'a> {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+enum PickedList {
     Table,
     Column,
 }
 
 impl Picker<'_> {
-    fn matcher(&self, kind: Kind, entries: &[Text]) -> Patterns {
+    fn matcher(&self, kind: PickedList, entries: &[Text]) -> Patterns {
         let own = |entry: &Text| match kind {
-            Kind::Table => patterns(&self.spelling.table(&entry.value)),
-            Kind::Column => Vec::from_iter(self.spelling.column(&entry.value)),
+            PickedList::Table => patterns(&self.spelling.table(&entry.value)),
+            PickedList::Column => Vec::from_iter(self.spelling.column(&entry.value)),
         };
         compiled(&entries.iter().flat_map(own).collect::<Vec<_>>())
     }
 
     pub(crate) fn ticks(&self, selection: &Selection) -> Vec<SelectableTable> {
-        let included = self.matcher(Kind::Table, &selection.tables);
-        let excluded = self.matcher(Kind::Table, &selection.exclude_tables);
-        let hidden = self.matcher(Kind::Column, &selection.exclude_columns);
+        let included = self.matcher(PickedList::Table, &selection.tables);
+        let excluded = self.matcher(PickedList::Table, &selection.exclude_tables);
+        let hidden = self.matcher(PickedList::Column, &selection.exclude_columns);
         let table = |OfferedTable { name, columns, .. }: &OfferedTable| {
             let column = |column: &OfferedColumn| {
                 build!(SelectableColumn {
@@ -69,9 +69,9 @@ impl Picker<'_> {
         let added = &edit.add_tables;
         let removed = &edit.remove_tables;
         if lists.tables.is_empty() {
-            self.change(Kind::Table, &mut lists.exclude_tables, removed, added)?;
+            self.change(PickedList::Table, &mut lists.exclude_tables, removed, added)?;
         } else {
-            self.change(Kind::Table, &mut lists.tables, added, removed)?;
+            self.change(PickedList::Table, &mut lists.tables, added, removed)?;
             // An empty list would select every table.
             if lists.tables.is_empty() {
                 return Err("at least one table must remain".to_owned());
@@ -79,16 +79,16 @@ impl Picker<'_> {
         }
         let [revealed, hidden] = [&edit.add_columns, &edit.remove_columns]
             .map(|columns| columns.iter().map(|parts| parts.join(".")).collect::<Vec<_>>());
-        self.change(Kind::Column, &mut lists.exclude_columns, &hidden, &revealed)
+        self.change(PickedList::Column, &mut lists.exclude_columns, &hidden, &revealed)
     }
 
-    fn items(&self, kind: Kind) -> Vec<Item<'_>> {
+    fn items(&self, kind: PickedList) -> Vec<Item<'_>> {
         let tables = self.tables.iter();
         match kind {
-            Kind::Table => {
+            PickedList::Table => {
                 tables.map(|it| Item { name: it.name.clone(), argument: &it.argument }).collect()
             }
-            Kind::Column => tables
+            PickedList::Column => tables
                 .flat_map(|table| table.columns.iter().map(move |column| (table, column)))
                 .map(|(table, it)| Item {
                     name: format!("{}.{}", table.name, it.name),
@@ -101,7 +101,7 @@ impl Picker<'_> {
     /// Makes `list` match the names `joining`, and no longer those `leaving`.
     fn change(
         &self,
-        kind: Kind,
+        kind: PickedList,
         list: &mut Vec<Text>,
         joining: &[String],
         leaving: &[String],
@@ -119,7 +119,7 @@ impl Picker<'_> {
                 continue;
             };
             let is_general = entry.value.contains('*')
-                || kind == Kind::Column && split_column(&entry.value).0.is_none();
+                || kind == PickedList::Column && split_column(&entry.value).0.is_none();
             let is_other =
                 |item: &Item<'_>| own.matches(&item.name) && !leaving.contains(&item.name);
             if is_general && item(name)?.argument != entry.value || items.iter().any(is_other) {
@@ -129,7 +129,7 @@ impl Picker<'_> {
 
         let known = self.matcher(kind, &kept);
         for name in joining.iter().filter(|name| !known.matches(name)) {
-            if kind == Kind::Column && is_optional(name) && item(name).is_err() {
+            if kind == PickedList::Column && is_optional(name) && item(name).is_err() {
                 // Without a table, the entry applies to all of them.
                 let entry = name.trim_start_matches('.');
                 let pattern = self.spelling.column(entry);

@@ -23,7 +23,7 @@ use crate::model::pipeline::Kind;
 use crate::model::policy::EntryPolicy;
 use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS, list_keys, to_lists, to_rules};
 use crate::source::DEFAULT_POLICY;
-use crate::source::plan::{MAX_NAME, Plan, SourceRequest, name_for};
+use crate::source::plan::{MAX_NAME, SourceConfigBuilder, SourceRequest, name_for};
 use crate::source::spelling::Spelling;
 use crate::webhook::Address;
 pub(crate) use crate::webhook::{WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL};
@@ -208,7 +208,7 @@ impl<'a> Reader<'a, '_> {
             ..SourceRequest::default()
         };
         let line = given.selection.exclude_columns.first().map_or(text.line, |it| it.line);
-        let plan = Plan::new(&request, context.kinds, &|_| None);
+        let plan = SourceConfigBuilder::new(&request, context.kinds, &|_| None);
         let plan = plan.map_err(|error| spec.locate(line, error))?;
         for (key, value) in plan.config(None)? {
             let is_list = keys.contains(&key.as_str()) || key == "schema.include.list";

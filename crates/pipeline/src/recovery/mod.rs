@@ -44,7 +44,7 @@ pub use takeover::{
     Consent, compare_rules, confirm_takeover, finish_takeover, offer_takeover, take_over_file,
     take_over_source,
 };
-pub(crate) use takeover::{begin_before_gaps, forgotten_steps};
+pub(crate) use takeover::{begin_before_gaps, steps_for_earlier_rules};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -73,7 +73,7 @@ pub async fn recover(
 
     let has_consent =
         |plan: &PipelinePlan| request.yes || request.approve == Some(plan.hash.clone());
-    if let Some(mut plan) = plan::of_resting_source(&pipeline) {
+    if let Some(mut plan) = plan::plan_for_inactive_source(&pipeline) {
         plan.hash = identity(&plan);
         if !has_consent(&plan) {
             return Ok(plan);
@@ -102,7 +102,7 @@ pub async fn recover(
     plan.hash = identity(&plan);
     if has_consent(&plan) {
         if recovery.compares_first {
-            recovery.tables = steps::table_versions(context.api, name).await?;
+            recovery.tables = steps::digest_table_versions(context.api, name).await?;
         }
         if incident.source.is_some_and(|source| source.is_history_intact) {
             recovery.proof_expires_at = Some(policy::now() + PROOF_SECONDS);

@@ -56,7 +56,7 @@ pub(super) fn of_doubts(
 }
 
 /// Returns the plan for a source that is paused or stopped, and so has no error to go by.
-pub(super) fn of_resting_source(pipeline: &Pipeline) -> Option<PipelinePlan> {
+pub(super) fn plan_for_inactive_source(pipeline: &Pipeline) -> Option<PipelinePlan> {
     let source = pipeline.source.as_ref()?;
     ConnectorState::from(source.state.as_str()).is_inactive().then(|| {
         let name = &pipeline.name;

@@ -103,7 +103,7 @@ async fn advance(
 /// Returns the reason why the copies need a snapshot after all. Fails if that is not known yet.
 async fn need_to_read(api: &dyn Server, name: &str, recovery: &Recovery) -> Result<Option<String>> {
     // A sink trusts the rows of a table with a new id only after a snapshot.
-    if table_versions(api, name).await? != recovery.tables {
+    if digest_table_versions(api, name).await? != recovery.tables {
         return Ok(Some("the tables have new ids or definitions".to_owned()));
     }
     let verified = verify(api, name, None, None).await?;
@@ -114,7 +114,7 @@ async fn need_to_read(api: &dyn Server, name: &str, recovery: &Recovery) -> Resu
 }
 
 /// Returns a digest of the version of each table that a source has described.
-pub(super) async fn table_versions(api: &dyn Server, name: &str) -> Result<String> {
+pub(super) async fn digest_table_versions(api: &dyn Server, name: &str) -> Result<String> {
     let described: SourceTables = fetch(api, &own_path(name, "/tables")).await?;
     let tables = described.tables.into_iter().flatten();
     Ok(digest_of(&tables.map(|it| json!([it.table, it.version])).collect()))

@@ -151,7 +151,7 @@ fn warn_of_unused(api: &dyn Server, Forgotten { unused, .. }: &Forgotten) {
 }
 
 /// Returns the steps that a new pipeline has because a copy has the rules of an earlier one.
-pub(crate) fn forgotten_steps(
+pub(crate) fn steps_for_earlier_rules(
     context: Context<'_>,
     name: &str,
     changes: &Changes<'_>,

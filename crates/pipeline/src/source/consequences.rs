@@ -14,7 +14,7 @@ use highwater_database::Engine;
 use serde_json::Value;
 
 use super::lists::{difference, names};
-use super::plan::{EXCLUDED_COLUMNS, Plan, TABLES, exclusions};
+use super::plan::{EXCLUDED_COLUMNS, SourceConfigBuilder, TABLES, exclusions};
 use super::sharing::{destinations, readers};
 
 const INCLUDED_COLUMNS: &str = "column.include.list";
@@ -134,7 +134,12 @@ fn clearing(
 }
 
 /// Reports the consequences of replacing the `stored` configuration of a source with `config`.
-pub(super) async fn report(api: &dyn Server, plan: &Plan, stored: &Value, config: &Value) {
+pub(super) async fn report(
+    api: &dyn Server,
+    plan: &SourceConfigBuilder,
+    stored: &Value,
+    config: &Value,
+) {
     let operator = api.operator();
     let name = &plan.name;
     let lines = changes(stored, config, plan.key(TABLES));
@@ -188,7 +193,12 @@ pub(crate) async fn offer_clearing(
 }
 
 /// Reports the columns that stay hidden although a request omits or misspells them.
-fn report_kept_exclusions(api: &dyn Server, plan: &Plan, stored: &Value, config: &Value) {
+fn report_kept_exclusions(
+    api: &dyn Server,
+    plan: &SourceConfigBuilder,
+    stored: &Value,
+    config: &Value,
+) {
     let [before, after] = [stored, config].map(|it| list(it, EXCLUDED_COLUMNS));
     let revealed = difference(before, after);
     // This is not an error, because an interrupted command must be repeatable.

@@ -11,7 +11,7 @@ use highwater_control::server::findings::keys;
 use highwater_control::text::{plain, safe};
 use serde_json::Value;
 
-use super::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, Plan, TABLES};
+use super::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, SourceConfigBuilder, TABLES};
 use super::spelling::OPTIONAL_HINT;
 
 /// The findings as they count for a requested configuration.
@@ -25,7 +25,7 @@ impl Review {
     /// Turns the warnings that suggest a mistyped name into errors. `stored` is the configuration
     /// of an existing connector.
     pub(super) fn of(
-        plan: &Plan,
+        plan: &SourceConfigBuilder,
         config: &Value,
         stored: Option<&Value>,
         mut findings: Vec<Value>,

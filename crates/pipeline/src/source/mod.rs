@@ -30,7 +30,7 @@ use highwater_control::text::plain;
 use serde_json::Value;
 
 use self::findings::Review;
-use self::plan::{EXCLUDED_COLUMNS, Plan};
+use self::plan::{EXCLUDED_COLUMNS, SourceConfigBuilder};
 
 pub(crate) use findings::is_login_refused;
 pub use plan::SourceRequest;
@@ -45,7 +45,7 @@ pub(crate) const ADOPT: &str = "slot.adopt";
 /// Prompts for a password if the database requires one. Creates nothing.
 pub(crate) async fn checked_config(
     api: &dyn Server,
-    plan: &mut Plan,
+    plan: &mut SourceConfigBuilder,
     stored: Option<&Value>,
 ) -> Result<Value, CommandError> {
     let operator = api.operator();
@@ -103,7 +103,10 @@ pub(crate) async fn checked_config(
 }
 
 /// Lets a new source recover by itself, unless the operator has decided or the server cannot.
-async fn enable_recovery(api: &dyn Server, plan: &mut Plan) -> Result<(), CommandError> {
+async fn enable_recovery(
+    api: &dyn Server,
+    plan: &mut SourceConfigBuilder,
+) -> Result<(), CommandError> {
     let class = plan.config(None)?.get("connector.class").map(plain).unwrap_or_default();
     if Client::new(api).plugin_has_key(&class, RECOVERY_POLICY).await {
         plan.given.entry(RECOVERY_POLICY).or_insert_with(|| DEFAULT_POLICY.into());
@@ -125,7 +128,7 @@ fn report_deletes(operator: &dyn highwater_control::operator::Operator, findings
 /// Has the server check a complete configuration against the database. Creates nothing.
 pub(crate) async fn check_connector(
     api: &dyn Server,
-    plan: &Plan,
+    plan: &SourceConfigBuilder,
     config: &Value,
     stored: Option<&Value>,
 ) -> Result<(), CommandError> {

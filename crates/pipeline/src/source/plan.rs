@@ -50,7 +50,7 @@ pub struct SourceRequest {
 
 /// The name and settings of the source connector to create or update, derived from the command-line
 /// arguments.
-pub(crate) struct Plan {
+pub(crate) struct SourceConfigBuilder {
     pub(crate) name: String,
     pub(crate) database: String,
     pub(crate) form: &'static dyn UrlForm,
@@ -74,7 +74,7 @@ pub(crate) struct Plan {
     plain_tables: Option<Value>,
 }
 
-impl Plan {
+impl SourceConfigBuilder {
     pub(crate) fn new(
         request: &SourceRequest,
         kinds: &Kinds,

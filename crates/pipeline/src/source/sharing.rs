@@ -11,7 +11,7 @@ use highwater_control::text::safe;
 use serde_json::{Value, json};
 
 use crate::source::lists;
-use crate::source::plan::{Plan, TABLES, tables_of};
+use crate::source::plan::{SourceConfigBuilder, TABLES, tables_of};
 
 /// Returns true unless the overview shows that only the command's own `stream` and `sink` read the
 /// source connector `name`.
@@ -62,7 +62,7 @@ pub(crate) async fn warn_other_readers(api: &dyn Server, source: &str, sink: &st
 /// if the source then has more.
 pub(crate) async fn share(
     api: &dyn Server,
-    plan: &mut Plan,
+    plan: &mut SourceConfigBuilder,
     stored: &Value,
     webhook: Option<&str>,
 ) -> Result<Option<NameFilter>, CommandError> {
@@ -126,7 +126,11 @@ fn filter_of(tables: &str) -> Result<NameFilter, CommandError> {
 }
 
 /// Makes the plan select the `stored` tables, and the `requested` ones that they lack.
-fn keep_tables(plan: &mut Plan, stored: &Value, requested: &Value) -> Result<(), CommandError> {
+fn keep_tables(
+    plan: &mut SourceConfigBuilder,
+    stored: &Value,
+    requested: &Value,
+) -> Result<(), CommandError> {
     let tables_key = plan.key(TABLES);
     let databases_key = plan.form.database_key();
     let databases = lists::union(list(stored, databases_key), list(requested, databases_key));

@@ -6,7 +6,7 @@ use highwater_control::error::CommandError;
 use highwater_control::kind::Kinds;
 use highwater_control::server::configs::patched;
 
-use crate::source::plan::{Plan, SourceRequest};
+use crate::source::plan::{SourceConfigBuilder, SourceRequest};
 
 pub(crate) fn kinds() -> Kinds {
     let driver = Arc::new(highwater_oracle_driver::Driver::default());
@@ -19,7 +19,7 @@ pub(crate) fn kinds() -> Kinds {
 }
 
 /// Plans the source for the arguments of `highwater capture`.
-pub(crate) fn plan(arguments: &[&str]) -> Result<Plan, CommandError> {
+pub(crate) fn plan(arguments: &[&str]) -> Result<SourceConfigBuilder, CommandError> {
     let list = |flag: &str| -> Vec<String> {
         let pairs = arguments.windows(2).filter(|pair| pair[0] == flag);
         pairs.flat_map(|pair| pair[1].split(',')).map(str::to_owned).collect()
@@ -34,5 +34,5 @@ pub(crate) fn plan(arguments: &[&str]) -> Result<Plan, CommandError> {
         settings: patched(&list("--set"), &[])?,
         allows_table_topics: arguments.contains(&"--print"),
     };
-    Plan::new(&request, &kinds(), &|_| None)
+    SourceConfigBuilder::new(&request, &kinds(), &|_| None)
 }

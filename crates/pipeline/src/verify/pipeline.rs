@@ -33,9 +33,9 @@ const REBUILD_STEP: &str = "Skip the changes that cannot be written, read the wh
     types or partitions, is dropped and created again.";
 
 /// The comparison of each copy.
-pub struct Verified(Vec<Compared>);
+pub struct Verified(Vec<CopyComparisons>);
 
-struct Compared {
+struct CopyComparisons {
     /// The destination's name in the pipeline.
     name: String,
     sink: String,
@@ -89,7 +89,8 @@ async fn compare(
         let name = copy.name.clone();
         let sink = copy.part.clone();
         let status = fetch(api, &path).await?;
-        let mut compared = Compared { name, sink, status, is_repaired: false, rebuilt: Vec::new() };
+        let mut compared =
+            CopyComparisons { name, sink, status, is_repaired: false, rebuilt: Vec::new() };
         // The server finishes the comparison or repair of a command that was killed.
         compared.wait(api).await?;
         if compared.status.obstacle.clone().flatten().is_none() {
@@ -124,7 +125,7 @@ pub(crate) async fn rebuild_tables(
     post::<IgnoredAny>(api, &own_path(sink, "/rebuild"), &request).await.map(drop)
 }
 
-impl Compared {
+impl CopyComparisons {
     async fn wait(&mut self, api: &dyn Server) -> Result<(), CommandError> {
         let mut progress = api.operator().progress();
         while let VerifyStage::Unfinished(stage) = &self.status.stage
@@ -189,7 +190,7 @@ impl Verified {
 
     /// Returns true if [`Self::repair_plans`] has a copy to plan for.
     pub fn has_rows_to_repair(&self) -> bool {
-        self.0.iter().any(Compared::needs_repair)
+        self.0.iter().any(CopyComparisons::needs_repair)
     }
 
     /// Returns the plan for each copy that differs, with the destination's name.
@@ -230,7 +231,7 @@ impl Verified {
 
     /// Returns true if a comparison that is possible did not run to its end.
     pub(crate) fn was_interrupted(&self) -> bool {
-        self.0.iter().any(|Compared { status, .. }| {
+        self.0.iter().any(|CopyComparisons { status, .. }| {
             !matches!(status.stage, VerifyStage::Finished(_))
                 && status.obstacle.clone().flatten().is_none()
         })
@@ -245,7 +246,7 @@ impl Verified {
 
     /// Returns the results for a terminal.
     pub fn text(&self) -> String {
-        let section = |Compared { name, status, .. }: &Compared| match &status.stage {
+        let section = |CopyComparisons { name, status, .. }: &CopyComparisons| match &status.stage {
             VerifyStage::Finished(result) => {
                 format!("{}: {}\n{}", safe(name), result.state, tables(result))
             }
@@ -261,7 +262,7 @@ impl Verified {
             false => "both sides; they were only read",
         };
         let failed = |code, what: String| CommandError::new(Exit::Failed, code, what).kept(kept);
-        let unequal = |Compared { name, status, .. }: &Compared| match &status.stage {
+        let unequal = |CopyComparisons { name, status, .. }: &CopyComparisons| match &status.stage {
             VerifyStage::Finished(result) if result.state == VerifyState::Equal => None,
             VerifyStage::Finished(result) => {
                 let details =

@@ -384,14 +384,8 @@ impl Starter<'_> {
             preflight::check_server(settings, &self.capacity, 1)?;
             let name = temporary.insert(format!("hw_{:016x}", rand::random::<u64>()));
             self.export = Some(
-                slot::create(
-                    &mut self.connections,
-                    settings,
-                    name,
-                    Purpose::Snapshot,
-                    self.store,
-                )
-                .await?,
+                slot::create(&mut self.connections, settings, name, Purpose::Snapshot, self.store)
+                    .await?,
             );
         }
 
