@@ -119,7 +119,9 @@ class Files(ShopTest):
 
     def test_a_restarted_run_keeps_the_stored_pipeline_without_consent(self):
         (self.folder / "password").write_text(PASSWORD + "\n")
+        (self.folder / "hook").write_text(f"{self.receiver.origin}/{PASSWORD}")
         destinations = self.destinations()
+        destinations["billing"]["url"] = "${file:hook}"
         self.write(destinations, password="${file:password}")
 
         def run(*flags):
@@ -137,6 +139,7 @@ class Files(ShopTest):
 
         run()
         self.expect("orders", "1|old order")
+        self.assertNotIn(PASSWORD, next(self.folder.rglob("pipeline-needs.json")).read_text())
         del destinations["billing"]
         self.write(destinations, password="${file:password}")
         run()

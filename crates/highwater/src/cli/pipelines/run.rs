@@ -8,6 +8,7 @@ use highwater_api::lifecycle::{FileRequest, Phase, PipelineStatus, PlanState};
 use highwater_connector::AllowedPaths;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
+use highwater_control::kind::origin;
 use highwater_control::operator::Operator as _;
 use highwater_control::server::{Server, fetch, url_flag};
 use highwater_control::text::{safe, shell_word};
@@ -126,7 +127,7 @@ impl FileRun<'_> {
             }
             Ok(_) => {
                 if let Some((file, spec)) = self.needs_file.zip(spec) {
-                    remember(file, &needs(&spec, self.registry));
+                    remember(file, needs(&spec, self.registry), &request.text);
                 }
                 return Ok(true);
             }
@@ -228,7 +229,12 @@ fn permissions(needs: &References) -> Vec<Permission> {
     paths.chain(variables).chain(needs.urls.iter().cloned().map(Permission::Url)).collect()
 }
 
-fn remember(file: &Path, needs: &References) {
+/// Stores what the pipeline file with this `text` needs.
+fn remember(file: &Path, mut needs: References, text: &str) {
+    // The path of a URL that comes from a reference can be a token.
+    let storable = |url: String| if text.contains(&url) { Some(url) } else { origin(&url) };
+    needs.urls = needs.urls.into_iter().filter_map(storable).collect();
+
     if let Err(error) = std::fs::write(file, serde_json::json!(needs).to_string()) {
         output::note(&format!("warning  {} cannot be written: {error}", file.display()));
     }
