@@ -27,7 +27,7 @@ use crate::plan::effects::{Effects, planned, step};
 use crate::plan::steps::plan_steps;
 use crate::plan::url_references::record_urls;
 use crate::plan::wanted::{Wanted, WantedPart};
-use crate::plan::{export, intent};
+use crate::plan::{export, fixed_settings, intent};
 use crate::recovery;
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -101,6 +101,10 @@ impl<'a> FileChange<'a> {
         let name = &pipeline.name;
         let mut changes = Changes::between(context, wanted, pipeline, observed)?;
         require_running(context, pipeline, &changes)?;
+        // A creation that has failed may need other values.
+        if pipeline.record.starting.is_empty() {
+            fixed_settings::check(context.api.operator(), wanted, &changes)?;
+        }
         recovery::begin_before_gaps(&mut changes);
         let checked = Box::pin(Checks { context, wanted, pipeline }.run(&mut changes)).await;
         let checked = checked.map_err(|error| advise_of_renamed_copy(context, &changes, error))?;

@@ -6,6 +6,7 @@
 //! | `url_references` | what is stored for a `url` with references |
 //! | `changes` | their difference from the stored settings |
 //! | `names`, `described` | whether the file's tables and columns exist |
+//! | `fixed_settings` | whether an existing part would ignore a changed setting |
 //! | `overlap` | whether two copies would write one table |
 //! | `effects` | what a change reads, reveals and stops |
 //! | `defaults`, `direct`, `table_changes` | the settings that a source gets for its destinations |
@@ -23,6 +24,7 @@ pub(crate) mod direct;
 pub(crate) mod effects;
 pub(crate) mod exclusions;
 pub(crate) mod export;
+pub(crate) mod fixed_settings;
 pub(crate) mod formats;
 pub(crate) mod identity;
 pub(crate) mod intent;

@@ -1,0 +1,24 @@
+"""A changed setting that only a new trail or webhook obeys is refused, with a remedy that works."""
+
+# suite: full
+
+import re
+
+from testing.e2e.pipelines.shop import ShopTest
+
+
+class FixedSettings(ShopTest):
+    def test_a_change_that_would_be_ignored_is_refused(self):
+        self.serve()
+        hook = {"url": self.receiver.origin, "mode": "events"}
+        self.write({"hook": hook})
+        self.apply()
+
+        for settings, retention in ({"trail.retention.ms": 7200000}, "7200000"), ({}, "604800000"):
+            self.write({"hook": hook}, settings=settings)
+            self.server.run(re.search("first run: (.*)", self.apply(code=3))[1]).check_returncode()
+            self.assertIn("No changes", self.apply())
+            self.assertIn(retention, self.highwater("topic", "show", "shop"))
+
+        self.write({"hook": hook | {"settings": {"begin": "now"}}})
+        self.assertIn("only to a new destination", self.apply(code=3))
