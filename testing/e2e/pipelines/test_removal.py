@@ -74,7 +74,8 @@ class Removal(ShopTest):
         self.start_copy()
         self.cutover()
         config = {"connector.class": "HttpSink", "http.url": self.receiver.origin, "topics.regex": "sh.p"}
-        self.server.rest("POST", "/connectors", {"name": "archive", "config": config, "initial_state": "PAUSED"})
+        # A paused sink may join its group in time, and that group would keep the trail after its deletion.
+        self.server.rest("POST", "/connectors", {"name": "archive", "config": config, "initial_state": "STOPPED"})
 
         [pipeline] = self.server.rest("GET", "/highwater/v1/overview")["pipelines"]
         self.assertIn("archive", [reader["name"] for reader in pipeline["readers"]])
