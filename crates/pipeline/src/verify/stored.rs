@@ -107,7 +107,7 @@ impl StoredPipeline {
             .ok_or_else(|| refused("this kind of sink has no tables to compare"))?;
         let feed =
             feed.ok_or_else(|| refused("the sink does not read the trail of exactly one source"))?;
-        if !reads_only(&sink.config, &feed.trail) {
+        if !reads_only(&sink.config, feed.trail) {
             return Err(refused("the sink's setting topics is not just the name of the trail"));
         }
         if is_history(&sink.config) {

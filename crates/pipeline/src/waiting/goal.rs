@@ -239,7 +239,10 @@ mod tests {
                     json!({ "state": "reached", "trail": "shop", "offset": end, "stale_tables": [] })
                 }
                 "snapshots" => json!({ "pending_requests": [], "tables": [] }),
-                "status" => json!({}),
+                "status" => json!({
+                    "name": "shop-sink", "type": "sink", "tasks": [],
+                    "connector": { "state": "RUNNING", "worker_id": "server" },
+                }),
                 _ => unreachable!("{path}"),
             })
         }
