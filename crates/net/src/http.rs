@@ -164,8 +164,7 @@ mod tests {
         let client = Client { tls: None, connect_timeout, response_timeout, max_response_bytes: 2 };
         let serve = async {
             let mut stream = listener.accept().await.unwrap().0;
-            let mut request = Vec::new();
-            request.reserve(4096);
+            let mut request = Vec::with_capacity(4096);
             stream.read_buf(&mut request).await.unwrap();
             stream.write_all(reply.unwrap_or_default().as_bytes()).await.unwrap();
             (String::from_utf8_lossy(&request).into_owned(), reply.is_none().then_some(stream))
