@@ -23,7 +23,7 @@ pub(crate) struct RemovalPlan<'a> {
     pub(crate) steps: Vec<RemovalStep<'a>>,
 }
 
-/// What remains of a pipeline's source.
+/// The remains of a pipeline's source.
 pub(crate) struct SourceRelease<'a> {
     /// Whether the connector exists. An attempt that has deleted it has also dealt with its position.
     pub(crate) has_connector: bool,

@@ -21,7 +21,7 @@ use crate::model::selection::{Lists, missing_from, to_lists};
 use crate::model::{Context, refused};
 use crate::source::spelling::Spelling;
 
-/// What the URL of a file's source stands for.
+/// The source that a file's URL describes.
 pub(super) struct FileSource {
     pub(super) spelling: Spelling,
     keys: Settings,
@@ -76,7 +76,7 @@ pub(super) fn has_same_url(context: Context<'_>, given: &DestinationSpec, member
     }
 }
 
-/// What a file with a new name has in common with a stored pipeline.
+/// The overlap between a file with a new name and a stored pipeline.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Likeness {
     /// It is that pipeline's file.
