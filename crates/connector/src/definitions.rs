@@ -214,6 +214,8 @@ pub struct ForeignKey {
     pub is_deferrable: bool,
     /// Whether the check is deferred unless a transaction asks otherwise.
     pub is_deferred: bool,
+    /// Whether the key applies only to new changes, so that older rows may violate it.
+    pub is_unvalidated: bool,
 }
 
 /// An object that is only listed, such as a view, a trigger or a check constraint.
