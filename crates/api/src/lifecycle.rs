@@ -3,8 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::audit::AuditOverview;
 use crate::open_enum::open_enum;
-use crate::overview::Condition;
+use crate::overview::{Concern, Condition};
 
 /// A pipeline file to plan or to apply.
 // It has no `Debug`, because it can hold secrets.
@@ -157,10 +158,15 @@ pub struct PipelineStatus {
     pub name: String,
     /// The progress of its last change.
     pub phase: Phase,
-    /// The worst condition among its parts.
+    /// Its condition, as in the overview.
     pub condition: Condition,
     /// The reason why it is not running well.
     pub sentence: Option<String>,
+    /// Whether a concern needs a person.
+    pub needs_attention: Option<bool>,
+    /// The reasons for the condition, worst first.
+    #[serde(default)]
+    pub concerns: Vec<Concern>,
     /// The file that was last applied.
     pub file: Option<String>,
     /// The steps of a file's change that wait for consent.
@@ -185,6 +191,9 @@ pub struct PartStatus {
     pub place: Option<String>,
     /// Its state, as in the overview.
     pub state: String,
+    /// The comparison of a copy with its source, if that is enabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audit: Option<AuditOverview>,
     /// Its own tables. Empty means all.
     pub tables: Vec<String>,
     /// The tables that it leaves out.

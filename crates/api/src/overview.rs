@@ -239,11 +239,60 @@ open_enum! {
         Degraded = "degraded",
         /// A step is paused or stopped.
         Paused = "paused",
-        /// No known source writes the topics, or the log did not report the age of a stream's lag.
+        /// No known source writes the topics, or the state of a step is not known.
         Unknown = "unknown",
         /// No problem is known.
         Running = "running",
     }
+}
+
+open_enum! {
+    /// The subjects of a concern.
+    ConcernKind {
+        /// The pipeline's file is rejected, waits for consent or is gone.
+        File = "file",
+        /// A creation, change or deletion has not finished.
+        Change = "change",
+        /// A recovery is running.
+        Recovery = "recovery",
+        /// A source, a destination or a topic does not exist.
+        Missing = "missing",
+        /// A step does not deliver, is behind or has an unknown state.
+        State = "state",
+        /// Selected tables or records do not reach a destination.
+        Data = "data",
+        /// The source is at risk because of the log that it retains.
+        Hold = "hold",
+        /// A copy lacks indexes, constraints or other objects.
+        Schema = "schema",
+        /// An audit has found a difference, or does not advance.
+        Audit = "audit",
+        /// A step has a warning.
+        Warning = "warning",
+    }
+}
+
+/// One reason for a pipeline's condition.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Concern {
+    /// Its subject.
+    pub kind: ConcernKind,
+    /// The condition that it causes. With `running`, all selected changes still arrive.
+    pub condition: Condition,
+    /// Whether a person should act.
+    pub needs_attention: bool,
+    /// The connector or stream that it is about.
+    pub part: Option<String>,
+    /// The concern in short.
+    pub sentence: String,
+    /// The details.
+    pub what: Option<String>,
+    /// The error code.
+    pub code: Option<String>,
+    /// The action to take. It can have several lines.
+    #[serde(rename = "do")]
+    pub remedy: Option<String>,
 }
 
 open_enum! {
@@ -269,10 +318,17 @@ open_enum! {
 pub struct PipelineOverview {
     /// The kind and name of its first step, such as `source-shop`.
     pub id: String,
-    /// The worst condition among the origin and the steps.
+    /// Its name in the routes of pipelines. Null if it has only readers.
+    pub name: Option<String>,
+    /// The worst condition among its concerns.
     pub condition: Condition,
-    /// The reason why the pipeline is not running.
+    /// The first concern, in short.
     pub sentence: Option<String>,
+    /// Whether a concern needs a person.
+    pub needs_attention: Option<bool>,
+    /// The reasons for the condition, worst first.
+    #[serde(default)]
+    pub concerns: Vec<Concern>,
     /// The origin of its records.
     pub origin: Origin,
     /// Whether no source delivers, so that even a healthy reader gets nothing new.
