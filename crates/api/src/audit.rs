@@ -37,6 +37,41 @@ pub struct AuditOverview {
     pub matched_since: Option<String>,
     /// The first 20 tables that differ, and the first 20 that could not be compared.
     pub tables: Vec<AuditedTable>,
+    /// The number of unchecked tables that are selected, but that the source does not capture.
+    #[serde(default)]
+    pub uncopied: usize,
+    /// The number of the other unchecked tables whose comparison has ended without a result.
+    #[serde(default)]
+    pub incomparable: usize,
+    /// The estimated share of the rows that the current pass has compared, from 0 to 1.
+    pub coverage: Option<f64>,
+    /// The estimated end of the current pass. Null between passes, and while nothing advances.
+    pub expected_end: Option<String>,
+    /// The time at which the audit last advanced.
+    pub advanced_at: Option<String>,
+    /// The time after which the audit counts as stalled, unless it advances.
+    pub stalls_at: Option<String>,
+    /// Whether the audit has stopped advancing although work is due.
+    #[serde(default)]
+    pub stalled: bool,
+    /// Whether this copy cannot be audited, for example because it differs by design. `paused` has
+    /// the reason.
+    #[serde(default)]
+    pub inapplicable: bool,
+}
+
+/// The audit's result for one table.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct TableAudit {
+    /// The result of its latest comparison.
+    pub state: AuditState,
+    /// The difference, or the reason why there is no result.
+    pub what: Option<String>,
+    /// The time since which each of its rows has been seen equal.
+    pub matched_since: Option<String>,
+    /// The estimated share of its rows that has been compared, from 0 to 1. Null between passes.
+    pub coverage: Option<f64>,
 }
 
 /// A table that differs, or that could not be compared.

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::audit::TableAudit;
 use crate::open_enum::open_enum;
 use crate::problem::ErrorObject;
 
@@ -122,4 +123,7 @@ pub struct TargetTable {
     /// The snapshot rows that the target has not confirmed. A lower bound with `backlog_partial`;
     /// otherwise up to 999 too high.
     pub rows_unconfirmed: Option<String>,
+    /// The audit's result. Absent unless the audit has listed the table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<TableAudit>,
 }
