@@ -164,4 +164,17 @@ pub struct Attempt {
     pub duration_ms: u32,
     /// The start of the response's body.
     pub response: String,
+    /// The rows of its first ten records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rows: Vec<AttemptRow>,
+}
+
+/// The row that a record in a webhook's request is about.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AttemptRow {
+    /// The table.
+    pub table: String,
+    /// The key as the receiver gets it, such as `id=7`. Null if the record has none.
+    pub key: Option<String>,
 }
