@@ -22,6 +22,7 @@ pub mod backup;
 mod connect;
 pub mod delivery;
 pub mod edits;
+pub mod events;
 pub mod health;
 pub mod lifecycle;
 pub mod moves;

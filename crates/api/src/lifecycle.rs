@@ -171,6 +171,9 @@ pub struct PipelineStatus {
     pub file: Option<String>,
     /// The steps of a file's change that wait for consent.
     pub held: Vec<PlanStep>,
+    /// Its recent events, newest first. The list of pipelines leaves them out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<crate::events::PipelineEvent>,
     /// The source. Null if its connector was deleted.
     pub source: Option<PartStatus>,
     /// The destinations.
