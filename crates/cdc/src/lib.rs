@@ -71,4 +71,5 @@ pub mod internal {
     pub use crate::read_reason::{ReadReason, attach_hidden_rows, has_hidden_rows};
     pub use crate::rules::filter::add_later_names;
     pub use crate::snapshot::progress::requested_reads;
+    pub use crate::source::events::{HandledEvent, RecentEvents};
 }

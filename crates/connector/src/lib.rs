@@ -120,6 +120,7 @@ pub use value_format::ValueFormat;
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::sink::operations::AttemptedRow;
     pub use crate::sink::rebuild_store::{
         RebuildEdit, RebuildLedger, RebuildStore, SourceReads, TableRebuild,
     };

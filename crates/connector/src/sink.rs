@@ -20,7 +20,7 @@ use crate::definitions::Definitions;
 use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Hw, Problem, SideTopics, TableDescription,
 };
-use operations::{Attempt, Replay, RuleSettings, WorkerOptions};
+use operations::{Attempt, AttemptedRow, Replay, RuleSettings, WorkerOptions};
 use removal_evidence::RemovalEvidence;
 
 /// The next offset to read in each partition. An offset covers all records before it.
@@ -277,6 +277,12 @@ pub trait SinkContext: Send + Sync {
 
     /// Adds a request to the task's latest attempts.
     fn note_attempt(&self, _attempt: Attempt) {}
+
+    /// Like [`Self::note_attempt`], with the rows of the request.
+    #[doc(hidden)]
+    fn note_attempt_of(&self, attempt: Attempt, _rows: Vec<AttemptedRow>) {
+        self.note_attempt(attempt);
+    }
 
     /// Returns the task's configuration with its secret references resolved again, for a connection
     /// that the task opens after its start. Returns `None` if they cannot be resolved now.

@@ -13,6 +13,8 @@ use crate::text::safe;
 pub enum Event<'a> {
     /// Information.
     Note(&'a str),
+    /// Information that needs no action, and that the command line prints only with `--verbose`.
+    Detail(&'a str),
     /// A problem that does not stop the operation.
     Warning(&'a str),
     /// The findings of the source's checks.
@@ -59,7 +61,7 @@ impl Event<'_> {
     /// Returns the event's message, or `None` if the event is only data.
     pub fn message(self) -> Option<Message> {
         let text = match self {
-            Self::Note(text) | Self::Warning(text) => text.to_owned(),
+            Self::Note(text) | Self::Detail(text) | Self::Warning(text) => text.to_owned(),
             Self::SourceBusy => {
                 "the source is busy; the connector checks it when it starts".to_owned()
             }
@@ -69,7 +71,7 @@ impl Event<'_> {
             Self::StepDone { step, result } => format!("{step:<14} {}", safe(result)),
             Self::Findings(_) | Self::WebhookTested { .. } | Self::SigningSecret(_) => return None,
         };
-        let is_warning = !matches!(self, Self::Note(_) | Self::StepDone { .. });
+        let is_warning = !matches!(self, Self::Note(_) | Self::Detail(_) | Self::StepDone { .. });
         Some(Message { is_warning, text })
     }
 }
@@ -119,6 +121,16 @@ pub trait Operator {
     /// Reports information.
     fn note(&self, text: &str) {
         self.report(Event::Note(text));
+    }
+
+    /// Reports information that the command line prints only with `--verbose`.
+    fn detail(&self, text: &str) {
+        self.report(Event::Detail(text));
+    }
+
+    /// Returns false if the operator wants summaries instead of lists.
+    fn is_verbose(&self) -> bool {
+        true
     }
 
     /// Reports a problem that does not stop the operation.

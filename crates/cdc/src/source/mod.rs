@@ -15,6 +15,7 @@
 //! different proof for it.
 
 mod cleanup;
+pub(crate) mod events;
 mod jobs;
 pub mod keys;
 mod name;

@@ -7,6 +7,8 @@ use highwater_connector::remedy::Action;
 use highwater_connector::remedy::internal::for_stale_tables;
 use highwater_connector::{Fact, StaleTable};
 
+use super::events::{HandledEvent, RecentEvents};
+
 /// The maximum number of warnings shown in a task's status. All warnings are written to the
 /// server's log.
 const SHOWN_WARNINGS: usize = 50;
@@ -18,6 +20,9 @@ const SHOWN_STALE_TABLES: usize = 10;
 /// The maximum number of warnings that are kept in memory.
 const KEPT_WARNINGS: usize = 10_000;
 
+/// The time within which an equal event counts as a repeat, in microseconds.
+const REPEAT_US: i64 = 60_000_000;
+
 const REPEATED_ROWS: &str = "repeated rows";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -28,38 +33,67 @@ struct Cause {
 
 /// The current warnings of a task, keyed by cause: a kind of warning and a subject, such as a
 /// table. A warning is logged when it is raised or its text changes, and shown until it is cleared.
+///
+/// A warning means that a person should act (rule U12). Use [`Self::note`] for everything else.
 #[derive(Clone, Debug, Default)]
-pub struct Warnings(BTreeMap<Cause, String>);
+pub struct Warnings {
+    current: BTreeMap<Cause, String>,
+    events: RecentEvents,
+}
 
 impl Warnings {
+    /// Adds something that the source has handled to the pipeline's recent events, unless it repeats
+    /// an event of the last minute.
+    pub fn note(&mut self, text: impl AsRef<str>) {
+        let event = HandledEvent::now(text.as_ref());
+        let is_same =
+            |it: &HandledEvent| it.what == event.what && event.at_us - it.at_us < REPEAT_US;
+
+        if !self.events.as_slice().iter().any(is_same) {
+            tracing::info!("{}", event.what);
+            self.events.add(event);
+        }
+    }
+
+    /// Records that the source starts over by itself, because it has lost its position.
+    pub fn note_recovery(&mut self) {
+        let what = "the source has lost its position, and starts over with a new snapshot";
+        self.events.add(HandledEvent::recovery(what));
+    }
+
+    /// Returns the fact from which the worker takes the events.
+    pub fn events(&self) -> Option<Fact> {
+        self.events.fact()
+    }
+
     /// Adds or updates the warning identified by `kind` and `subject`, and logs it if its text is
     /// new. `subject` is usually a table name, and may be empty.
     pub fn raise(&mut self, kind: &'static str, subject: impl Display, text: String) {
         let cause = Cause { kind, subject: subject.to_string() };
-        if self.0.get(&cause) != Some(&text) {
+        if self.current.get(&cause) != Some(&text) {
             tracing::warn!("{text}");
-            if self.0.len() >= KEPT_WARNINGS {
-                self.0.pop_last();
+            if self.current.len() >= KEPT_WARNINGS {
+                self.current.pop_last();
             }
-            self.0.insert(cause, text);
+            self.current.insert(cause, text);
         }
     }
 
     /// Removes the warning identified by `kind` and `subject`.
     pub fn clear(&mut self, kind: &'static str, subject: impl Display) {
-        self.0.remove(&Cause { kind, subject: subject.to_string() });
+        self.current.remove(&Cause { kind, subject: subject.to_string() });
     }
 
     /// Removes all warnings about `subject`, such as a table.
     pub fn clear_subject(&mut self, subject: impl Display) {
         let subject = subject.to_string();
-        self.0.retain(|cause, _| cause.subject != subject);
+        self.current.retain(|cause, _| cause.subject != subject);
     }
 
     /// Replaces all warnings of the category `kind` with `texts`.
     pub fn replace(&mut self, kind: &'static str, texts: impl IntoIterator<Item = String>) {
         let texts: std::collections::BTreeSet<String> = texts.into_iter().collect();
-        self.0.retain(|cause, text| cause.kind != kind || texts.contains(text));
+        self.current.retain(|cause, text| cause.kind != kind || texts.contains(text));
         texts.into_iter().for_each(|text| self.raise(kind, text.clone(), text));
     }
 
@@ -83,7 +117,7 @@ impl Warnings {
 
     /// Returns the current warnings.
     pub fn texts(&self) -> impl Iterator<Item = String> {
-        self.0.values().cloned()
+        self.current.values().cloned()
     }
 }
 

@@ -56,6 +56,15 @@ pub trait Resender: Send {
     ) -> Result<bool, ConnectorError>;
 }
 
+/// The row that a record in a request is about.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AttemptedRow {
+    /// The table's qualified name.
+    pub table: String,
+    /// The key, without any value that the sink hides from its receiver.
+    pub key: Option<String>,
+}
+
 /// One HTTP request of a sink. Only administrators may see it, because a response can quote rows.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Attempt {
