@@ -124,6 +124,9 @@ pub struct PipelinePlan {
     pub hash: String,
     /// The notes and warnings, as the command prints them.
     pub notes: Vec<String>,
+    /// Those of `notes` that the command prints only with `--verbose`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub details: Vec<String>,
 }
 
 open_enum! {
