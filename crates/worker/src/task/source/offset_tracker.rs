@@ -278,7 +278,14 @@ impl OffsetTracker {
             self.touched.insert(newest.key(), newest);
             let mut touched: Vec<_> = self.touched.drain().map(|(_, touched)| touched).collect();
             touched.sort_unstable_by_key(|touched| touched.sequence);
-            self.tail = Tail(touched.into_iter().map(Touched::entry).collect());
+
+            // The pinned topic keeps its entry while only other topics are written. Without that
+            // entry, the next start cannot tell whether the trail ends at this offset.
+            self.tail.0.retain(|entry| {
+                Some(&entry.topic) == self.pinned.as_ref()
+                    && touched.iter().all(|touched| *touched.topic != *entry.topic)
+            });
+            self.tail.0.extend(touched.into_iter().map(Touched::entry));
         }
         // A tail that an earlier release stored may be too long as well.
         shorten(&mut self.tail, self.pinned.as_deref());

@@ -355,3 +355,21 @@ fn a_long_tail_of_an_earlier_release_is_not_repeated_whole() {
     let tail = tracker.store_explicit(SourceOffset::default()).unwrap().tail;
     assert!(!tail.0.is_empty() && tail.encode().len() <= TAIL_BYTES);
 }
+
+#[test]
+fn the_tail_keeps_the_trail_while_only_other_topics_are_written() {
+    let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), Instant::now());
+    tracker.pin("shop");
+    let mut write = |sequence: u64, topic: &str, offset: i64| {
+        tracker.sent(sequence, Some(hw(sequence)), position(sequence));
+        let ack = Acknowledgement { sequence, topic: topic.into(), partition: 0, offset };
+        tracker.acknowledged(&ack).unwrap();
+        let tail = tracker.store().unwrap().tail;
+        tracker.stored(Instant::now());
+        tail.0.iter().map(|it| format!("{} {}", it.topic, it.offset)).collect::<Vec<_>>()
+    };
+
+    assert_eq!(write(0, "shop", 7), ["shop 7"]);
+    assert_eq!(write(1, "shop.state", 2), ["shop 7", "shop.state 2"]);
+    assert_eq!(write(2, "shop", 8), ["shop 8"]);
+}
