@@ -491,7 +491,8 @@ impl SinkBaselines for Herder {
     async fn source_definitions(&self, topic: &str) -> Result<Option<Definitions>, ConnectorError> {
         let Some(source) = self.source_writing(topic) else { return Ok(None) };
         let source = source.fresh(&self.config).await?;
-        let read = source.redacted(source.connector.definitions(&source.config, Detail::Tables));
+        let config = self.with_present_names(&source).await;
+        let read = source.redacted(source.connector.definitions(&config, Detail::Tables));
         let read = tokio::time::timeout(DEFINITIONS_TIMEOUT, read).await;
         read.unwrap_or_else(|_| Err(silent("definitions", DEFINITIONS_TIMEOUT)))
     }
