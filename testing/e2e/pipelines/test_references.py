@@ -85,6 +85,24 @@ class References(ShopTest):
         self.sql("UPDATE orders SET note = 'changed'")
         self.expect("orders", "1|changed")
 
+    def test_a_patched_user_is_used_or_rejected(self):
+        self.write_references()
+        self.apply()
+        self.expect("orders", "1|old order")
+        self.replace_user("fourth")
+
+        for name, user, password in (
+            ("shop", "database.user", "database.password"),
+            ("shop-copy", "connection.username", "connection.password"),
+        ):
+            patch = ["connector", "patch", name, f"{user}=fourth"]
+            self.assertIn(f"set {password} too", self.server.run(patch).stderr)
+            self.highwater(*patch, f"{password}={ROTATED}")
+
+        self.disconnect()
+        self.sql("UPDATE orders SET note = 'patched'")
+        self.expect("orders", "1|patched")
+
     def test_another_database_is_not_followed(self):
         self.write_references()
         self.apply()

@@ -83,6 +83,10 @@ impl Herder {
         debezium::choose(properties, stored.as_ref(), is_source && self.config.debezium_defaults);
         let plan = self.planned(name, properties, &[]).await?;
         size_limits::check_record_limits(properties, stored.as_ref())?;
+        if let Some(stored) = &stored {
+            self.config.secrets.check_changed_user(stored, properties)?;
+        }
+
         if let Some(sink) = plan.sink() {
             Box::pin(self.check_transforms(sink)).await?;
             Box::pin(self.check_copy(sink, properties, stored.as_ref())).await?;

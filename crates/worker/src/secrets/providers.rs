@@ -86,6 +86,36 @@ impl SecretProviders {
         self.resolve(given).map(|resolved| resolved.properties)
     }
 
+    /// Rejects a change of a user that a referenced URL would override at each login.
+    ///
+    /// # Errors
+    /// Returns the ignored key, with the setting that lets it take effect.
+    pub(crate) fn check_changed_user(
+        &self,
+        stored: &Properties,
+        given: &Properties,
+    ) -> Result<(), Vec<Problem>> {
+        for (key, user) in given.iter().filter(|(key, value)| stored.get(*key) != Some(value)) {
+            let Some(prefix) = key.strip_suffix("user").or_else(|| key.strip_suffix("username"))
+            else {
+                continue;
+            };
+
+            let password_key = format!("{prefix}password");
+            if let Some(reference) = given.get(&password_key).and_then(|it| UrlReference::parse(it))
+                && reference.is_login
+                && self.reveal(given)?.get(key) != Some(user)
+            {
+                let message = format!(
+                    "would have no effect, because the URL in {password_key} gives the user; change \
+                     that URL's value, or set {password_key} too"
+                );
+                return Err(vec![Problem { key: key.clone(), message }]);
+            }
+        }
+        Ok(())
+    }
+
     /// Resolves a configuration's references to their current values.
     ///
     /// # Errors
