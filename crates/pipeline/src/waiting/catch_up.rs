@@ -125,6 +125,7 @@ pub(super) async fn confirmed_offset(
         tokio::time::sleep(pause).await;
     };
     while through_outage(async || is_filling(api, sink).await).await? {
+        through_outage(async || no_stopped_table(api, sink).await).await?;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(offset)
@@ -145,7 +146,10 @@ async fn no_stopped_table(api: &dyn Server, sink: &str) -> Result<(), CommandErr
 /// Returns true if a sink still requests snapshots, so that its offset does not show what it lacks.
 async fn is_filling(api: &dyn Server, sink: &str) -> Result<bool, CommandError> {
     let status = Client::new(api).status(sink).await?;
-    Ok(status.tasks.iter().any(|task| task.fact("filling").is_some()))
+    Ok(status
+        .tasks
+        .iter()
+        .any(|task| task.fact("filling").is_some() || task.fact("tables_rebuilding").is_some()))
 }
 
 /// Returns the time after which to ask again, or the sink's offset if the records are confirmed.
