@@ -16,6 +16,7 @@ use crate::selection::{Narrowing, selected};
 use crate::server::findings::prerequisites_of;
 use crate::server::{Server, configs};
 use crate::text::printable;
+use crate::topology::reads_only;
 
 /// The error code for a target that is unsafe or unusable.
 pub const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
@@ -214,7 +215,7 @@ impl Draft {
         let name = &self.sink;
         let stored = self.stored_sink.as_ref();
         if stored.is_some_and(|stored| {
-            stored["topics"] != self.trail || target.sink_match(stored) != SinkMatch::Exact
+            !reads_only(stored, &self.trail) || target.sink_match(stored) != SinkMatch::Exact
         }) {
             let what = format!("connector {name} already exists, with another trail or target");
             return Err(name_taken(

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_connector::name_pattern;
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::reads_only;
 use highwater_control::kind::rejected;
 use highwater_control::remedy;
 use highwater_control::remedy::{OVERWRITE, Remedy};
@@ -90,7 +91,7 @@ pub(super) fn no_cycle(
             .iter()
             .filter(|it| captures(it, &place))
             .filter_map(|it| it["topic.prefix"].as_str());
-        for sink in trails.flat_map(|trail| configs.iter().filter(move |it| it["topics"] == trail))
+        for sink in trails.flat_map(|trail| configs.iter().filter(move |it| reads_only(it, trail)))
         {
             match sink_place(sink) {
                 Some(place) if place == source.place() => {

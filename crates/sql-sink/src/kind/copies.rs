@@ -10,7 +10,9 @@ use highwater_connector::{name_part, qualified_name};
 use highwater_control::connector::{Connectors, has_snapshot_rows};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::internal::{SnapshotCause, kept_rows_error, request_automatic_snapshots};
+use highwater_control::internal::{
+    SnapshotCause, kept_rows_error, reads_only, request_automatic_snapshots,
+};
 use highwater_control::kind::{TargetCheck, TargetState, incomplete};
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::internal::with_present_names;
@@ -352,7 +354,7 @@ impl TargetCheck for Copies<'_> {
         let mut target = self.target.connect(api.operator(), STATEMENT_TIMEOUT).await?;
         refuse_resumption(&mut target, self.target, sink).await?;
         let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
-        stored.retain(|row| row.first().is_some_and(|topic| self.sink_config["topics"] == *topic));
+        stored.retain(|row| row.first().is_some_and(|topic| reads_only(self.sink_config, topic)));
         let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
         let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
         let is_lost = checkpoint.is_none() && offset.is_some_and(|it| it > 0);
