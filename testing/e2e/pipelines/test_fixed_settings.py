@@ -22,3 +22,8 @@ class FixedSettings(ShopTest):
 
         self.write({"hook": hook | {"settings": {"begin": "now"}}})
         self.assertIn("only to a new destination", self.apply(code=3))
+
+        self.write({"hook": hook}, settings={"slot.name": "another"})
+        slot = re.search(r"put slot.name: (\w+)", self.apply(code=3))[1]
+        self.write({"hook": hook}, settings={"slot.name": slot})
+        self.assertIn("No changes", self.apply())

@@ -14,6 +14,7 @@ use crate::model::refused;
 const TRAIL_OPTIONS: [(&str, &str); 2] = [("retention.ms", "604800000"), ("retention.bytes", "-1")];
 
 const BEGIN: &str = "begin";
+const SLOT: &str = "slot.name";
 
 pub(crate) fn check(
     operator: &dyn Operator,
@@ -43,6 +44,19 @@ pub(crate) fn check(
             );
             return refusal(&wanted.source, &key, what, remedy);
         }
+    }
+
+    if changed.iter().any(|key| key == SLOT)
+        && let Some(slot) = changes.source.before.as_ref().and_then(|stored| stored.get(SLOT))
+    {
+        let what = format!("{SLOT} cannot change, because the position is in the slot {slot}");
+        let remedy = format!(
+            "put {SLOT}: {slot} in the source's settings; or, if you have copied the slot, first run: \
+             highwater connector patch {} {SLOT}={}",
+            shell_word(&wanted.source.name),
+            shell_word(setting(&changes.source.after, SLOT))
+        );
+        return refusal(&wanted.source, SLOT, what, remedy);
     }
 
     if changed.iter().any(|key| key.starts_with("topic.creation.")) {
