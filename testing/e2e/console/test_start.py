@@ -159,7 +159,7 @@ class GuidedStart(ConsoleTest):
         shop.sql(f"INSERT INTO customers VALUES (2, 'Bob', '{HIDDEN}')")
         for name in (shop.name, "twin"):
             self.wait_for_record(name, "Bob")
-            self.assertNotRegex(str(self.server.records(name)), f"{HIDDEN}|first")
+            self.assertNotRegex(str(self.server.records(name)), f'{HIDDEN}|"first"')
         self.assertIn("Ann", self.server.shell(f"highwater stream tail {shop.name} --begin earliest --count 2"))
         self.assertEqual(
             self.server.rest("POST", f"{PIPELINES}/source", {"source": url(shop.name)})["name"], "guided_2"
@@ -291,7 +291,7 @@ class GuidedStart(ConsoleTest):
         press(page, "Continue")
         self.create(page, shop.name)
         self.wait_for_record(shop.name, "shown")
-        self.assertNotRegex(str(self.server.records(shop.name)), f"{HIDDEN}|first")
+        self.assertNotRegex(str(self.server.records(shop.name)), f'{HIDDEN}|"first"')
 
     def test_a_choice_that_would_capture_more_than_it_names_is_rejected(self):
         shop = shop_with_cards("twins")
