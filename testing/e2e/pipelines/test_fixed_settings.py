@@ -1,4 +1,4 @@
-"""A changed setting that only a new trail or webhook obeys is refused, with a remedy that works."""
+"""A plan refuses the settings that would be ignored, and announces those with a surprising effect."""
 
 # suite: full
 
@@ -27,3 +27,11 @@ class FixedSettings(ShopTest):
         slot = re.search(r"put slot.name: (\w+)", self.apply(code=3))[1]
         self.write({"hook": hook}, settings={"slot.name": slot})
         self.assertIn("No changes", self.apply())
+
+    def test_a_plan_announces_the_defaults_of_excluded_columns(self):
+        self.serve()
+        copies = {"copy": self.login("copy") | {"schema": "full"}, "plain": self.login("other")}
+        for hidden in ["customers.card"], ["customers.card", "orders.note"]:
+            self.write(copies, exclude_columns=hidden)
+            found = re.findall(r"New rows in (\w+) get the default.* public\.(\w+\.\w+)", self.apply())
+            self.assertEqual(found, [("copy", hidden[-1])])

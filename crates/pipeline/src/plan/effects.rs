@@ -9,7 +9,7 @@ use highwater_api::build;
 use highwater_api::lifecycle::{Effect, PipelinePlan, PlanState, PlanStep};
 use highwater_connector::{name_pattern, patterns};
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Settings, origin, setting};
+use highwater_control::kind::{SchemaLevel, Settings, origin, setting};
 use highwater_control::text::safe;
 use highwater_verify::{Listed, TableName};
 use serde_json::json;
@@ -346,7 +346,14 @@ impl Planner<'_> {
         let part = wanted.part.name.as_str();
         let kind = wanted.kind;
         let after = self.changes.present_lists(&change.after, None);
-        let Some(stored) = &change.before else { return self.creation(destination, &after) };
+        let source = Lists::of(&self.changes.source.after, self.changes.form);
+        let all_hidden = [&source.columns[..], &after.columns].concat();
+        let Some(stored) = &change.before else {
+            self.creation(destination, &after)?;
+            self.defaults_of_hidden(destination, &all_hidden);
+            return Ok(());
+        };
+
         let before = self.changes.present_lists(stored, None);
         let own = members.iter().chain(outdated).map(|member| (*member).to_owned());
         let changed = change.keys();
@@ -369,6 +376,13 @@ impl Planner<'_> {
         }
 
         self.columns(part, key, [&before, &after], needs_rows);
+        if members.contains(&"schema") {
+            self.defaults_of_hidden(destination, &all_hidden);
+        } else {
+            let own = missing_from(&before.columns, &after.columns);
+            self.defaults_of_hidden(destination, &[&self.effects.hidden[..], &own].concat());
+        }
+
         self.filters(part, key, change, needs_rows);
         let has = |key: &str| keys.iter().any(|own| own == key);
         let stop = |sentence| step(Effect::Stop, part, Vec::new(), sentence);
@@ -393,6 +407,18 @@ impl Planner<'_> {
             self.read_all(part);
         }
         Ok(())
+    }
+
+    /// Announces that a full copy fills excluded columns with values that look like the source's.
+    /// It keeps their defaults, because the application needs them after a cut-over.
+    fn defaults_of_hidden(&mut self, destination: &DestinationChange<'_>, columns: &[String]) {
+        let wanted = &destination.wanted;
+        if wanted.spec.schema == Some(SchemaLevel::Full) {
+            let key = &wanted.spec.key;
+            self.say(Effect::Hide, &wanted.part.name, names_of(columns), |list| {
+                format!("New rows in {key} get the default, or else NULL, in the excluded {list}.")
+            });
+        }
     }
 
     /// Fails if a destination stops hiding a column that the source only now begins to hide, because
