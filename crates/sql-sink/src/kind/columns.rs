@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_connector::definitions::{Definitions, Delivery};
 use highwater_control::error::CommandError;
 use highwater_control::kind::internal::{
     CatalogColumn, ReceivedTable, ReceivedTables, read_columns, refuse_or_warn,
 };
 use highwater_control::kind::{Draft, rejected};
 use highwater_control::operator::Operator;
+use highwater_control::selection::Narrowing;
 use highwater_control::text::safe;
+use highwater_database::conversion::LongDecimals;
 use highwater_verify::{Database, TableName};
 use serde_json::Value;
 
@@ -26,6 +29,68 @@ enum Capacity {
     None,
 }
 
+/// The way to store the values that do not fit a column.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum FitRemedy {
+    TruncateTimes,
+    RoundFractions,
+    RoundOrNull,
+    WiderColumn,
+}
+
+impl FitRemedy {
+    fn of(source: SqlType, target: SqlType, is_key: bool) -> Self {
+        match (source, target) {
+            // No rule converts a key, because two keys could become equal.
+            _ if is_key => Self::WiderColumn,
+            (
+                _,
+                SqlType::Time(_)
+                | SqlType::Timestamp(_)
+                | SqlType::ZonedTimestamp(_)
+                | SqlType::Interval(_),
+            ) if !matches!(source, SqlType::Text(_)) => Self::TruncateTimes,
+            (SqlType::Decimal(Some((digits, scale))), SqlType::Decimal(Some((most, kept))))
+                if digits + kept > most + scale =>
+            {
+                Self::RoundOrNull
+            }
+            (SqlType::Decimal(_), SqlType::Decimal(_)) => Self::RoundFractions,
+            _ => Self::WiderColumn,
+        }
+    }
+
+    fn is_chosen(self, settings: &Settings) -> bool {
+        match self {
+            Self::TruncateTimes => settings.truncates_times,
+            Self::RoundFractions => settings.rules.long_decimals != LongDecimals::Error,
+            Self::RoundOrNull => settings.rules.long_decimals == LongDecimals::RoundOrNull,
+            Self::WiderColumn => false,
+        }
+    }
+
+    fn advice(self, operator: &dyn Operator) -> String {
+        let set = |effect: &str, key: &str, value: &str| {
+            if operator.is_local() {
+                format!("to {effect}, add --sink-set {key}={value}")
+            } else {
+                format!("to {effect}, add `{key}: {value}` to the destination's settings")
+            }
+        };
+
+        match self {
+            Self::TruncateTimes => set("cut off the last digits", "time.truncate.enabled", "true"),
+            Self::RoundFractions => set("round long fractions", "convert.long.decimals", "round"),
+            Self::RoundOrNull => {
+                set("store NULL for numbers out of range", "convert.long.decimals", "round_or_null")
+            }
+            Self::WiderColumn => {
+                "if the source has one, give the target's column a type that holds it".to_owned()
+            }
+        }
+    }
+}
+
 /// The check of one sink's tables, with its findings so far.
 struct ColumnCheck<'a> {
     settings: &'a Settings,
@@ -34,7 +99,7 @@ struct ColumnCheck<'a> {
     /// The problems that would stop the sink at a table's first row.
     certain: Vec<String>,
     /// The columns that would stop it at some values.
-    narrow: Vec<String>,
+    narrow: BTreeMap<FitRemedy, Vec<String>>,
 }
 
 /// Checks the `received` tables other than the `copied` ones, whose problems the sink reports.
@@ -46,15 +111,7 @@ pub(super) async fn check(
     received: &ReceivedTables,
     copied: &BTreeSet<String>,
 ) -> Result<(), CommandError> {
-    // The server reports invalid settings, and a transform can change any name or type.
-    let config = crate::keys::highwater().parse_known(&as_settings(sink)).ok();
-    let Some(Ok(settings)) = config.map(|it| Settings::new(&it, false)) else { return Ok(()) };
-    if [sink, &draft.source_config]
-        .iter()
-        .any(|it| it["transforms"].as_str().is_some_and(|names| !names.trim().is_empty()))
-    {
-        return Ok(());
-    }
+    let Some(settings) = checkable_settings(draft, sink) else { return Ok(()) };
 
     let existing = read_columns(target).await?;
     let default_schema = match target.engine {
@@ -66,7 +123,7 @@ pub(super) async fn check(
         topic: &draft.trail,
         dialect: received.dialect,
         certain: Vec::new(),
-        narrow: Vec::new(),
+        narrow: BTreeMap::new(),
     };
 
     let mut sources = BTreeMap::new();
@@ -86,6 +143,51 @@ pub(super) async fn check(
         }
     }
     check.report(operator)
+}
+
+/// Names the columns whose values may not fit, for a command that [`check`] could not serve because
+/// it had yet to log in to the source.
+pub(super) fn warn_of_types(
+    operator: &dyn Operator,
+    draft: &Draft,
+    sink: &Value,
+    definitions: &Definitions,
+) -> Result<(), CommandError> {
+    let Some(settings) = checkable_settings(draft, sink) else { return Ok(()) };
+    let narrowing = Narrowing::new(sink, &[])?;
+    let mut check = ColumnCheck {
+        settings: &settings,
+        topic: &draft.trail,
+        dialect: definitions.dialect,
+        certain: Vec::new(),
+        narrow: BTreeMap::new(),
+    };
+
+    for table in definitions.tables.iter().filter(|it| narrowing.selects(&it.name.qualified())) {
+        let names = [table.name.qualified()];
+        for column in table.columns.iter().filter(|it| it.delivery == Delivery::Values) {
+            if settings.selection.excludes_column(&names, &column.name) {
+                continue;
+            }
+            let label = format!("{}.{}.{}", table.name.schema, table.name.name, column.name);
+            let key_columns = if table.key.contains(&column.name) { table.key.len() } else { 0 };
+            check.column_type(&label, &column.declared, key_columns, None);
+        }
+    }
+    check.report(operator)
+}
+
+/// Returns `None` for invalid settings, which the server reports, and if a transform can change any
+/// name or type.
+fn checkable_settings(draft: &Draft, sink: &Value) -> Option<Settings> {
+    let has_transforms =
+        |it: &Value| it["transforms"].as_str().is_some_and(|names| !names.trim().is_empty());
+    if has_transforms(sink) || has_transforms(&draft.source_config) {
+        return None;
+    }
+
+    let config = crate::keys::highwater().parse_known(&as_settings(sink)).ok()?;
+    Settings::new(&config, false).ok()
 }
 
 impl ColumnCheck<'_> {
@@ -112,6 +214,7 @@ impl ColumnCheck<'_> {
         let folded = |name: &str| if ignores_case { name.to_lowercase() } else { name.to_owned() };
         let existing: BTreeMap<_, _> = existing.iter().map(|it| (folded(&it.name), it)).collect();
 
+        let key_width = table.columns.iter().filter(|it| it.is_key).count();
         let mut names = BTreeMap::new();
         for column in
             table.columns.iter().filter(|it| it.is_key || settings.writes(topic, &it.name))
@@ -122,7 +225,9 @@ impl ColumnCheck<'_> {
                 self.certain.push(format!("columns {label} and {other} would have the same name"));
             }
 
-            self.column_type(&label, column, existing.get(&folded(&column.name)).copied());
+            let key_columns = if column.is_key { key_width } else { 0 };
+            let own = existing.get(&folded(&column.name)).copied();
+            self.column_type(&label, &column.declared, key_columns, own);
         }
     }
 
@@ -138,14 +243,15 @@ impl ColumnCheck<'_> {
     fn column_type(
         &mut self,
         label: &str,
-        column: &CatalogColumn,
+        source_type: &str,
+        key_columns: usize,
         existing: Option<&CatalogColumn>,
     ) {
         let settings = self.settings;
         let engine = settings.engine();
         let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
-        let source = ColumnType::parse(self.dialect, &column.declared);
-        let created = declare(engine, &source, usize::from(column.is_key));
+        let source = ColumnType::parse(self.dialect, source_type);
+        let created = declare(engine, &source, key_columns);
 
         let is_widened = |own: &CatalogColumn| {
             settings.evolution >= Evolution::Widen
@@ -154,31 +260,28 @@ impl ColumnCheck<'_> {
         let declared = match existing {
             Some(own) if !is_widened(own) => &own.declared,
             // Such a type says nothing about the size of its values.
-            _ if matches!(
-                source.kind,
-                SqlType::Decimal(None) | SqlType::Text(_) | SqlType::Binary(_)
-            ) =>
-            {
+            _ if matches!(source.kind, SqlType::Text(None) | SqlType::Binary(None)) => {
                 return;
             }
             _ => &created,
         };
 
-        let pair = format!("{label} ({} into {declared})", column.declared);
+        let pair = format!("{label} ({source_type} into {declared})");
+        let remedy = FitRemedy::of(source.kind, kind_of(declared), key_columns > 0);
         match capacity(source.kind, kind_of(declared)) {
             Capacity::All => {}
-            Capacity::Some if settings.truncates_times && is_temporal(source.kind) => {}
-            Capacity::Some => self.narrow.push(pair),
+            Capacity::Some if remedy.is_chosen(settings) => {}
+            Capacity::Some => self.narrow.entry(remedy).or_default().push(pair),
             Capacity::None => self.certain.push(format!("no value fits {pair}")),
         }
     }
 
     fn report(self, operator: &dyn Operator) -> Result<(), CommandError> {
-        if !self.narrow.is_empty() {
+        for (remedy, columns) in &self.narrow {
             operator.warn(&safe(format!(
-                "the target cannot store every value of {}; such a value stops the sink, unless \
-                 time.truncate.enabled or a conversion rule covers it",
-                listed(&self.narrow)
+                "the target cannot store every value of {}; such a value stops the sink; {}",
+                columns.join(", "),
+                remedy.advice(operator)
             )));
         }
         if self.certain.is_empty() {
@@ -222,6 +325,21 @@ fn capacity(source: SqlType, target: SqlType) -> Capacity {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_advised_setting_covers_the_column() {
+        for (source, target, is_key, expected) in [
+            ("timestamp(7)", "timestamp(6)", false, FitRemedy::TruncateTimes),
+            ("timestamp(7)", "timestamp(6)", true, FitRemedy::WiderColumn),
+            ("timestamp(6)", "date", false, FitRemedy::WiderColumn),
+            ("numeric(38,35)", "numeric(65,30)", false, FitRemedy::RoundFractions),
+            ("numeric(70,2)", "numeric(65,30)", false, FitRemedy::RoundOrNull),
+        ] {
+            let [from, to] =
+                [source, target].map(|it| ColumnType::parse(Origin::Postgres, it).kind);
+            assert_eq!(FitRemedy::of(from, to, is_key), expected, "{source} into {target}");
+        }
+    }
 
     #[test]
     fn only_unrelated_types_can_never_fit() {

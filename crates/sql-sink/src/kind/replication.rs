@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_cdc::defaults;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
-use highwater_connector::definitions::Definitions;
+use highwater_connector::definitions::{Definitions, Detail};
 use highwater_control::connector::{Connector, Pipeline, is_set};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
@@ -303,6 +303,27 @@ impl SqlTarget {
     }
 }
 
+/// Names the columns that may not fit, for a command whose source's connector reads the definitions.
+async fn warn_of_types(
+    operator: &dyn Operator,
+    draft: &Draft,
+    sink: &Value,
+) -> Result<(), CommandError> {
+    let Some(reader) = &draft.definitions else { return Ok(()) };
+    if !operator.is_local() {
+        return Ok(());
+    }
+
+    match reader.read(operator, &draft.source_config, Detail::Columns).await {
+        Ok(definitions) => columns::warn_of_types(operator, draft, sink, &definitions),
+        // Only the server needs to reach the source.
+        Err(error) => {
+            operator.note(&format!("Types are not checked, because {}.", error.what));
+            Ok(())
+        }
+    }
+}
+
 #[async_trait(?Send)]
 impl Target for SqlTarget {
     fn url(&self) -> String {
@@ -379,10 +400,13 @@ impl Target for SqlTarget {
         self.evolution = Some(Evolution { sets_sink: true, ..Evolution::default() });
         let sink = self.config(draft)?;
         self.narrowing = Narrowing::new(&sink, &[])?;
-        match self.schema_of(draft, [&draft.source_config, &sink]) {
-            Some(schema) => schema.preview(operator).await.map(Some),
-            None => Ok(None),
-        }
+        let sql = match self.schema_of(draft, [&draft.source_config, &sink]) {
+            Some(schema) => Some(schema.preview(operator).await?),
+            None => None,
+        };
+
+        Box::pin(warn_of_types(operator, draft, &sink)).await?;
+        Ok(sql)
     }
 
     async fn allow_overwrite(
@@ -551,6 +575,10 @@ impl Target for SqlTarget {
             && (draft.stored_sink.is_none() || draft.options.schema.is_some())
         {
             self.copier = Some(schema.copier(api.operator()).await?);
+        }
+
+        if draft.stored_sink.is_none() {
+            Box::pin(warn_of_types(api.operator(), draft, &draft.sink_config)).await?;
         }
         Ok(())
     }
