@@ -185,7 +185,12 @@ impl Collector {
             let (Some(number), declared) = (row.int(1), sql_type(row)) else { continue };
             let mut column = Column::default();
             column.name = self.column_names.get(&(id, number)).cloned().unwrap_or_default();
-            column.declared = declared.to_string();
+            // Descriptions call it binary(8), which hides that the server supplies the values.
+            column.declared = if declared.name == "timestamp" {
+                "rowversion".to_owned()
+            } else {
+                declared.to_string()
+            };
             column.is_nullable = row.flag(8);
             let mut ruled = ColumnSchema::new(&column.name, LogicalType::Text, true);
             rules.apply(&source.name.plain(), &mut ruled, declared.length());
@@ -324,6 +329,7 @@ impl Collector {
             key.columns = self.names(id, rows.iter(), 7);
             key.parent_columns = self.names(parent_id, rows.iter(), 8);
             key.actions = action("DELETE", first.number(4)) + &action("UPDATE", first.number(5));
+            key.is_unvalidated = first.flag(9);
             let start = format!("FOREIGN KEY ({}) REFERENCES", quoted_list(&key.columns));
             match self.table_names.get(&parent_id).cloned() {
                 None => {

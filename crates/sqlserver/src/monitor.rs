@@ -7,7 +7,7 @@ use highwater_cdc::task::now_us;
 
 use crate::catalog::capture_job;
 use crate::catalog::history::Clock;
-use crate::client::sql;
+use crate::client::{Platform, sql};
 use crate::error::Result;
 use crate::preflight::{Session, stopped_job};
 use crate::source::SqlServer;
@@ -26,7 +26,12 @@ impl SqlServer {
         self.context.warnings.replace(STOPPED_JOB, stall.as_ref().map(|_| warning));
         self.polling.stall = stall;
         if self.polling.may_read_retention {
-            let row = connection.if_allowed(sql::RETENTION).await?;
+            let query = if database.platform == Platform::AzureDatabase {
+                sql::AZURE_RETENTION
+            } else {
+                sql::RETENTION
+            };
+            let row = connection.if_allowed(query).await?;
             self.polling.may_read_retention = row.is_some();
             self.polling.retention_minutes = row.and_then(|row| row.number(0));
         }

@@ -52,13 +52,37 @@ class Translation(ReplicateTest):
         with self.assertRaisesRegex(RuntimeError, cause):
             database.run(sql)
 
+    def test_connected_columns_get_one_type_until_a_value_does_not_fit(self) -> None:
+        source, target = Schema.create("postgres"), Schema.create("mysql")
+        source.run("""CREATE SEQUENCE ids;
+            CREATE TABLE a (id numeric PRIMARY KEY DEFAULT nextval('ids'), n smallint, code text, UNIQUE (n, code));
+            CREATE TABLE b (id int PRIMARY KEY REFERENCES a, n int, code text,
+                FOREIGN KEY (n, code) REFERENCES a (n, code));
+            ALTER TABLE a ADD FOREIGN KEY (n) REFERENCES b;
+            INSERT INTO a (code) VALUES ('x'); INSERT INTO b VALUES (1)""")
+        keys = "SELECT COUNT(*) FROM information_schema.referential_constraints WHERE constraint_schema = DATABASE()"
+        self.assertIn("MODIFY `id` bigint", self.replicate(source, target, "--schema full --dry-run"))
+        self.copy(source, target)
+        self.assertEqual(target.run(keys), "3")
+        self.assertRegex(target.run("SHOW CREATE TABLE a"), r"`id` bigint\S* NOT NULL AUTO_INCREMENT")
+
+        # MySQL would round this key to that of the first row.
+        source.run("INSERT INTO a VALUES (1.25); CREATE TABLE c (id smallint PRIMARY KEY REFERENCES b)")
+        source.run("INSERT INTO c VALUES (1)")
+        self.assertIn("sequence public.a.id", self.copy(source, target))
+        self.assertEqual(target.run(f"{keys}; SELECT COUNT(*) FROM a WHERE id = 1.25").split(), ["4", "1"])
+
+        source.run("UPDATE b SET code = repeat('x', 900)")
+        self.assertIn("foreign key b_n_code_fkey", self.copy(source, target))
+        self.assertEqual(target.run(f"{keys}; SELECT LENGTH(code) FROM b").split(), ["3", "900"])
+
     def test_from_postgres_to_mysql(self) -> None:
         source, target = Schema.create("postgres"), Schema.create("mysql")
         source.run(POSTGRES)
         printed = self.copy(source, target)
         for omitted in ("domain public.age: .*CHECK", "index visit_1_page of", "default public.person.until"):
             self.assertRegex(printed, omitted)
-        self.assertIn("foreign key toy_giver_fkey of public.toy: FOREIGN KEY (giver)", printed)
+        self.assert_rejected(target, "INSERT INTO toy VALUES (2, 1, 'nobody')", "foreign key")
         self.assertNotIn("  sequence ", printed)
         source.run("ALTER TABLE pet ADD name text; INSERT INTO pet VALUES (2, 1, 'b')")
         self.assertEqual(self.cut_over(source, target).count("domain public.age:"), 1)

@@ -3,6 +3,7 @@
 use highwater_connector::Dialect;
 
 use super::changes::Change;
+use super::defaults::next_row_version;
 use super::model::{Catalog, Column, Object, ObjectKind, Table};
 use super::text::{distinct_name, words};
 use super::wanted::Translator;
@@ -63,7 +64,7 @@ impl Translator<'_> {
             && self.keeps_behaviour()
             && is_citext(source)
             && !table.key.contains(&source.name)
-            && self.links.width(&table.name, &source.name).is_none()
+            && !self.links.connects(&table.name, &source.name)
         {
             column.collation = self.collation_for("utf8mb4_0900_as_ci");
         }
@@ -183,19 +184,54 @@ impl Translator<'_> {
             let steps: String =
                 table.columns.iter().filter(|it| is_stamped(it)).map(assignment).collect();
             let copy = self.names.get(&table.name).filter(|_| !steps.is_empty())?;
-            let function = TableName { table: helper_name(copy, "on", "update"), ..copy.clone() };
+            Some(postgres_update_trigger(copy, &format!("IF NEW *<> OLD THEN {steps}END IF;")))
+        };
+        self.source.tables.iter().filter(|_| self.stamps_by_trigger()).filter_map(trigger).collect()
+    }
+
+    /// Returns the triggers that renew each `rowversion`, on which optimistic locking relies.
+    pub(super) fn row_version_triggers(&self) -> Vec<Change> {
+        if !self.keeps_behaviour() {
+            return Vec::new();
+        }
+
+        let engine = self.target.engine;
+        let trigger = |table: &Table| {
+            let column = table.columns.iter().find(|column| column.is_row_version())?;
+            let copy = self.names.get(&table.name)?;
+            if self.selection.excludes_column(&[table.name.to_string()], &column.name) {
+                return None;
+            }
+
+            let assignment =
+                format!("NEW.{} := {}", engine.quoted(&column.name), next_row_version(engine));
+            if engine == Engine::Postgres {
+                return Some(postgres_update_trigger(copy, &format!("{assignment};")));
+            }
+            let name = TableName { table: helper_name(copy, "on", "update"), ..copy.clone() };
             let sql = format!(
-                "CREATE FUNCTION {0}() RETURNS trigger LANGUAGE plpgsql AS {1}; \
-                 CREATE TRIGGER on_update BEFORE UPDATE ON {2} FOR EACH ROW EXECUTE FUNCTION {0}()",
-                engine.qualified(&function),
-                engine
-                    .literal(&format!("BEGIN IF NEW *<> OLD THEN {steps}END IF; RETURN NEW; END")),
+                "CREATE TRIGGER {} BEFORE UPDATE ON {} FOR EACH ROW SET {assignment}",
+                engine.qualified(&name),
                 engine.qualified(copy)
             );
             Some(Change::new("trigger", &format!("on_update of {copy}"), sql))
         };
-        self.source.tables.iter().filter(|_| self.stamps_by_trigger()).filter_map(trigger).collect()
+        self.source.tables.iter().filter_map(trigger).collect()
     }
+}
+
+/// Returns a trigger that runs the PL/pgSQL `steps` before each update of a row.
+fn postgres_update_trigger(table: &TableName, steps: &str) -> Change {
+    let engine = Engine::Postgres;
+    let function = TableName { table: helper_name(table, "on", "update"), ..table.clone() };
+    let sql = format!(
+        "CREATE FUNCTION {0}() RETURNS trigger LANGUAGE plpgsql AS {1}; \
+         CREATE TRIGGER on_update BEFORE UPDATE ON {2} FOR EACH ROW EXECUTE FUNCTION {0}()",
+        engine.qualified(&function),
+        engine.literal(&format!("BEGIN {steps} RETURN NEW; END")),
+        engine.qualified(table)
+    );
+    Change::new("trigger", &format!("on_update of {table}"), sql)
 }
 
 fn is_citext(column: &Column) -> bool {

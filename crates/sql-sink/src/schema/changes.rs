@@ -29,6 +29,10 @@ pub(super) struct Created {
     /// The quoted names of the partitions.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) partitions: BTreeSet<String>,
+    /// Whether columns may get other types for foreign keys and counters. The records of earlier
+    /// releases lack it, so an upgrade rewrites no table.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) may_retype: bool,
 }
 
 /// The expression of a generated column, as the source's catalog prints it and as the target's
@@ -229,7 +233,8 @@ impl Editor<'_> {
         match engine {
             Engine::MySql => self.clause(noun, name, format!("ADD {definition}")),
             Engine::Postgres if object.is_constraint => {
-                self.clause(noun, name, format!("ADD CONSTRAINT {quoted} {definition}"))
+                let ending = if object.is_unvalidated { " NOT VALID" } else { "" };
+                self.clause(noun, name, format!("ADD CONSTRAINT {quoted} {definition}{ending}"))
             }
             Engine::Postgres => {
                 let unique = if *kind == ObjectKind::Unique { "UNIQUE " } else { "" };
@@ -404,10 +409,7 @@ impl Comparison<'_> {
                         && ["text", "numeric", "boolean", &new.base].contains(&&*old.declared)
                         || new.declared == old.declared
                 }
-                Engine::MySql => {
-                    !old.collation.is_empty() && !new.collation.is_empty()
-                        || is_wider_integer(new, old)
-                }
+                Engine::MySql => !old.collation.is_empty() && !new.collation.is_empty(),
             };
             if is_refined {
                 (column.declared, column.collation) = (new.declared.clone(), new.collation.clone());
@@ -506,13 +508,6 @@ impl Comparison<'_> {
         }
         created
     }
-}
-
-/// Returns true if the MySQL column `new` has a signed integer type that is wider than that of `old`.
-fn is_wider_integer(new: &Column, old: &Column) -> bool {
-    // MariaDB adds a display width, as in `int(11)`.
-    let old = old.declared.split('(').next().unwrap_or_default();
-    matches!((old, new.declared.as_str()), ("smallint", "int") | ("smallint" | "int", "bigint"))
 }
 
 impl Created {

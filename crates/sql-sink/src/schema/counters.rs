@@ -109,13 +109,18 @@ impl Planner<'_> {
         let table = self.target.table(self.names.get(table)?)?;
         let column = named(table.columns.iter(), column, |own| &own.name)?;
         let name = engine.qualified(&table.name);
-        let next = counter.next.unwrap_or(1).max(1);
+        let descends = counter.increment < 0 && engine == Engine::Postgres;
+        let next =
+            if descends { counter.next.unwrap_or(-1) } else { counter.next.unwrap_or(1).max(1) };
+        let furthest = if descends { "LEAST" } else { "GREATEST" };
+        let last = if descends { "min" } else { "max" };
+
         // A row can have a value beyond the counter, if an application has supplied one.
         column.has_counter().then(|| match engine {
             // MySQL raises this number above the column's highest value.
             Engine::MySql => format!("ALTER TABLE {name} AUTO_INCREMENT = {next};"),
             Engine::Postgres => format!(
-                "SELECT setval(pg_get_serial_sequence({}, {}), GREATEST({next}, max({})::numeric + {})::bigint, false) FROM {name};",
+                "SELECT setval(pg_get_serial_sequence({}, {}), {furthest}({next}, {last}({})::numeric + {})::bigint, false) FROM {name};",
                 engine.literal(&name),
                 engine.literal(&column.name),
                 engine.quoted(&column.name),

@@ -27,6 +27,8 @@ pub(super) enum Value {
     TimeOfDay,
     /// A new random identifier.
     Uuid,
+    /// Eight bytes that grow with each change of a row.
+    RowVersion,
     Boolean(bool),
     Bits(String),
     Text(String),
@@ -106,6 +108,17 @@ fn is_out_of_range(text: &str, kind: SqlType) -> bool {
         || is_date(kind) && (is_zero_date(text) || text.ends_with(" BC"))
 }
 
+/// Returns the expression for a new `rowversion`: the microseconds since 1970. They are far above
+/// the source's counter, and need neither a sequence nor a grant on one.
+pub(super) const fn next_row_version(target: Engine) -> &'static str {
+    match target {
+        Engine::Postgres => "int8send((extract(epoch FROM clock_timestamp()) * 1000000)::bigint)",
+        Engine::MySql => {
+            "(UNHEX(LPAD(HEX(TIMESTAMPDIFF(MICROSECOND, 19700101, UTC_TIMESTAMP(6))), 16, 0)))"
+        }
+    }
+}
+
 /// Translates the default of a source `column` for a target column of type `declared`. Returns
 /// `None` if it cannot be translated.
 pub(super) fn translate(
@@ -134,7 +147,12 @@ pub(super) fn translate(
         (Value::Uuid, SqlType::Binary(_)) if target == Engine::Postgres => {
             "uuid_send(gen_random_uuid())".to_owned()
         }
-        (Value::Uuid, _) => return None,
+        (Value::Uuid, _) if source_kind == SqlType::Uuid && target == Engine::MySql => {
+            "(UUID())".to_owned()
+        }
+        (Value::Uuid, SqlType::Binary(_)) => "(UNHEX(REPLACE(UUID(), '-', '')))".to_owned(),
+        (Value::RowVersion, SqlType::Binary(_)) => next_row_version(target).to_owned(),
+        (Value::Uuid | Value::RowVersion, _) => return None,
         // MySQL's copy of a timestamp with a zone is in UTC, whatever the session's time zone.
         (Value::Now, SqlType::Timestamp(digits)) if is_instant => {
             format!("(UTC_TIMESTAMP({digits}))")

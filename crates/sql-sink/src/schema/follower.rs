@@ -11,6 +11,7 @@ use highwater_connector::{ConnectorError, Retry, SinkContext};
 
 use super::changes::{Created, Effect};
 use super::foreign::Converter;
+use super::links::Links;
 use super::model::{Catalog, Column, Table};
 use super::reader::Reader;
 use super::reconcile::{Scope, needs_loosening, reconcile};
@@ -24,7 +25,7 @@ use crate::record::{SOURCE_PARTITION, Shape, TableName, source_table};
 use crate::settings::Settings;
 use crate::sql::{NewColumn, NewTable};
 use crate::target::Target;
-use crate::types::Engine;
+use crate::types::{Engine, TEXTUAL_TIME, is_finer_than_microseconds};
 
 /// The shortest time between two periodic checks of the source's catalog.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -90,6 +91,10 @@ pub(crate) struct Follower {
     unread: Option<String>,
     /// The keys of tables that may be created next. A source connector reads all tables at once.
     keys: BTreeMap<TableName, Vec<String>>,
+    /// The result of [`Links::textual_times`] for the tables that may be created next.
+    textual_times: BTreeMap<TableName, BTreeSet<String>>,
+    /// The last narrowing of columns that the sink has noticed.
+    narrowing: Option<String>,
 }
 
 impl Default for Follower {
@@ -108,6 +113,8 @@ impl Default for Follower {
             warning: None,
             unread: None,
             keys: BTreeMap::new(),
+            textual_times: BTreeMap::new(),
+            narrowing: None,
         }
     }
 }
@@ -171,6 +178,28 @@ impl Follower {
             }
         }
         Ok(runner.successes > 0)
+    }
+
+    /// Returns true if columns may have been narrowed since the last call, and waits for the end of
+    /// that change. MySQL would silently round a value that fits only the cached type.
+    pub(crate) async fn notice_narrowing(
+        &mut self,
+        target: &mut Target,
+        settings: &Settings,
+    ) -> Result<bool> {
+        if settings.engine() != Engine::MySql || !translates_keys(settings) {
+            return Ok(false);
+        }
+
+        let mut runner = Runner::new(target, settings);
+        if runner.store().last_narrowing().await? == self.narrowing {
+            return Ok(false);
+        }
+
+        runner.lock(true).await?;
+        self.narrowing = runner.store().last_narrowing().await?;
+        runner.unlock().await?;
+        Ok(true)
     }
 
     /// Returns true if a schema change of the tables `altered` calls for [`Self::check`]. Reads only
@@ -248,15 +277,10 @@ impl Follower {
         }
 
         let name = source_table(name);
-        // After a failure, each further table would wait for the same timeout.
-        let is_due = self.failures == 0 || self.due <= Instant::now();
-        if !self.keys.contains_key(&name) && is_due && self.may_log_in(settings).await {
-            match read_source(settings, self.trail.as_ref(), std::slice::from_ref(&name)).await {
-                Ok(read) => {
-                    self.keys = read.tables.into_iter().map(|it| (it.name, it.key)).collect()
-                }
-                Err(error) => self.note_failure(settings, &error),
-            }
+        if !self.keys.contains_key(&name)
+            && let Some(source) = self.read_for_new_table(settings, &name).await
+        {
+            self.keys = source.tables.into_iter().map(|it| (it.name, it.key)).collect();
         }
 
         match self.keys.remove(&name) {
@@ -272,6 +296,41 @@ impl Follower {
         }
     }
 
+    /// Returns the columns of a new table that must store their times as text, for a foreign key.
+    async fn textual_times(&mut self, settings: &Settings, shape: &Shape) -> BTreeSet<String> {
+        let Some((_, name)) = &shape.source else { return BTreeSet::new() };
+        let has_fine_times =
+            shape.columns.iter().any(|it| is_finer_than_microseconds(it.column_type.kind));
+        if !has_fine_times || !translates_keys(settings) {
+            return BTreeSet::new();
+        }
+
+        let name = source_table(name);
+        if !self.textual_times.contains_key(&name)
+            && let Some(source) = self.read_for_new_table(settings, &name).await
+        {
+            let links = Links::new(&source);
+            let of_table = |it: &Table| (it.name.clone(), links.textual_times(&source, &it.name));
+            self.textual_times = source.tables.iter().map(of_table).collect();
+        }
+        self.textual_times.remove(&name).unwrap_or_default()
+    }
+
+    async fn read_for_new_table(
+        &mut self,
+        settings: &Settings,
+        name: &TableName,
+    ) -> Option<Catalog> {
+        // After a failure, each further table would wait for the same timeout.
+        let is_due = self.failures == 0 || self.due <= Instant::now();
+        if !is_due || !self.may_log_in(settings).await {
+            return None;
+        }
+
+        let read = read_source(settings, self.trail.as_ref(), std::slice::from_ref(name)).await;
+        read.inspect_err(|error| self.note_failure(settings, error)).ok()
+    }
+
     /// Returns the statement that creates the table of `shape`, with the key and, in a full copy, the
     /// generated columns and partitions that the source's catalog has. `token` identifies a MySQL table.
     pub(crate) async fn creation(
@@ -283,6 +342,12 @@ impl Follower {
     ) -> Result<String> {
         let mut table = crate::sql::creation(settings.engine(), target.collation(), shape, token);
         self.order_key(settings, shape, &mut table.key).await;
+        let textual_times = self.textual_times(settings, shape).await;
+        for column in table.columns.iter_mut().filter(|it| textual_times.contains(&it.name)) {
+            let name = settings.engine().quoted(&column.name);
+            column.definition = format!("{name} {TEXTUAL_TIME}{}", target.collation());
+        }
+
         let plain = table.statement(settings.engine());
         let name = &shape.table;
         // Only the catalog shows that a record under a table's own name is of a partitioned one.
@@ -411,6 +476,13 @@ impl Follower {
         }
         Ok(())
     }
+}
+
+/// Returns true if the target gets the foreign keys of a source of another engine.
+fn translates_keys(settings: &Settings) -> bool {
+    settings.schema_copy.level == Level::Full
+        && settings.is_exact_copy()
+        && shared_engine(settings).is_none()
 }
 
 /// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.

@@ -7,7 +7,7 @@ use highwater_connector::definitions::{
     self, Definitions, Delivery, ForeignKey, Index, Name, Sequence,
 };
 
-use super::foreign_defaults::{is_null, sequence_of};
+use super::foreign_defaults::{ROW_VERSION, is_null, sequence_of};
 use super::model::{Catalog, Column, Object, ObjectKind, Other, Prerequisite, Source, Table};
 use crate::record::TableName;
 use crate::types::Engine;
@@ -141,6 +141,8 @@ impl Converter<'_> {
         let sequence = sequence_of(&source.default, &table.name, &self.definitions.sequences);
         if let Some(counter) = source.identity {
             column.identity = format!("IDENTITY INCREMENT BY {}", counter.increment);
+        } else if column.is_row_version() {
+            ROW_VERSION.clone_into(&mut column.default);
         } else if let Some(sequence) = sequence {
             let reference = self.sequence(sequence).references.concat();
             column.default = format!("nextval('{}')", reference.replace('\'', "''"));
@@ -190,6 +192,7 @@ impl Converter<'_> {
             parent: table_name(&key.parent),
             parent_columns: self.folded_list(&key.parent_columns),
             actions,
+            is_unvalidated: key.is_unvalidated,
             ..Object::default()
         }
     }

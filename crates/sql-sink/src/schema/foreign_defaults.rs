@@ -7,6 +7,9 @@ use super::defaults::Value;
 use super::text::string_value;
 use crate::types::{SqlType, is_number};
 
+/// Stands for the value that SQL Server gives a `rowversion` column.
+pub(super) const ROW_VERSION: &str = "rowversion";
+
 /// Removes the parentheses around a default, of which SQL Server adds up to two pairs.
 ///
 /// `(1)+(2)` becomes `1)+(2`, which is no simple default either.
@@ -56,11 +59,31 @@ fn is_time_of_day(text: &str) -> bool {
     text.contains(':') && text.parse::<jiff::civil::Time>().is_ok() && !text.contains(['+', '-'])
 }
 
+/// Returns the integer in `CONVERT([bit],(0))` and the like, which Entity Framework's defaults have.
+fn converted_integer(text: &str) -> Option<&str> {
+    let (target, arguments) =
+        text.strip_prefix("CONVERT([")?.strip_suffix(')')?.split_once("],")?;
+    // A third argument is a style, which does not affect these types.
+    let (value, style) = arguments.split_once(',').unwrap_or((arguments, "0"));
+    let value = bare(value).trim_end_matches('.');
+    let number = value.parse::<i64>().ok()?;
+
+    let is_exact = match target {
+        "bit" => matches!(number, 0 | 1),
+        "tinyint" | "smallint" | "int" | "bigint" => true,
+        "real" | "float" => i16::try_from(number).is_ok(),
+        _ => false,
+    };
+    (is_exact && bare(style) == "0").then_some(value)
+}
+
 /// Parses a default for a target column of type `kind`. Returns `None` unless it has the same
 /// meaning there, whatever the source's session settings are.
 pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<Value> {
     let text = bare(default);
+    let text = converted_integer(text).unwrap_or(text);
     match text.to_ascii_lowercase().replace(' ', "").as_str() {
+        ROW_VERSION => return Some(Value::RowVersion),
         // Oracle's CURRENT_DATE has a time of day.
         "getdate()"
         | "sysdatetime()"
@@ -125,6 +148,10 @@ mod tests {
             (SqlServer, "((1.5))", Postgres, "integer", None),
             (SqlServer, "((1))", Postgres, "boolean", Some("E'1'")),
             (SqlServer, "((0))", Postgres, TIMESTAMP, None),
+            (SqlServer, "(CONVERT([bit],(0)))", Postgres, "boolean", Some("E'0'")),
+            (SqlServer, "(CONVERT([bigint],(-5),0))", MySql, "bigint", Some("'-5'")),
+            (SqlServer, "(CONVERT([bit],(5)))", MySql, "int", None),
+            (SqlServer, "(CONVERT([int],(1))+CONVERT([int],(0)))", MySql, "int", None),
             (SqlServer, r"(N'it''s \n')", MySql, "varchar(9)", Some(r"'it''s \\n'")),
             (SqlServer, "('a'+'b')", MySql, "varchar(9)", None),
             (SqlServer, "('1900-01-01')", MySql, "date", Some("'1900-01-01'")),

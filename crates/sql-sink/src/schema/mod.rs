@@ -7,8 +7,9 @@
 //! - `reader` and `dump` read definitions into `model`. `foreign` and `foreign_defaults` convert those
 //!   that an Oracle or SQL Server connector has read, and `counters` writes the SQL for a cut-over
 //!   from them.
-//! - `wanted`, `objects`, `links`, `defaults`, `prerequisites`, `changes` and `script` plan
+//! - `wanted`, `objects`, `defaults`, `prerequisites`, `changes` and `script` plan
 //!   statements, without I/O.
+//! - `links` gives compatible types to the columns that foreign keys connect.
 //! - `behaviour` replaces the collations and column clauses that another engine lacks.
 //! - `runner` runs them, and `store` records what Highwater has created.
 //! - `obstacles` finds what to remove when the target rejects a record or a migration.

@@ -150,6 +150,11 @@ impl Column {
         !self.identity.is_empty() || self.default.starts_with("nextval(")
     }
 
+    /// Returns true for SQL Server's `rowversion`, which applications never supply.
+    pub(super) fn is_row_version(&self) -> bool {
+        self.declared == "rowversion"
+    }
+
     /// Returns the definition for `CREATE TABLE`, `ADD COLUMN` or MySQL's `MODIFY`.
     pub(super) fn definition(&self, engine: Engine) -> String {
         let null = match (self.is_nullable, engine) {
@@ -224,6 +229,9 @@ pub(super) struct Object {
     pub(super) parent_columns: Vec<String>,
     /// A foreign key's `ON DELETE` and `ON UPDATE` clauses, each with a leading space.
     pub(super) actions: String,
+    /// Whether older rows may violate a foreign key of Oracle or SQL Server. It is not part of the
+    /// definition, so that a change of this state alone does not recreate the key.
+    pub(super) is_unvalidated: bool,
 }
 
 impl Object {

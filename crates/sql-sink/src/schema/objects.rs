@@ -103,7 +103,7 @@ fn index_bytes(dialect: Dialect, column: &Column) -> u32 {
 }
 
 /// Returns true for MySQL's text and blob types, which can be indexed only with a prefix length.
-fn is_large(column: &Column) -> bool {
+pub(super) fn is_large(column: &Column) -> bool {
     ["text", "blob"].iter().any(|end| column.declared.ends_with(end))
 }
 

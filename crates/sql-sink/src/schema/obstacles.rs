@@ -7,7 +7,9 @@
 use highwater_connector::Retry;
 
 use super::changes::{Change, Created, Editor};
+use super::links::unnarrowed;
 use super::model::{Catalog, Column, Object, ObjectKind, Table};
+use super::objects::is_large;
 use super::reader::Reader;
 use super::store::Store;
 use super::text::mentions;
@@ -17,7 +19,7 @@ use crate::error::{Cause, Result, SinkError};
 use crate::record::{Cell, TableName};
 use crate::settings::Settings;
 use crate::sql::{Dialect as _, literal};
-use crate::target::Target;
+use crate::target::{Target, Violation};
 use crate::types::Engine;
 
 /// A finder of the objects, such as constraints, that block a write or a schema change on one
@@ -104,6 +106,14 @@ impl<'a> Obstacles<'a> {
     ) -> Result<Vec<String>> {
         let engine = self.catalog.engine;
         let is_about_null = error.cause == Cause::NotNull;
+        let mut blamed = self.table.columns.iter().filter(|it| names_column(error, &it.name));
+        if !is_about_null
+            && Violation::of(error).is_none()
+            && let Some(original) = blamed.find_map(unnarrowed)
+        {
+            return self.of_narrowing(&original).await;
+        }
+
         // The guard of a MySQL upsert cannot name the index.
         let is_about_any_key = error.cause == Cause::OtherRow;
         let is_named = |object: &&Object| {
@@ -157,6 +167,32 @@ impl<'a> Obstacles<'a> {
             found.extend(statements(self.editor().alter_column(&old, &new)));
         }
         Ok(found)
+    }
+
+    /// Returns the statements that give a narrowed MySQL column its `original` type again.
+    async fn of_narrowing(&mut self, original: &Column) -> Result<Vec<String>> {
+        let incoming = self.foreign_keys().await?;
+        let editor = self.editor();
+        let table = &self.table;
+        let outgoing = self
+            .own_objects()
+            .filter(|it| it.kind == ObjectKind::ForeignKey && it.parent != table.name);
+
+        // No index can cover a whole text or blob. MySQL has created one for each foreign key, with
+        // the key's name, which starts with the table's.
+        let indexes = table.objects.iter().filter(|object| {
+            let is_own = self.created.objects.contains_key(&object.key())
+                || object.kind == ObjectKind::Index
+                    && object.name.starts_with(&format!("{}_", table.name.table));
+            is_own
+                && is_large(original)
+                && object.kind != ObjectKind::ForeignKey
+                && object.columns.contains(&original.name)
+        });
+
+        let removals = outgoing.chain(indexes).map(|object| editor.drop_object(object));
+        let widening = table.column(&original.name).map(|old| editor.alter_column(old, original));
+        Ok([incoming, statements(removals.chain(widening.unwrap_or_default()))].concat())
     }
 
     /// Returns true if a PostgreSQL column's type accepts a value.

@@ -40,14 +40,15 @@ impl Script {
         let mut tables = Vec::new();
         let mut all_wanted = Vec::new();
         let mut foreign_keys = Vec::new();
-        for source in &translator.source.tables {
-            let Some(name) =
-                translator.names.get(&source.name).filter(|name| target.table(name).is_none())
-            else {
-                continue;
-            };
 
-            let mut table = translator.predicted(source, name);
+        let (sources, predicted) = missing_tables(translator);
+        let choices = translator.type_choices(&predicted).into_iter();
+        let retypings: Vec<_> = choices.filter_map(|it| it.into_iter().next()).flatten().collect();
+
+        for (source, predicted) in sources.into_iter().zip(&predicted) {
+            let name = &predicted.name;
+            let mut table = predicted.retyped(&retypings);
+            script.after.extend(Editor { target, table: predicted }.retype(&retypings));
             let mut wanted = translator.wanted(source, &table);
             let is_created_early = is_created_early(translator, source, name);
             if is_created_early {
@@ -59,10 +60,11 @@ impl Script {
                     .collect();
             }
 
+            let first = if is_created_early { &table } else { predicted };
             let change = Change::new(
                 "table",
                 &name.to_string(),
-                creation(translator, source, &table, is_created_early),
+                creation(translator, source, first, is_created_early),
             );
             let editor = Editor { target, table: &table };
             let created = Created { source: source.name.clone(), ..Created::default() };
@@ -119,6 +121,7 @@ impl Script {
     ) {
         let Translator { source, target, names, .. } = translator;
         self.at_cutover.extend(translator.stamping_triggers());
+        self.at_cutover.extend(translator.row_version_triggers());
         let keeps_name = |(from, to): (&TableName, &TableName)| {
             from.table == to.table
                 && (source.engine == Engine::MySql || from.schema == to.schema)
@@ -221,6 +224,19 @@ impl Script {
         }
         text
     }
+}
+
+/// Returns the source tables that the target lacks, and their copies as the sink would create them.
+fn missing_tables<'a>(translator: &Translator<'a>) -> (Vec<&'a Table>, Vec<Table>) {
+    let pair = |source: &'a Table| {
+        let name = translator.names.get(&source.name)?;
+        translator
+            .target
+            .table(name)
+            .is_none()
+            .then(|| (source, translator.predicted(source, name)))
+    };
+    translator.source.tables.iter().filter_map(pair).unzip()
 }
 
 /// Returns true if the target table can be created before the pipeline starts, from the source's

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
 use super::changes::Created;
@@ -21,6 +22,9 @@ const LEDGER: &str = "+.";
 
 /// The start of the name of the row that marks an emptied PostgreSQL copy. Its OID follows.
 const EMPTIED: &str = "=emptied.";
+
+/// The name of the row whose value changes before a column is narrowed, as a literal.
+const NARROWING: &str = "'=narrowing'";
 
 /// The maximum size of one part of the ledger. MySQL's `text` type holds 65,535 bytes.
 const PART_BYTES: usize = 60_000;
@@ -177,6 +181,16 @@ impl Store<'_> {
         self.set_created(recorded, &Created { source, target, ..created }).await
     }
 
+    /// Tells the running sink that the types which it has cached are about to change.
+    pub(super) async fn announce_narrowing(&mut self) -> Result<()> {
+        self.target.store_row(NARROWING, &Generation::mint().to_string()).await
+    }
+
+    /// Returns a value that differs after each [`Self::announce_narrowing`].
+    pub(super) async fn last_narrowing(&mut self) -> Result<Option<String>> {
+        Ok(self.rows(&format!("= {NARROWING}")).await?.into_values().next())
+    }
+
     /// Records that the sink has emptied a PostgreSQL copy, and no longer writes it.
     pub(crate) async fn set_emptied(&mut self, copy: &Marker) -> Result<()> {
         self.target.store_row(&literal(&format!("{EMPTIED}{}", copy.table)), "{}").await
@@ -246,7 +260,8 @@ impl Store<'_> {
         {
             let stored = rows.remove(&format!("+{}", mapping.table)).and_then(parse);
             let is_stored = stored.is_some();
-            let created = stored.or_else(|| mapping.is_created.then(Created::default));
+            let first_record = || Created { may_retype: true, ..Created::default() };
+            let created = stored.or_else(|| mapping.is_created.then(first_record));
             let is_in_place = !mapping.is_shared && mapping.table == mapping.wanted;
             let Some(((_, origin), created)) =
                 mapping.origin.as_ref().zip(created).filter(|_| is_in_place)

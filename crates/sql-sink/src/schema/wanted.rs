@@ -14,7 +14,7 @@ use super::{behaviour, defaults};
 use crate::record::TableName;
 use crate::settings::WriteMode;
 use crate::sql::Dialect as _;
-use crate::types::{ColumnType, Engine, SqlType, declare};
+use crate::types::{ColumnType, Engine, SqlType, TEXTUAL_TIME, declare};
 
 /// Derives the definitions of target tables from their source tables, using both catalogs and the
 /// sink's settings.
@@ -105,13 +105,18 @@ impl Translator<'_> {
             (from == Engine::MySql || column.generated.is_empty())
                 && !self.selection.excludes_column(&names, &column.name)
         };
+        let textual_times = self.links.textual_times(self.source, &source.name);
         let column = |column: &Column| {
             let is_key = source.key.contains(&column.name);
             let mut parsed = ColumnType::parse(self.source.dialect(), &column.declared);
             if let (Engine::MySql, SqlType::Time(digits)) = (from, parsed.kind) {
                 parsed.kind = SqlType::Interval(digits);
             }
-            let declared = declare(to, &parsed, if is_key { source.key.len() } else { 0 });
+            let declared = if textual_times.contains(&column.name) {
+                TEXTUAL_TIME.to_owned()
+            } else {
+                declare(to, &parsed, if is_key { source.key.len() } else { 0 })
+            };
             let is_text = matches!(ColumnType::parse(to.into(), &declared).kind, SqlType::Text(_));
             let collation = if is_text { self.target.exact_collation() } else { "" }.to_owned();
             Column {
@@ -301,17 +306,9 @@ impl Translator<'_> {
             wanted.omit(Reason::Unsupported, "domain", source.declared.clone(), &domain.sql);
         }
 
-        let width = self.links.width(&table.name, &source.name);
-        // MySQL requires the integers on both sides of a foreign key to have the same size.
-        if let (Engine::MySql, Some(bits), SqlType::Integer(own)) =
-            (engine, width, ColumnType::parse(engine.into(), &column.declared).kind)
-            && own < bits
-        {
-            column.declared = declare(engine, &SqlType::Integer(bits).into(), 0);
-        }
-
         // Each column gets its own enum type in PostgreSQL, and a foreign key cannot join two types.
-        let needs_text = engine == Engine::Postgres && width.is_some();
+        let needs_text =
+            engine == Engine::Postgres && self.links.connects(&table.name, &source.name);
         // MySQL trims its labels, and PostgreSQL limits them to 63 bytes.
         let fits =
             |label: &String| !label.ends_with(' ') && !label.contains('\0') && label.len() <= 63;
@@ -368,19 +365,19 @@ impl Translator<'_> {
     /// Returns false if the target's engine does not allow that for this column.
     fn add_counter(&self, source: &Table, column: &mut Column, wanted: &mut Wanted) -> bool {
         let engine = self.target.engine;
-        // A MySQL table has at most one such column, which cannot be NULL.
-        let counters = source.columns.iter().filter(|own| own.has_counter() && !own.is_nullable);
-        let chosen = counters.min_by_key(|own| source.key.first() != Some(&own.name));
-        let increment = match source.column(&column.name).and_then(|own| own.increment) {
-            None => None,
-            Some(step @ 1..) if engine == Engine::Postgres => Some(format!("INCREMENT BY {step}")),
-            Some(_) => return false,
-        };
-        match (engine, ColumnType::parse(engine.into(), &column.declared).kind) {
+        let kind = ColumnType::parse(engine.into(), &column.declared).kind;
+        let step = source.column(&column.name).and_then(|own| own.increment);
+        let increment = step.map(|step| step_options(step, kind));
+
+        match (engine, kind) {
             (Engine::MySql, SqlType::Integer(_))
-                if chosen.is_some_and(|own| own.name == column.name) =>
+                if mysql_counter(source).is_some_and(|own| own.name == column.name) =>
             {
                 "AUTO_INCREMENT".clone_into(&mut column.identity);
+                if let Some(step) = step {
+                    let name = format!("{}.{}", source.name, column.name);
+                    wanted.omit(Reason::Unsupported, "step of counter", name, &step.to_string());
+                }
             }
             (Engine::MySql, _) => return false,
             (Engine::Postgres, SqlType::Integer(_)) => {
@@ -400,6 +397,27 @@ impl Translator<'_> {
         }
         true
     }
+}
+
+/// Returns the column that becomes `AUTO_INCREMENT`. MySQL allows one, which cannot be NULL.
+pub(super) fn mysql_counter(source: &Table) -> Option<&Column> {
+    let counters = source.columns.iter().filter(|own| own.has_counter() && !own.is_nullable);
+    counters.min_by_key(|own| source.key.first() != Some(&own.name))
+}
+
+/// Returns the options of a PostgreSQL sequence that numbers a column of type `kind`.
+fn step_options(step: i128, kind: SqlType) -> String {
+    if step > 0 {
+        return format!("INCREMENT BY {step}");
+    }
+
+    // By default a descending sequence has only negative values, but the source's can start anywhere.
+    let maximum = match kind {
+        SqlType::Integer(..=16) => i16::MAX.into(),
+        SqlType::Integer(..=32) => i32::MAX.into(),
+        _ => i64::MAX,
+    };
+    format!("INCREMENT BY {step} MAXVALUE {maximum} START WITH -1")
 }
 
 /// Returns a PostgreSQL helper object for `table`, such as a sequence. It is in the table's schema,

@@ -36,8 +36,8 @@ pub(crate) use new_table::{NewColumn, NewTable};
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys, removal_count};
 pub(crate) use spelling::Spelling;
 pub(crate) use table::{
-    Binding, Column, MARKER, Marker, Table, addition, alterations, creation, declared_type,
-    redefinition,
+    Binding, Column, MARKER, Marker, NARROWED, Table, addition, alterations, creation,
+    declared_type, redefinition,
 };
 pub(crate) use value_list::ValueList;
 

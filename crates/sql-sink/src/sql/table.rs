@@ -22,6 +22,10 @@ const KEY_DIGITS: &str = "a key must keep all its fractional digits, so it needs
 /// The prefix of the table comment with which the sink marks the tables that it creates in MySQL.
 pub(crate) const MARKER: &str = "highwater:";
 
+/// The start of the comment on a MySQL column that was narrowed for a foreign key or a counter. Its
+/// earlier type follows. The sink widens such a column only when a value does not fit.
+pub(crate) const NARROWED: &str = "COMMENT 'highwater:narrowed_from=";
+
 /// A value that identifies a target table. It stays the same when the table is renamed, and differs
 /// for a new table with the same name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -6,7 +6,9 @@ use super::Rows;
 use super::mysql::{MySql, classified};
 use crate::error::{Result, code, stop};
 use crate::record::TableName;
-use crate::sql::{Column, Coupling, Dialect as _, MARKER, Marker, Reordering, Table, literal};
+use crate::sql::{
+    Column, Coupling, Dialect as _, MARKER, Marker, NARROWED, Reordering, Table, literal,
+};
 use crate::types::{ColumnType, Engine, Origin};
 
 /// The fields of a [`ForeignKey`], and the view that has them.
@@ -90,7 +92,8 @@ fn column(row: &[String], created: &str) -> Option<Column> {
     let detail = created.lines().find_map(|line| line.strip_prefix(&start));
     let is_generated = !expression.is_empty();
     // SHOW CREATE TABLE escapes with backslashes, which this session reads as text.
-    let can_widen = !is_generated && detail.is_some_and(|detail| !detail.contains('\\'));
+    let can_widen = !is_generated
+        && detail.is_some_and(|detail| !detail.contains('\\') && !detail.contains(NARROWED));
     let detail = detail.unwrap_or_default().trim_end_matches(',').to_owned();
     let has_default =
         is_generated || detail.contains(" DEFAULT ") || detail.contains(" AUTO_INCREMENT");

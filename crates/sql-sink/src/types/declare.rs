@@ -10,17 +10,22 @@ const MYSQL_INLINE: u32 = 255;
 /// The number of utf8mb4 characters that fit into an InnoDB index.
 const MYSQL_INDEX: u32 = 768;
 
+/// The type of a key whose times have more fractional digits than the target's own types.
+pub(crate) const TEXTUAL_TIME: &str = "varchar(40)";
+
+pub(crate) const fn is_finer_than_microseconds(kind: T) -> bool {
+    matches!(kind, T::Time(7..) | T::Timestamp(7..) | T::ZonedTimestamp(7..))
+}
+
 /// Returns the SQL type for a new target column. For a key column, `key_columns` is the number of
 /// columns in the key. For any other column it is 0.
 pub(crate) fn declare(engine: Engine, column: &ColumnType, key_columns: usize) -> String {
     let native =
         column.native.as_ref().filter(|(own, _)| *own == engine.into()).map(|(_, name)| name);
     let is_large = matches!(column.kind, T::Binary(None | Some(256..)) | T::Json);
-    let is_precise =
-        matches!(column.kind, T::Time(7..) | T::Timestamp(7..) | T::ZonedTimestamp(7..));
     match (engine, native) {
         // Six fractional digits could make two keys equal.
-        _ if is_precise && key_columns > 0 => "varchar(40)".to_owned(),
+        _ if is_finer_than_microseconds(column.kind) && key_columns > 0 => TEXTUAL_TIME.to_owned(),
         (Engine::Postgres, Some(native)) => native.clone(),
         (Engine::Postgres, None) => postgres(column.kind),
         (Engine::MySql, Some(native)) if key_columns == 0 || !is_large => native.clone(),

@@ -21,6 +21,12 @@ impl Applier {
     ///
     /// No transaction may be open.
     pub(super) async fn follow_schema(&mut self, batch: &[Entry]) -> Result<()> {
+        if !batch.is_empty()
+            && self.follower.notice_narrowing(&mut self.target, &self.settings).await?
+        {
+            self.forget_descriptions();
+        }
+
         let changes = batch.iter().filter(|it| !it.is_evolved).filter_map(|it| it.change.as_ref());
         let altered: Vec<_> = changes.filter(|change| change.action == Action::Alter).collect();
         let occasion = if altered.is_empty() { Occasion::Periodic } else { Occasion::Migration };

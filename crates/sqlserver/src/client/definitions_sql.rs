@@ -33,7 +33,8 @@ pub(crate) const INDEXES: &str = "SELECT idx.object_id, idx.index_id, idx.name, 
 /// Lists the columns of each foreign key. In these views, the parent is the referring table.
 pub(crate) const FOREIGN_KEYS: &str = "SELECT fk.parent_object_id, fk.object_id, fk.name, \
     fk.referenced_object_id, fk.delete_referential_action, fk.update_referential_action, \
-    fk.is_disabled, col.parent_column_id, col.referenced_column_id FROM sys.foreign_keys AS fk \
+    fk.is_disabled, col.parent_column_id, col.referenced_column_id, fk.is_not_trusted \
+    FROM sys.foreign_keys AS fk \
     JOIN sys.foreign_key_columns AS col ON col.constraint_object_id = fk.object_id \
     ORDER BY fk.parent_object_id, fk.object_id, col.constraint_column_id";
 

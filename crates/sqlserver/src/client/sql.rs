@@ -148,6 +148,10 @@ pub(crate) const AGENT: &str = "SELECT CASE WHEN dss.[status]=4 THEN 1 ELSE 0 EN
 pub(crate) const RETENTION: &str =
     "SELECT retention FROM msdb.dbo.cdc_jobs WHERE database_id = DB_ID() AND job_type = N'cleanup'";
 
+/// Does what [`RETENTION`] does in Azure SQL Database, which has no `msdb`.
+pub(crate) const AZURE_RETENTION: &str =
+    "SELECT retention FROM cdc.cdc_jobs WHERE job_type = N'cleanup'";
+
 /// Queries the latest CDC error. See Microsoft's page on `sys.dm_cdc_errors`.
 pub(crate) const LAST_ERROR: &str =
     "SELECT TOP (1) error_number, error_message FROM sys.dm_cdc_errors ORDER BY entry_time DESC";

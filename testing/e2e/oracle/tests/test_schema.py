@@ -43,7 +43,7 @@ DICTIONARY = [
     ("IND_EXPRESSIONS", {"INDEX_NAME": "BY_UPPER", "COLUMN_POSITION": 1, "COLUMN_EXPRESSION": 'UPPER("NOTE")'}),
     ("CONSTRAINTS", {"CONSTRAINT_NAME": "PAID", "CONSTRAINT_TYPE": "C", "SEARCH_CONDITION_VC": "AMOUNT <> 0"}),
     ("CONSTRAINTS", {"CONSTRAINT_NAME": "SELF", "CONSTRAINT_TYPE": "R", "STATUS": "ENABLED", "R_OWNER": "SHOP"}
-     | {"R_CONSTRAINT_NAME": "PK_ORDERS", "DELETE_RULE": "NO ACTION"}),
+     | {"R_CONSTRAINT_NAME": "PK_ORDERS", "DELETE_RULE": "NO ACTION", "VALIDATED": "NOT VALIDATED"}),
     ("CONS_COLUMNS", {"CONSTRAINT_NAME": "SELF", "COLUMN_NAME": "ID", "POSITION": 1}),
     ("VIEWS", {"VIEW_NAME": "OPEN_ORDERS", "TEXT_VC": "SELECT ID FROM ORDERS"}),
     ("SOURCE", {"NAME": "STAMP", "TYPE": "TRIGGER", "LINE": 2, "TEXT": " BEGIN NULL; END;"}),
@@ -100,7 +100,7 @@ class Definitions(PipelineTest):
         target, _ = self.copy("postgres", "shop.orders")
         self.assertEqual(target.run("SELECT nextval('shop.tickets')"), "41")
         self.assertIn("(customer, placed)", target.run("SELECT pg_get_indexdef('shop.orders_by_day'::regclass)"))
-        self.assertEqual(target.run("SELECT conname FROM pg_constraint WHERE contype = 'f'"), "self")
+        self.assertEqual(target.run("SELECT conname FROM pg_constraint WHERE NOT convalidated"), "self")
 
     def test_mysql(self):
         target, printed = self.copy("mysql", "orders")

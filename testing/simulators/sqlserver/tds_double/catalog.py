@@ -236,6 +236,13 @@ def ddl_history(_context: Context, database: Database) -> Iterable[Row]:
     return database.ddl_history
 
 
+@view("cdc.cdc_jobs", "job_type nvarchar(20), retention bigint")
+def azure_jobs(context: Context, _database: Database) -> Iterable[Row]:
+    if context.server.switches.engine_edition != 5:
+        raise SqlError(208, "Invalid object name 'cdc.cdc_jobs'.")
+    return [("capture", 0), ("cleanup", 4320)]
+
+
 @view("sim.statements", "id int, database_name, text nvarchar(max), scanned int, error int")
 def statements(context: Context, _database: Database) -> Iterable[Row]:
     return context.server.statements

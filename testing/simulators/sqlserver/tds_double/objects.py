@@ -65,11 +65,11 @@ def parent_of(database: Database, key: Constraint) -> Table | None:
 
 
 @view("sys.foreign_keys", """object_id int, parent_object_id int, name, referenced_object_id int, is_disabled bit,
-    delete_referential_action tinyint, update_referential_action tinyint""")  # fmt: skip
+    delete_referential_action tinyint, update_referential_action tinyint, is_not_trusted bit""")  # fmt: skip
 def foreign_keys(context: Context, database: Database) -> Iterator[Row]:
     for table, number, it in constraints(context, database):
         if parent := parent_of(database, it):
-            yield number, table.id, it.name, parent.id, 0, *it.actions
+            yield number, table.id, it.name, parent.id, 0, *it.actions, int(not it.is_trusted)
 
 
 @view("sys.foreign_key_columns", """constraint_object_id int, constraint_column_id int, parent_column_id int,

@@ -138,11 +138,14 @@ class StatementParser(QueryParser):
             case "create", "table":
                 return self.create_table()
             case "alter", "table":
-                path, action = self.path(), self.expect("add", "drop column", "alter column", "switch to", "rebuild")
+                path = self.path()
+                is_trusted = self.accept("with check", "with nocheck") != "with nocheck"
+                action = self.expect("add", "drop column", "alter column", "switch to", "rebuild")
                 if action in ("switch to", "rebuild"):
                     return ("rebuild", path) if action == "rebuild" else ("switch", path, self.path())
                 if action == "add" and self.sees("constraint", "foreign", "check"):
-                    return "add_constraint", path, self.constraint(self.constraint_name(), ())
+                    added = self.constraint(self.constraint_name(), ())
+                    return "add_constraint", path, replace(added, is_trusted=is_trusted)
                 if self.words[self.at + 1 : self.at + 3] == ["add", "masked"]:
                     name = self.name()
                     self.expect("add masked with ( function =")
@@ -201,7 +204,9 @@ class StatementParser(QueryParser):
         is_enclosed &= self.words[start : self.at].count("(") == self.words[start : self.at - 1].count(")") + 1
         for at in range(start + is_enclosed, self.at - is_enclosed):
             kind, word, _ = self.tokens[at]
-            if self.words[at] in RESERVED:
+            if self.words[at] == "convert":
+                text += "CONVERT"
+            elif self.words[at] in RESERVED:
                 text += f" {word.upper()} "
             elif kind == "word":
                 text += word.lower() if self.words[at + 1] == "(" else f"[{word}]"

@@ -80,6 +80,8 @@ class Constraint:
     # The codes of sys.foreign_keys for ON DELETE and ON UPDATE.
     actions: tuple[int, int] = (0, 0)
     condition: str = ""
+    # False if it was added WITH NOCHECK.
+    is_trusted: bool = True
 
 
 @dataclass

@@ -1,0 +1,94 @@
+//! Changes the types of connected columns in the target.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::choice::Retyping;
+use crate::error::Result;
+use crate::record::TableName;
+use crate::schema::changes::{Change, Created, Editor};
+use crate::schema::model::{Catalog, ObjectKind};
+use crate::schema::runner::Runner;
+use crate::schema::store::Managed;
+use crate::schema::wanted::Translator;
+
+/// Gives each group of connected columns the best type that its rows fit.
+///
+/// Highwater's foreign keys on a changed column are dropped, and the caller creates them again.
+pub(in crate::schema) async fn align(
+    runner: &mut Runner<'_>,
+    translator: &Translator<'_>,
+    managed: &[Managed],
+) -> Result<()> {
+    let target = translator.target;
+    let records: BTreeMap<_, _> =
+        managed.iter().map(|it| (target.full_name(&it.name), &it.created)).collect();
+
+    let mut chosen = Vec::new();
+    for choices in translator.type_choices(&target.tables) {
+        for choice in choices {
+            if is_allowed(target, &records, &choice) && keeps_values(runner, &choice).await? {
+                chosen.extend(choice);
+                break;
+            }
+        }
+    }
+
+    for change in statements(target, &records, &chosen) {
+        if let Some(error) = runner.attempt(&change.sql(), None).await? {
+            runner.reject(&change, &error);
+        }
+    }
+    Ok(())
+}
+
+/// Returns false if `choice` would change a table of an earlier release in a way that that release
+/// would not.
+pub(super) fn is_allowed(
+    target: &Catalog,
+    records: &BTreeMap<TableName, &Created>,
+    choice: &[Retyping<'_>],
+) -> bool {
+    choice.iter().all(|change| {
+        change.is_between_integers(target.engine)
+            || records.get(&change.table.name).is_some_and(|record| record.may_retype)
+    })
+}
+
+async fn keeps_values(runner: &mut Runner<'_>, choice: &[Retyping<'_>]) -> Result<bool> {
+    for change in choice {
+        let Some(sql) = change.loss_query(runner.settings.engine()) else { continue };
+
+        // A running sink must not write with the old type after this query.
+        runner.store().announce_narrowing().await?;
+        if !runner.target.query(&sql).await?.is_empty() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Returns the removals of the affected foreign keys, and then one statement for each table.
+fn statements(
+    target: &Catalog,
+    records: &BTreeMap<TableName, &Created>,
+    chosen: &[Retyping<'_>],
+) -> Vec<Change> {
+    let changed: BTreeSet<_> = chosen.iter().map(|it| (&it.table.name, &it.old.name)).collect();
+    let mut removals = Vec::new();
+    let mut alterations = Vec::new();
+    for table in &target.tables {
+        let editor = Editor { target, table };
+        for key in table.objects.iter().filter(|object| object.kind == ObjectKind::ForeignKey) {
+            let is_own =
+                records.get(&table.name).is_some_and(|it| it.objects.contains_key(&key.key()));
+            let is_affected = key.columns.iter().any(|name| changed.contains(&(&table.name, name)))
+                || key.parent_columns.iter().any(|name| changed.contains(&(&key.parent, name)));
+            if is_own && is_affected {
+                removals.push(editor.drop_object(key));
+            }
+        }
+
+        alterations.extend(editor.retype(chosen));
+    }
+    [removals, alterations].concat()
+}
