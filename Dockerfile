@@ -15,10 +15,14 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     cargo build --release --locked -p highwater
 
 FROM debian:bookworm-slim
+# `schema: full` needs a pg_dump that is as new as the source, so it comes from the PostgreSQL project's repository.
 # Debian removes superseded versions from its archive, so pinned versions would break the build.
 # hadolint ignore=DL3008
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates curl tini tzdata \
+    && apt-get install -y --no-install-recommends ca-certificates curl postgresql-common tini tzdata \
+    && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y \
+    && apt-get install -y --no-install-recommends postgresql-client-18 \
+    && pg_dump --version \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 10001 highwater \
     && useradd --uid 10001 --gid 10001 --no-log-init --create-home --shell /usr/sbin/nologin highwater \

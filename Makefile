@@ -1,6 +1,6 @@
 .PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak soak-incidents bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-apicurio compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
 .PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg bench-replicate
-.PHONY: check check-api lint test-system
+.PHONY: check check-api lint test-system test-oracle-docker test-sqlserver-docker test-servicenow-server
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -21,6 +21,7 @@ help:
 	@echo "make test-full      all three with new seeds, and every other test;"
 	@echo "                    SUBJECT=iceberg runs one subject"
 	@echo "make check-api      compare the crates' public items with the releases"
+	@echo "make test-NAME-docker  oracle, sqlserver: a demo and the tests on a real server"
 	@echo
 	@echo "make docs           build the manual in target/book"
 	@echo "make dist           build and test the release archive in target/dist"
@@ -69,11 +70,19 @@ check-api:
 
 test-oracle-server:
 	@testing/support/install.sh test
-	@python3 -m testing.e2e.oracle.real_server
+	@python3 -m testing.e2e.real_servers.own_server oracle testing.e2e.oracle.real_server
 
 test-sqlserver-server:
 	@testing/support/install.sh test
-	@python3 -m testing.e2e.sqlserver.check --server
+	@python3 -m testing.e2e.real_servers.own_server sqlserver testing.e2e.sqlserver.check --server
+
+test-servicenow-server:
+	@testing/support/install.sh servers
+	@python3 -m testing.e2e.servicenow.real_server
+
+test-oracle-docker test-sqlserver-docker:
+	@testing/support/install.sh servers
+	@python3 -m testing.e2e.real_servers.$(patsubst test-%-docker,%,$@)
 
 docs:
 	@testing/support/install.sh

@@ -36,7 +36,8 @@ def main() -> int:
         results.append(run("hadolint", command, [folder / "Dockerfile"]))
     if python := install(CHECK_JSONSCHEMA, "checking compose.yaml against its schema"):
         command = [str(python), "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec"]
-        results.append(run("the Compose schema", command, [folder / "compose.yaml"]))
+        files = [folder / "compose.yaml", *folder.glob("testing/e2e/*/compose.yaml")]
+        results.append(run("the Compose schema", command, files))
     return 0 if all(results) else 1
 
 

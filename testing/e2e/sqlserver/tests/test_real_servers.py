@@ -4,8 +4,10 @@
 
 import json
 import re
+import subprocess
 
-from testing.e2e.sqlserver.tests.harness import PASSWORD, READER, certificate
+from testing.e2e.real_servers import demo, sqlserver
+from testing.e2e.sqlserver.tests.harness import PASSWORD, READER, certificate, new_folder
 from testing.e2e.sqlserver.tests.test_migrations import MigrationTest
 
 
@@ -137,3 +139,21 @@ class Long(RealServerTest):
         self.mark()
         self.sql(re.search(r"/\*.*?\*/ EXEC sys.sp_cdc_scan", report)[0])
         self.connector.wait("the change arrives", lambda: self.has("c", "zz_marker"))
+
+    def test_azure_has_its_retention_in_the_database(self):
+        self.use_own_double()
+        self.session.switch(engine_edition=5)
+        self.addCleanup(self.session.switch, engine_edition=3)
+        self.start()
+        self.connector.wait("the status has it", lambda: '"log_retention_seconds": "259200"' in self.status())
+
+    def test_the_manuals_script_and_the_demo_with_a_containers_certificate(self):
+        folder = new_folder()
+        create = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=SSL_Self_Signed_Fallback -keyout key -out cert"
+        subprocess.run(create.split(), cwd=folder, check=True, capture_output=True)
+        self.use_own_double("--cert", str(folder / "cert"), "--key", str(folder / "key"))
+        self.sql("DROP LOGIN highwater")
+
+        url = sqlserver.prepare(self.address)
+        self.assertIn(sqlserver.TRUST, self.cli("capture", url.partition("?")[0], "--count", "0"))
+        demo.play(url, "dbo", self.address.session("Shop").run)
