@@ -326,6 +326,7 @@ impl Reader<'_> {
             "R_CONSTRAINT_NAME",
             "DELETE_RULE",
             "SEARCH_CONDITION_VC",
+            "VALIDATED",
         ];
         let rest = "AND CONSTRAINT_TYPE IN ('C', 'R', 'U') ORDER BY CONSTRAINT_NAME";
         let rows = self.rows(of_table("ALL_CONSTRAINTS"), cells, rest)?;
@@ -334,8 +335,18 @@ impl Reader<'_> {
         }
 
         for Row { name: table, cells } in rows {
-            let [name, kind, status, deferrable, deferred, owner, referenced, rule, condition] =
-                cells;
+            let [
+                name,
+                kind,
+                status,
+                deferrable,
+                deferred,
+                owner,
+                referenced,
+                rule,
+                condition,
+                validated,
+            ] = cells;
             let own = columns.get(&(table.clone(), name.clone())).cloned().unwrap_or_default();
             let is_enabled = status == "ENABLED";
             let is_deferrable = deferrable == "DEFERRABLE";
@@ -357,6 +368,7 @@ impl Reader<'_> {
                     key.actions.extend((rule != "NO ACTION").then(|| format!(" ON DELETE {rule}")));
                     key.is_deferrable = is_deferrable;
                     key.is_deferred = deferred == "DEFERRED";
+                    key.is_unvalidated = validated == "NOT VALIDATED";
                     if let Some(table) = self.tables.get_mut(&table) {
                         table.foreign_keys.push(key);
                     }

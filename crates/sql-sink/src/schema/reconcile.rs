@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use highwater_database::ReadOnlySession;
 
 use super::changes::{Change, Comparison, Editor};
-use super::links::Links;
+use super::links::{Links, align};
 use super::model::{Catalog, Column, ObjectKind, Omission, Reason, Table};
 use super::objects::SharedNames;
 use super::partitions::Layout;
@@ -192,6 +192,14 @@ pub(super) async fn reconcile(
         managed.iter().map(|table| (table.source.clone(), target.full_name(&table.name))).collect();
     let mut outcome = Outcome::default();
     let mut read_at = None;
+    if scope.tightens {
+        read_at = Some(runner.successes);
+        Reader::Separate(session).fill(&mut target, &listed).await?;
+        let translator =
+            Translator::new(settings, [source, &target], &names, scope.has_column_rules);
+        align(runner, &translator, managed).await?;
+    }
+
     let steps = [Step::Loosen, Step::Key, Step::Columns, Step::Indexes, Step::ForeignKeys];
     for step in steps.into_iter().filter(|step| scope.tightens || *step == Step::Loosen) {
         if read_at.replace(runner.successes) != Some(runner.successes) {
