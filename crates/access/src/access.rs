@@ -15,6 +15,7 @@ use crate::authn::rate_limit::LoginRateLimit;
 use crate::authn::token::PresentedToken;
 use crate::authn::verifier::{SALT, Verifier};
 use crate::authz::operation::Operation;
+use crate::authz::pipeline::PipelineIndex;
 use crate::authz::principal::Principal;
 use crate::authz::resource::{Kind, Resource};
 use crate::error::AccessError;
@@ -34,6 +35,7 @@ pub struct Access {
     kind: LoginMode,
     contents: RwLock<Arc<Contents>>,
     attempts: LoginRateLimit,
+    pub(crate) pipelines: PipelineIndex,
 }
 
 #[derive(Debug)]
@@ -81,7 +83,12 @@ impl fmt::Debug for OwnLogin {
 impl Access {
     fn with(kind: LoginMode, contents: Contents) -> Self {
         let contents = RwLock::new(Arc::new(contents));
-        Self { kind, contents, attempts: LoginRateLimit::default() }
+        Self {
+            kind,
+            contents,
+            attempts: LoginRateLimit::default(),
+            pipelines: PipelineIndex::default(),
+        }
     }
 
     /// Creates an `Access` that requires no login and gives every client the server's own

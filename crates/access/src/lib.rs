@@ -35,6 +35,7 @@ mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod login;
+mod pipeline_grants;
 mod random;
 mod session;
 mod sight;
@@ -61,6 +62,16 @@ pub use sight::{sees_all_parts, sees_row_data, sees_whole_pipelines};
 pub use users::file::{Contents, UsersFile, check_name};
 pub use users::user::{User, Users};
 pub use users::visible_columns::VisibleColumns;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::authz::pipeline::PipelineParts;
+    pub use crate::pipeline_grants::{
+        has_pipeline_grant, is_pipeline_granted, operates_destination, operates_pipeline_of,
+        read_pipelines_with, refresh_pipelines,
+    };
+}
 
 // Former names.
 pub use {

@@ -8,7 +8,9 @@ use crate::access::Access;
 use crate::authn::password::Password;
 use crate::authn::token::PresentedToken;
 use crate::authn::verifier::Verifier;
+use crate::authz::grant::Grant;
 use crate::authz::operation::Operation;
+use crate::authz::pipeline::required_on_pipeline;
 use crate::authz::principal::Principal;
 use crate::authz::resource::Resource;
 use crate::users::user::User;
@@ -17,7 +19,7 @@ use crate::users::visible_columns::VisibleColumns;
 /// An authenticated principal and the credential that it used. Contains no secret.
 #[derive(Clone)]
 pub struct Session {
-    access: Arc<Access>,
+    pub(crate) access: Arc<Access>,
     principal: Principal,
     proof: Proof,
 }
@@ -76,9 +78,23 @@ impl Session {
         self.access.of_user(name, |user| self.proof.holds(user)) == Some(true)
     }
 
-    /// Calls [`Access::allow`] for the session's principal.
+    /// Calls [`Access::allow`] for the session's principal, and adds its grants on pipelines.
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.access.allow(&self.principal, operation, resource)
+            || self.allows_as_part(operation, resource)
+    }
+
+    /// Returns true if a grant on the pipeline to which `part` belongs allows `operation`.
+    pub(crate) fn allows_as_part(&self, operation: Operation, part: Resource<'_>) -> bool {
+        let Some(required) = required_on_pipeline(operation, part.kind()) else { return false };
+        let Some(pipeline) = self.access.pipelines.owner(part) else { return false };
+
+        self.has_grant(|grant| grant.covers_pipeline(required, &pipeline))
+    }
+
+    pub(crate) fn has_grant(&self, is_wanted: impl Fn(&Grant) -> bool) -> bool {
+        let Principal::User(name) = &self.principal else { return false };
+        self.access.of_user(name, |user| user.grants.iter().any(is_wanted)) == Some(true)
     }
 
     /// Returns the tables and columns that the user may currently read, or `None` if access is

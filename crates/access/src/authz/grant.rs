@@ -1,7 +1,7 @@
 //! Grants: permissions for an operation on one resource or on a name prefix.
 //!
 //! Examples: `read topic shop.orders`, `write topic shop.*`, `all group billing-*`,
-//! `create cluster`.
+//! `create cluster`, `alter pipeline shop`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,8 +15,32 @@ use crate::error::AccessError;
 pub struct Grant {
     /// The granted operation; `None` for all operations.
     operation: Option<Operation>,
-    kind: Kind,
+    scope: GrantScope,
     pattern: Pattern,
+}
+
+/// The things that a grant's pattern names.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum GrantScope {
+    Resources(Kind),
+    Pipelines,
+}
+
+impl GrantScope {
+    fn named(name: &str) -> Option<Self> {
+        if name == Self::Pipelines.name() {
+            Some(Self::Pipelines)
+        } else {
+            Kind::named(name).map(Self::Resources)
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Resources(kind) => kind.name(),
+            Self::Pipelines => "pipeline",
+        }
+    }
 }
 
 /// The resource names that a grant matches.
@@ -46,21 +70,30 @@ impl Grant {
     /// Returns true if the grant allows `operation` on `resource`.
     pub fn covers(&self, operation: Operation, resource: Resource<'_>) -> bool {
         // Generated clients ask for the configuration of the stream that they are about to read.
-        let is_readers = (self.kind, operation) == (Kind::Stream, Operation::DescribeConfigs)
-            && self.gives(Operation::Read);
+        let is_readers = operation == Operation::DescribeConfigs
+            && self.covers_some(Operation::Read, Kind::Stream);
         (self.gives(operation) || is_readers) && self.reaches(resource)
     }
 
     /// Returns true if the grant allows `operation` on at least one resource of `kind`.
     pub(crate) fn covers_some(&self, operation: Operation, kind: Kind) -> bool {
-        self.gives(operation) && self.kind == kind
+        self.gives(operation) && self.scope == GrantScope::Resources(kind)
+    }
+
+    pub(crate) fn is_on_pipelines(&self) -> bool {
+        self.scope == GrantScope::Pipelines
+    }
+
+    pub(crate) fn covers_pipeline(&self, operation: Operation, name: &str) -> bool {
+        self.is_on_pipelines() && self.gives(operation) && self.pattern.covers(name)
     }
 
     /// Returns true if this is a column grant that could match a column of `table`.
     pub(crate) fn names_column_of(&self, table: &str) -> bool {
         let (Pattern::Literal(name) | Pattern::Prefix(name)) = &self.pattern;
         let front = [table, "."].concat();
-        self.kind == Kind::Column && (name.starts_with(&front) || self.pattern.covers(&front))
+        self.scope == GrantScope::Resources(Kind::Column)
+            && (name.starts_with(&front) || self.pattern.covers(&front))
     }
 
     fn gives(&self, operation: Operation) -> bool {
@@ -68,11 +101,12 @@ impl Grant {
     }
 
     fn reaches(&self, resource: Resource<'_>) -> bool {
+        let GrantScope::Resources(own) = self.scope else { return false };
         let kind = resource.kind();
         let name = resource.name();
         // A grant on a table covers its columns.
         let table = || name.rsplit_once('.').map_or("", |(table, _)| table);
-        match (self.kind, kind) {
+        match (own, kind) {
             (Kind::Cluster, Kind::Cluster) => true,
             (Kind::Table, Kind::Column) => self.pattern.covers(table()),
             (own, kind) => own == kind && self.pattern.covers(name),
@@ -92,10 +126,17 @@ impl FromStr for Grant {
                 wrong("must begin with all, read, snapshot, write, create, delete, alter, describe, alter-configs or describe-configs")
             })?),
         };
-        let kind = words.next().and_then(Kind::named).ok_or_else(|| {
-            wrong("must name a topic, group, transactional-id, connector, stream, table, column, or the cluster")
+        let scope = words.next().and_then(GrantScope::named).ok_or_else(|| {
+            wrong("must name a topic, group, transactional-id, pipeline, connector, stream, table, column, or the cluster")
         })?;
-        if operation == Some(Operation::Snapshot) && kind != Kind::Stream {
+        if scope == GrantScope::Pipelines
+            && !matches!(operation, None | Some(Operation::Describe | Operation::Alter))
+        {
+            return Err(wrong(
+                "must begin with describe, alter or all, because it names a pipeline",
+            ));
+        }
+        if operation == Some(Operation::Snapshot) && scope != GrantScope::Resources(Kind::Stream) {
             return Err(wrong("must name a stream, because snapshot applies only to streams"));
         }
 
@@ -108,26 +149,26 @@ impl FromStr for Grant {
             })?);
         }
 
-        let pattern = match (kind, name) {
-            (Kind::Cluster, None) => Pattern::Prefix(String::new()),
-            (Kind::Cluster, Some(_)) => {
+        let pattern = match (scope, name) {
+            (GrantScope::Resources(Kind::Cluster), None) => Pattern::Prefix(String::new()),
+            (GrantScope::Resources(Kind::Cluster), Some(_)) => {
                 return Err(wrong("must not have a name after cluster: there is only one cluster"));
             }
             (_, Some(name)) => Pattern::of(name),
             (_, None) => return Err(wrong("needs a name; use * to match all names")),
         };
-        Ok(Self { operation, kind, pattern })
+        Ok(Self { operation, scope, pattern })
     }
 }
 
 impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.operation {
-            Some(operation) => write!(f, "{operation} {}", self.kind.name())?,
-            None => write!(f, "all {}", self.kind.name())?,
+            Some(operation) => write!(f, "{operation} {}", self.scope.name())?,
+            None => write!(f, "all {}", self.scope.name())?,
         }
-        let (name, star) = match (&self.pattern, self.kind) {
-            (_, Kind::Cluster) => return Ok(()),
+        let (name, star) = match (&self.pattern, self.scope) {
+            (_, GrantScope::Resources(Kind::Cluster)) => return Ok(()),
             (Pattern::Literal(name), _) => (name, ""),
             (Pattern::Prefix(prefix), _) => (prefix, "*"),
         };
@@ -153,6 +194,7 @@ mod tests {
             "write topic shop.*",
             "create cluster",
             "read group a",
+            "alter pipeline shop*",
             "snapshot stream orders",
             "write transactional-id app-*",
             "read column public.orders.price",
@@ -172,6 +214,7 @@ mod tests {
             ("read tpoic a", "must name"),
             ("snapshot topic a", "only to streams"),
             ("read topic", "needs a name"),
+            ("read pipeline a", "describe, alter or all"),
             ("read topic a b", "after the name"),
             ("create cluster a", "only one cluster"),
         ] {

@@ -2,6 +2,7 @@
 
 pub(super) mod grant;
 pub(super) mod operation;
+pub(super) mod pipeline;
 pub(super) mod principal;
 pub(super) mod resource;
 pub(super) mod role;
