@@ -9,7 +9,7 @@
 //! The source counts the table as read only after the sink has committed the rows and the record's
 //! offset, or has left the table out. After any other outcome, it reads the table again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -98,6 +98,18 @@ fn offers() -> MutexGuard<'static, BTreeMap<String, Published>> {
     OFFERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+static REMOTE_SINKS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+fn remote_sinks() -> MutexGuard<'static, BTreeSet<String>> {
+    REMOTE_SINKS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Names the sinks that run on other servers, so that no source waits for them.
+#[doc(hidden)]
+pub fn set_remote_sinks(sinks: BTreeSet<String>) {
+    *remote_sinks() = sinks;
+}
+
 /// A published offer. Dropping it withdraws the offer.
 #[derive(Debug)]
 pub struct Ticket(String);
@@ -116,9 +128,14 @@ impl Ticket {
         &self.0
     }
 
-    /// Returns the time for which the sink has made no progress. It is zero once the offer is taken.
+    /// Returns the time for which the sink has made no progress. It is zero once the offer is taken,
+    /// and unlimited if the sink runs on another server.
     pub fn idle_time(&self) -> Duration {
-        offers().get(&self.0).map_or(Duration::ZERO, |published| published.progress.elapsed())
+        match offers().get(&self.0) {
+            None => Duration::ZERO,
+            Some(published) if remote_sinks().contains(&published.sink) => Duration::MAX,
+            Some(published) => published.progress.elapsed(),
+        }
     }
 }
 

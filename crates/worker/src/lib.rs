@@ -12,6 +12,7 @@
 //!
 //! | Folders | Purpose |
 //! |---|---|
+//! | `reporter` | the state that this server shares with its group |
 //! | `doctor` | findings for `highwater doctor` |
 //! | `trails` | the freshness of sinks, and the offsets that drive retention |
 //! | `rest` | the REST API |
@@ -50,11 +51,13 @@ mod distributed;
 mod doctor;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod group_support;
 mod herder;
 mod pipeline_support;
 mod plan;
 mod plugins;
 mod record_layout;
+mod reporter;
 mod rest;
 mod secrets;
 mod status;
@@ -98,12 +101,17 @@ pub use worker::{Worker, WorkerError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::audits::note_extra_rows;
+    pub use crate::group_support::{
+        files_of_leader, member_id, pipeline_file_findings, share_files, share_streams,
+        streams_of_peers,
+    };
     pub use crate::herder::TaskHolds;
     pub use crate::pipeline_support::{
-        FileProblem, deleted_sink_offset, file_errors, file_problem, hold_tasks, is_folder_read,
+        deleted_sink_offset, file_errors, file_problem, hold_tasks, is_folder_read, revisions,
         start_held, topic_creators,
     };
     pub use crate::secrets::providers::read_logins_with;
+    pub use crate::status::FileProblem;
 }
 
 /// The former name of [`ValidationPool`].

@@ -17,6 +17,7 @@ use crate::config::masking::masked;
 use crate::herder::TaskHolds;
 use crate::rest::forward::forwarded;
 use crate::secrets::Redactor;
+use crate::status::FileProblem;
 use crate::storage::config_records;
 use crate::{Plugin, Worker, WorkerConfig, WorkerError};
 
@@ -114,23 +115,23 @@ impl Worker {
     }
 }
 
-/// The reason why a pipeline is not what its file describes, from the pipeline's record.
-#[derive(Deserialize)]
-pub struct FileProblem {
-    /// The file's path.
-    pub file: String,
-    /// The error's code.
-    pub code: String,
-    /// The cause.
-    pub what: String,
-    /// The action to take.
-    pub remedy: String,
+/// Returns the reason why the file of this pipeline is not applied, whichever server follows it.
+pub fn file_problem(worker: &Worker, pipeline: &str) -> Option<FileProblem> {
+    let herder = &worker.herder;
+    let mut problems =
+        herder.of_peers(|peer| peer.server.as_ref()?.unapplied.get(pipeline).cloned());
+    problems.extend(herder.own_report.lock().unapplied.get(pipeline).cloned());
+
+    let configs = herder.configs();
+    let stored = configs.pipelines().get(pipeline).and_then(|record| record.get("unapplied"));
+    let stored = stored.and_then(|problem| FileProblem::deserialize(problem).ok());
+    stored.or_else(|| problems.into_iter().min_by(|one, other| one.what.cmp(&other.what)))
 }
 
-/// Returns the reason why the file of this pipeline is not applied.
-pub fn file_problem(worker: &Worker, pipeline: &str) -> Option<FileProblem> {
+/// Returns the [revision](Worker::revision) of each connector.
+pub fn revisions(worker: &Worker) -> BTreeMap<String, u64> {
     let configs = worker.herder.configs();
-    FileProblem::deserialize(configs.pipelines().get(pipeline)?.get("unapplied")?).ok()
+    configs.names().map(|name| (name.to_owned(), configs.revision(name))).collect()
 }
 
 /// Starts a worker that runs no task until [`hold_tasks`] allows it.

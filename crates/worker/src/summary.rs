@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use highwater_connector::Routing;
 use highwater_kafka::Subscription;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::herder::Herder;
 use crate::plan::Plan;
 use crate::plugins::Properties;
-use crate::rest::status_json;
-use crate::telemetry::TaskMetrics;
+use crate::rest::status_of;
+use crate::status::{KnownStatus, TaskTotals};
 
-/// A connector's status and totals, for the overview of all connectors. The numbers cover only the
-/// tasks on this worker.
+/// A connector's status and totals, for the overview of all connectors. The numbers cover the
+/// tasks on all workers that report them.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectorSummary {
     /// The connector's name.
@@ -22,7 +22,8 @@ pub struct ConnectorSummary {
     pub status: Value,
     /// The connector's class.
     pub class: Option<String>,
-    /// Records delivered since the tasks were created. `None` if no task is on this worker.
+    /// Records delivered since the tasks were created. `None` without tasks, or if the state of a part
+    /// is unknown.
     pub records: Option<u64>,
     /// The Unix time of the last delivery, in milliseconds.
     pub last_record_ms: Option<i64>,
@@ -65,24 +66,32 @@ pub struct ConnectorTopics {
 
 /// Returns a connector's summary, or `None` if the connector does not exist.
 pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
-    let status = status_json(herder, name).ok()?;
-    let ids = status["tasks"].as_array()?.iter().filter_map(|task| task["id"].as_u64());
-    let meter = |id| herder.shared.meters.of(name, u32::try_from(id).ok()?);
-    let meters: Vec<_> = ids.filter_map(meter).collect();
-    let levels = |of: fn(&TaskMetrics) -> Option<i64>| meters.iter().filter_map(move |it| of(it));
+    let known = herder.status(name).ok()?;
+    let status = json!(status_of(herder, name, &known));
+
+    let of_task = |(id, task): (&u32, &KnownStatus)| match task {
+        KnownStatus::Here(_) => {
+            herder.shared.meters.of(name, *id).map(|meter| TaskTotals::of(&meter))
+        }
+        KnownStatus::Remote(task) => task.report.as_ref()?.totals,
+    };
+    let totals: Vec<_> = known.tasks.iter().filter_map(of_task).collect();
+    let levels = |of: fn(&TaskTotals) -> Option<i64>| totals.iter().filter_map(of);
+    let records = totals.iter().map(|it| it.records).reduce(u64::saturating_add);
+
     let properties = herder.properties(name).ok()?;
     let plugin = herder.plugin(&properties);
     let plan = herder.plan(name).ok();
     Some(ConnectorSummary {
         name: name.to_owned(),
         class: plugin.and_then(|it| it.classes().first()).map(|class| (*class).to_owned()),
-        records: meters.iter().map(|it| it.records.get()).reduce(u64::saturating_add),
-        last_record_ms: levels(|it| it.last_record.get()).max(),
-        lag_ms: levels(|it| it.lag.get()).max(),
-        lag_records: levels(|it| it.lag_records.get()).reduce(i64::saturating_add),
-        skipped: meters.iter().map(|it| it.skipped.total()).sum(),
-        last_skipped_ms: levels(|it| it.last_skipped.get()).max(),
-        last_written_ms: levels(|it| it.last_written.get()).max(),
+        records: if known.is_known() { records } else { None },
+        last_record_ms: levels(|it| it.last_record_ms).max(),
+        lag_ms: levels(|it| it.lag_ms).max(),
+        lag_records: levels(|it| it.lag_records).reduce(i64::saturating_add),
+        skipped: totals.iter().map(|it| it.skipped).fold(0, u64::saturating_add),
+        last_skipped_ms: levels(|it| it.last_skipped_ms).max(),
+        last_written_ms: levels(|it| it.last_written_ms).max(),
         schema_topic: plan.as_ref().and_then(|it| it.topics.as_ref()?.schema.clone()),
         dead_letter_topic: plan.as_deref().and_then(dead_letter_topic),
         topics: topics(plan.as_deref(), &properties, herder.shared.active_topics.of(name)),

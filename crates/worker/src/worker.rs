@@ -17,6 +17,7 @@ use crate::doctor::{connectors, kafka};
 use crate::herder::sink_inputs::{EffectiveSettings, SinkInputs, TrailPosition};
 use crate::herder::{Herder, Reconciler, Refusal, TaskHolds, answer_barriers};
 use crate::plugins::{Plugin, Plugins};
+use crate::reporter::keep_reporting;
 use crate::rest;
 use crate::status::Blocked;
 use crate::summary::{self, ConnectorSummary};
@@ -83,6 +84,7 @@ impl Worker {
                 false => WorkerError::Log { bootstrap: address, source },
             })?;
             herder.until_shutdown(answer_barriers(Arc::downgrade(&herder)));
+            herder.until_shutdown(keep_reporting(Arc::downgrade(&herder)));
         }
 
         herder.until_shutdown(freshness::follow(Arc::downgrade(&herder)));

@@ -25,6 +25,14 @@ impl Work {
         }
     }
 
+    /// Returns the task's ID, or `None` for a connector.
+    pub(crate) const fn task(&self) -> Option<u32> {
+        match self {
+            Self::Connector(_) => None,
+            Self::Task(_, id) => Some(*id),
+        }
+    }
+
     const fn is_task(&self) -> bool {
         matches!(self, Self::Task(..))
     }
@@ -33,101 +41,127 @@ impl Work {
 /// Assigned work by member ID.
 pub(crate) type Assignments = BTreeMap<String, BTreeSet<Work>>;
 
+/// The member that is to receive each unit of work once its present owner has stopped it.
+pub(crate) type PendingMoves = BTreeMap<Work, String>;
+
 /// Distributes the connectors and tasks in `wanted` among the group's workers. `running` lists what
-/// each worker currently runs.
+/// each worker currently runs. `moves` passes from one rebalance to the next.
 ///
-/// Connectors and tasks are balanced separately, and as few as possible are moved. The tasks of one
-/// connector go to different workers where the balance permits.
+/// The tasks of each of the `bundles` go to one worker. Connectors and tasks are balanced
+/// separately, and as few as possible are moved. The tasks of one connector go to different workers
+/// where the balance permits.
 ///
 /// A worker must stop any connector or task that is not in its new assignment.
-pub(crate) fn assign(wanted: &BTreeSet<Work>, running: &Assignments) -> Assignments {
-    let mut balance = Balance::of(wanted, running);
-    if balance.shares.is_empty() {
-        return balance.shares;
-    }
-    for work in wanted.iter().filter(|work| !balance.is_held(work)).cloned().collect::<Vec<_>>() {
-        balance.give(work);
-    }
-    balance.level(Work::is_task);
-    balance.level(|work| !work.is_task());
-    balance.shares
-}
-
-struct Balance {
-    shares: Assignments,
-    /// The connectors and tasks that must stop on their current worker before they move, each with
-    /// the member that is to receive it.
-    leaving: BTreeMap<Work, String>,
-}
-
-impl Balance {
-    /// Creates the initial assignment, in which each wanted connector and task stays on its current
-    /// member.
-    ///
-    /// Two members can run the same work if one was disconnected for too long. Such work is revoked
-    /// from both members.
-    fn of(wanted: &BTreeSet<Work>, running: &Assignments) -> Self {
-        let mut owners: BTreeMap<&Work, usize> = BTreeMap::new();
-        for work in running.values().flatten() {
-            *owners.entry(work).or_default() += 1;
+pub(crate) fn assign(
+    wanted: &BTreeSet<Work>,
+    bundles: &[Vec<Work>],
+    running: &Assignments,
+    moves: &mut PendingMoves,
+) -> Assignments {
+    let mut owners = BTreeMap::<&Work, Vec<&str>>::new();
+    for (member, works) in running {
+        for work in works {
+            owners.entry(work).or_default().push(member);
         }
-        let kept = |work: &&Work| wanted.contains(*work) && owners.get(work) == Some(&1);
-        let share = |works: &BTreeSet<Work>| works.iter().filter(kept).cloned().collect();
-        let shares: Assignments =
-            running.iter().map(|(member, works)| (member.clone(), share(works))).collect();
-        let contested =
-            owners.iter().filter(|(work, count)| **count > 1 && wanted.contains(**work));
-        let leaving = contested.map(|(work, _)| ((*work).clone(), String::new())).collect();
-        Self { shares, leaving }
     }
 
-    fn is_held(&self, work: &Work) -> bool {
-        self.leaving.contains_key(work) || self.shares.values().any(|works| works.contains(work))
+    let earlier = std::mem::take(moves);
+    let home = |work: &Work| match owners.get(work).map(Vec::as_slice) {
+        Some([only]) => Some(*only),
+        _ => earlier.get(work).map(String::as_str),
+    };
+
+    let mut balance = Balance(running.keys().map(|member| (member.as_str(), Vec::new())).collect());
+    let mut unplaced = Vec::new();
+    for unit in units(wanted, bundles) {
+        let member = unit.iter().find_map(|work| home(work));
+        match member.and_then(|member| balance.0.get_mut(member)) {
+            Some(share) => share.push(unit),
+            None => unplaced.push(unit),
+        }
+    }
+    for unit in unplaced {
+        balance.give(unit);
+    }
+    while balance.move_one(Work::is_task) {}
+    while balance.move_one(|work| !work.is_task()) {}
+
+    let mut shares = Assignments::new();
+    for (member, units) in balance.0 {
+        let share = shares.entry(member.to_owned()).or_default();
+        for work in units.into_iter().flatten() {
+            // Two members can run the same work if one was disconnected for too long. Both stop it.
+            if owners.get(work).is_none_or(|owners| *owners == [member]) {
+                share.insert(work.clone());
+            } else {
+                moves.insert(work.clone(), member.to_owned());
+            }
+        }
+    }
+    shares
+}
+
+/// A connector, or tasks that must share a worker.
+type PlacementUnit<'a> = Vec<&'a Work>;
+
+/// Divides the wanted work into the bundles, and one unit for everything else.
+fn units<'a>(wanted: &'a BTreeSet<Work>, bundles: &'a [Vec<Work>]) -> Vec<PlacementUnit<'a>> {
+    let mut rest: BTreeSet<_> = wanted.iter().collect();
+    let mut units = Vec::new();
+    for bundle in bundles {
+        units.push(Vec::from_iter(bundle.iter().filter(|work| rest.remove(work))));
     }
 
-    /// Counts the connectors or tasks that match `kind` and that `member` runs or is about to
-    /// receive.
-    fn load(&self, member: &str, kind: impl Fn(&Work) -> bool) -> usize {
-        let has = self.shares.get(member).into_iter().flatten().filter(|work| kind(work)).count();
-        let coming = self.leaving.iter().filter(|(work, to)| *to == member && kind(work)).count();
-        has + coming
-    }
+    units.extend(rest.into_iter().map(|work| vec![work]));
+    units
+}
 
-    /// Assigns a task to the member with the fewest tasks, or a connector to the member with the
+/// The work that each member is meant to run in the end.
+struct Balance<'a>(BTreeMap<&'a str, Vec<PlacementUnit<'a>>>);
+
+fn load(share: &[PlacementUnit<'_>], counts: impl Fn(&Work) -> bool) -> usize {
+    share.iter().flatten().filter(|work| counts(work)).count()
+}
+
+impl<'a> Balance<'a> {
+    /// Assigns tasks to the member with the fewest tasks, or a connector to the member with the
     /// fewest connectors.
     ///
     /// A tie goes to the member with the least work of the same connector, and then to the member
     /// with the least work overall.
-    fn give(&mut self, work: Work) {
-        let least = self.shares.keys().min_by_key(|member| {
+    fn give(&mut self, unit: PlacementUnit<'a>) {
+        let Some(work) = unit.first() else { return };
+        let least = self.0.values_mut().min_by_key(|share| {
             (
-                self.load(member, |other| other.is_task() == work.is_task()),
-                self.load(member, |other| other.connector() == work.connector()),
-                self.load(member, |_| true),
+                load(share, |other| other.is_task() == work.is_task()),
+                load(share, |other| other.connector() == work.connector()),
+                load(share, |_| true),
             )
         });
-        let Some(member) = least.cloned() else { return };
-        self.shares.entry(member).or_default().insert(work);
+
+        if let Some(share) = least {
+            share.push(unit);
+        }
     }
 
-    /// Revokes work from the most loaded member until the loads differ by at most one.
-    fn level(&mut self, kind: impl Fn(&Work) -> bool + Copy) {
-        loop {
-            let loads: Vec<_> =
-                self.shares.keys().map(|member| (self.load(member, kind), member)).collect();
-            let (Some(most), Some(least)) = (loads.iter().max(), loads.iter().min()) else {
-                return;
-            };
-            if most.0 < least.0 + 2 {
-                return;
+    /// Moves a unit to the least loaded member. Returns false if no move makes the loads more even.
+    fn move_one(&mut self, kind: impl Fn(&Work) -> bool + Copy) -> bool {
+        let mut shares: Vec<_> = self.0.values_mut().collect();
+        shares.sort_by_cached_key(|share| load(share, kind));
+        let Some((least, others)) = shares.split_first_mut() else { return false };
+
+        for share in others.iter_mut().rev() {
+            let surplus = load(share, kind) - load(least, kind);
+            // The last units are those that do not run yet, and then the single tasks.
+            let movable = share
+                .iter()
+                .rposition(|unit| unit.len() < surplus && unit.iter().all(|work| kind(work)));
+            if let Some(index) = movable {
+                least.push(share.remove(index));
+                return true;
             }
-            let from = most.1.clone();
-            let to = least.1.clone();
-            let Some(works) = self.shares.get_mut(&from) else { return };
-            let Some(work) = works.iter().rfind(|work| kind(work)).cloned() else { return };
-            works.remove(&work);
-            self.leaving.insert(work, to);
         }
+        false
     }
 }
 
@@ -148,15 +182,28 @@ mod tests {
         connectors.iter().flat_map(tasks).collect()
     }
 
+    fn assign(wanted: &BTreeSet<Work>, running: &Assignments) -> Assignments {
+        super::assign(wanted, &[], running, &mut PendingMoves::new())
+    }
+
+    fn bundle(names: &[&str]) -> Vec<Work> {
+        names.iter().map(|name| Work::Task((*name).to_owned(), 0)).collect()
+    }
+
     fn members(names: &[&str]) -> Assignments {
         names.iter().map(|name| ((*name).to_owned(), BTreeSet::new())).collect()
     }
 
     /// Rebalances until all work is assigned, with each member following its assignment. Returns
     /// the result and the number of rounds.
-    fn settle(wanted: &BTreeSet<Work>, mut running: Assignments) -> (Assignments, usize) {
+    fn settle(
+        wanted: &BTreeSet<Work>,
+        bundles: &[Vec<Work>],
+        mut running: Assignments,
+    ) -> (Assignments, usize) {
+        let mut moves = PendingMoves::new();
         for rounds in 1..10 {
-            let said = assign(wanted, &running);
+            let said = super::assign(wanted, bundles, &running, &mut moves);
             for (member, works) in &said {
                 for work in works {
                     let others = running.iter().filter(|(other, _)| *other != member);
@@ -213,7 +260,7 @@ mod tests {
         let running = running.map(|(name, works)| (name.to_owned(), works)).into();
         let said = assign(&wanted, &running);
         assert!(said.values().all(BTreeSet::is_empty), "{said:?}");
-        let (settled, _) = settle(&wanted, running);
+        let (settled, _) = settle(&wanted, &[], running);
         assert_eq!(settled.values().flatten().count(), 2);
     }
 
@@ -223,6 +270,40 @@ mod tests {
         running.insert("x".to_owned(), work(&[("a", 2), ("b", 1)]));
         let said = assign(&work(&[("b", 1)]), &running);
         assert_eq!(said["x"], work(&[("b", 1)]));
+    }
+
+    #[test]
+    fn a_new_sink_joins_its_running_source() {
+        let running = assign(&work(&[("shop", 1)]), &members(&["x", "y"]));
+        let wanted = work(&[("shop", 1), ("copy", 1)]);
+
+        let (settled, rounds) = settle(&wanted, &[bundle(&["shop", "copy"])], running);
+
+        assert_eq!((loads(&settled, Work::is_task), rounds), (vec![0, 2], 1));
+    }
+
+    #[test]
+    fn pipelines_are_joined_and_spread_from_every_start() {
+        let names = ["a", "b", "c", "d", "e", "f"];
+        let wanted = work(&names.map(|name| (name, 1)));
+        let bundles = [bundle(&names[..3]), bundle(&names[3..5])];
+
+        for start in 0..3_usize.pow(6) {
+            let mut running = members(&["x", "y"]);
+            for (digit, task) in (0..).zip(bundle(&names)) {
+                if let Some(share) = running.values_mut().nth(start / 3_usize.pow(digit) % 3) {
+                    share.insert(task);
+                }
+            }
+
+            let (settled, rounds) = settle(&wanted, &bundles, running);
+
+            assert!(rounds <= 2, "{start}");
+            assert_eq!(loads(&settled, Work::is_task), [3, 3], "{start}");
+            for tasks in &bundles {
+                assert!(loads(&settled, |work| tasks.contains(work)).contains(&0), "{start}");
+            }
+        }
     }
 
     #[test]
@@ -254,7 +335,7 @@ mod tests {
                     (format!("m{at}"), works.map(|(work, _)| (*work).clone()).collect())
                 })
                 .collect();
-            let (settled, rounds) = settle(&wanted, running);
+            let (settled, rounds) = settle(&wanted, &[], running);
             prop_assert!(rounds <= 3, "{} rounds", rounds);
             let mut owned: Vec<&Work> = settled.values().flatten().collect();
             owned.sort();

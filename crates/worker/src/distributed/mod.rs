@@ -7,6 +7,6 @@ pub(crate) mod assignment;
 mod local_assignment;
 pub(crate) mod protocol;
 
-pub(crate) use assignment::{Assignments, Work};
+pub(crate) use assignment::{Assignments, PendingMoves, Work};
 pub(crate) use local_assignment::{LocalAssignment, Membership, Portion};
 pub(crate) use protocol::{Claim, KIND, PROTOCOL, Peer, Share};

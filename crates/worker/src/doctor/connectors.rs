@@ -29,6 +29,13 @@ const NAMED: usize = 10;
 pub(crate) async fn examine(herder: &Arc<Herder>) -> Vec<Finding> {
     let names = herder.names();
     let mut found = herder.folder.findings();
+    for shared in
+        herder.of_peers(|peer| Some(peer.server.as_ref()?.connector_files.clone())).concat()
+    {
+        shared.add_to(&mut found);
+    }
+
+    found.extend(of_pipeline_files(herder));
     found.extend(of_offsets(herder));
     found.extend(of_workers(herder).await);
     // Boxed, because a future that contains a source's connection exceeds the compiler's type depth
@@ -36,6 +43,19 @@ pub(crate) async fn examine(herder: &Arc<Herder>) -> Vec<Finding> {
     let looks = names.into_iter().map(|name| Box::pin(of_connector(Arc::clone(herder), name)));
     let (own, slots) = tokio::join!(together(looks), Box::pin(herder.examine_slots()));
     found.extend(own.into_iter().chain(slots));
+    found
+}
+
+/// Returns the findings about the pipeline files of all servers.
+pub(crate) fn of_pipeline_files(herder: &Herder) -> Vec<Finding> {
+    let mut found = herder.folder.pipeline_findings();
+    for shared in
+        herder.of_peers(|peer| Some(peer.server.as_ref()?.pipeline_files.clone())).concat()
+    {
+        shared.add_to(&mut found);
+    }
+
+    found.sort_by(|one, other| (&one.subject, &one.what).cmp(&(&other.subject, &other.what)));
     found
 }
 
@@ -108,20 +128,41 @@ async fn of_connector(herder: Arc<Herder>, name: String) -> Vec<Finding> {
     let mut findings = herder
         .status(&name)
         .map_or_else(|_| Vec::new(), |status| of_status(&herder, &name, &status));
-    findings.extend(of_still(&herder, &name, impact(&herder, &name)));
-    findings.extend(of_moves(&herder, &name));
-    findings.extend(history::examine(&herder, &name));
-    findings.extend(stale::examine(&herder, &name).await);
-    findings.extend(sinks::examine(&herder, &name).await);
+    findings.extend(of_all_tasks(&herder, &name).await);
     let failed = findings.iter().any(|finding| finding.severity == Severity::Error);
     findings.extend(of_secrets(&herder, &name));
-    findings.extend(of_transforms(&herder, &name));
     findings.extend(herder.plan(&name).ok().and_then(|plan| of_keys(&plan.without_effect)));
     if let Ok(plan) = herder.plan(&name) {
         // The log's own check reports a log that is unavailable.
         findings = joined(findings, herder.check_source(&plan, failed).await.unwrap_or_default());
     }
     findings.into_iter().map(|finding| finding.of(&name)).collect()
+}
+
+/// Returns the findings that only this server has about a connector's tasks. No I/O.
+pub(crate) fn of_local_tasks(herder: &Herder, name: &str) -> Vec<Finding> {
+    let mut findings = of_still(herder, name, impact(herder, name));
+    findings.extend(of_moves(herder, name));
+    findings.extend(history::examine(herder, name));
+    findings.extend(stale::of_tasks(herder, name));
+    findings.extend(of_transforms(herder, name));
+    findings
+}
+
+/// Returns the findings of the tasks on all servers, and what their stored state adds.
+async fn of_all_tasks(herder: &Herder, name: &str) -> Vec<Finding> {
+    let mut findings = of_local_tasks(herder, name);
+    for shared in herder.of_peers(|peer| Some(peer.connectors.get(name)?.findings.clone())).concat()
+    {
+        shared.add_to(&mut findings);
+    }
+
+    let mut stored = Vec::from_iter(stale::of_report(herder, name).await);
+    stored.extend(sinks::examine(herder, name).await);
+    stored.retain(|stored| findings.iter().all(|known| known.code != stored.code));
+
+    findings.extend(stored);
+    findings
 }
 
 /// Merges the findings from a connector's status (`said`) with those from checking its source
@@ -239,7 +280,7 @@ fn of_still(herder: &Herder, name: &str, impact: Impact) -> Vec<Finding> {
 fn of_transforms(herder: &Herder, name: &str) -> Option<Finding> {
     let (_, tasks) = herder.runners.statuses(name).0?;
     let mut warnings: BTreeSet<_> = tasks.values().flat_map(Status::transform_warnings).collect();
-    if tasks.is_empty() {
+    if herder.status(name).ok()?.tasks.is_empty() {
         warnings.extend(herder.plan(name).ok()?.transform_warnings());
     }
     (!warnings.is_empty()).then(|| {

@@ -14,20 +14,24 @@ use crate::status::{State, Status};
 const NAMED: usize = 10;
 
 /// Returns a finding that lists the tables whose downstream copies no longer match the source.
-///
-/// The list comes from the connector's local tasks. If none is running or lists a table, the list
-/// comes from the source's snapshot report.
-pub(super) async fn examine(herder: &Herder, name: &str) -> Option<Finding> {
-    let tasks = herder.runners.statuses(name).0.map(|(_, tasks)| tasks).unwrap_or_default();
+/// It covers the connector's tasks on this server.
+pub(super) fn of_tasks(herder: &Herder, name: &str) -> Option<Finding> {
+    let (_, tasks) = herder.runners.statuses(name).0?;
     if let Some(finding) = tasks.values().find_map(of_sink) {
         return Some(finding);
     }
-    let is_running = tasks.values().any(|task| task.state == State::Running);
-    let mut stale: Vec<_> = tasks.into_values().flat_map(|task| task.stale_tables).collect();
-    if stale.is_empty() && !is_running {
-        stale = reported(&herder.report(name, "snapshot").await.ok()?);
+
+    finding(&Vec::from_iter(tasks.into_values().flat_map(|task| task.stale_tables)))
+}
+
+/// Returns that finding from the source's snapshot report, unless a task runs on this server.
+pub(super) async fn of_report(herder: &Herder, name: &str) -> Option<Finding> {
+    let tasks = herder.runners.statuses(name).0.map(|(_, tasks)| tasks).unwrap_or_default();
+    if tasks.values().any(|task| task.state == State::Running) {
+        return None;
     }
-    finding(&stale)
+
+    finding(&reported(&herder.report(name, "snapshot").await.ok()?))
 }
 
 /// Returns a finding if a sink's task reports incomplete tables in its target.

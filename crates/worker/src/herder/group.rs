@@ -4,6 +4,9 @@
 //! To move a task, its current worker stops it, and the next rebalance assigns it to the new
 //! worker. ADR 9 explains the design.
 
+mod bundles;
+mod peers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -21,8 +24,8 @@ use tokio::time::{sleep, timeout};
 use super::Herder;
 use crate::config::Sharing;
 use crate::distributed::{
-    Assignments, Claim, KIND, LocalAssignment, Membership, PROTOCOL, Peer, Share, Work, assignment,
-    protocol,
+    Assignments, Claim, KIND, LocalAssignment, Membership, PROTOCOL, Peer, PendingMoves, Share,
+    Work, assignment, protocol,
 };
 
 /// Interval at which a busy worker signals to its Kafka group client (`Member`) that the worker is
@@ -244,6 +247,7 @@ fn enter(herder: &Arc<Herder>, sharing: &Sharing) -> Member {
         herder: Arc::downgrade(herder),
         peer: herder.peer(sharing),
         wanted: BTreeSet::new(),
+        moves: PendingMoves::new(),
     };
     Member::join_group(&herder.shared.cluster.reader, settings, protocol)
 }
@@ -300,6 +304,7 @@ struct AssignmentProtocol {
     peer: Peer,
     /// The connectors and tasks that had to be assigned at the last rebalance.
     wanted: BTreeSet<Work>,
+    moves: PendingMoves,
 }
 
 #[async_trait]
@@ -332,7 +337,8 @@ impl GroupProtocol for AssignmentProtocol {
         warn_of_namesakes(&claims);
         let running: Assignments =
             claims.iter().map(|(id, claim)| (id.clone(), claim.has.clone())).collect();
-        let shares = assignment::assign(&self.wanted, &running);
+        let bundles = bundles::of_pipelines(&herder);
+        let shares = assignment::assign(&self.wanted, &bundles, &running, &mut self.moves);
         herder.round.send_replace(round(&claims, &shares));
         let leader = self.peer.clone();
         let workers: Vec<Peer> = claims.into_values().map(|claim| claim.worker).collect();

@@ -125,8 +125,7 @@ fn remote(herder: &Herder) -> Vec<(String, u32, RemoteStatus)> {
     let tasks = book.iter().filter_map(|(part, said)| match part {
         Work::Task(name, id) if !assignment.has(part) => {
             configs.properties(name)?;
-            let worker = assignment.whereabouts(&said.worker_id);
-            Some((name.clone(), *id, RemoteStatus { said: said.clone(), worker }))
+            Some((name.clone(), *id, herder.remote_status(part, said, &assignment)))
         }
         Work::Task(..) | Work::Connector(_) => None,
     });
@@ -173,6 +172,7 @@ mod tests {
                 version: None,
             },
             worker,
+            report: None,
         };
         let at = || Whereabouts::At("http://b:1".to_owned());
         let tasks = [

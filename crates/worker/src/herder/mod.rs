@@ -54,8 +54,8 @@ use crate::config::{WorkerConfig, keys};
 use crate::distributed::{LocalAssignment, Portion, Work};
 use crate::plan::{Division, PlanCache, Planned, task_plan};
 use crate::plugins::{Plugin, Plugins, Properties, listed};
-use crate::status::{ConnectorStatus, KnownStatus, RemoteStatus, Status, StoredStatus};
-use crate::storage::{ConfigState, Effect, Replay, TargetState, status_store};
+use crate::status::{ConnectorStatus, KnownStatus, ServerReport, Status, StoredStatus};
+use crate::storage::{ConfigState, Effect, PeerReports, Replay, TargetState, status_store};
 use crate::task::Shared;
 use connector_runner::ConnectorCommand;
 use group::{Joined, Round};
@@ -100,6 +100,10 @@ pub(crate) struct Herder {
     pub(crate) runners: Runners,
     /// The folder of connector files.
     pub(crate) folder: Folder,
+    /// The reports of the group's servers. No other lock may be taken while this one is held.
+    pub(crate) peers: Mutex<PeerReports>,
+    /// The parts of this server's report that the other crates supply.
+    pub(crate) own_report: Mutex<ServerReport>,
     holds: Mutex<TaskHolds>,
     dead_letters: dead_letters::DeadLetterState,
     /// Serializes changes, as Kafka Connect's herder does.
@@ -265,21 +269,21 @@ impl Herder {
         let whole = Work::Connector(name.to_owned());
         let (own, assignment) = self.runners.statuses(name);
         let book = self.shared.statuses.borrow();
-        let remote = |said: &StoredStatus| {
+        let remote = |work: &Work, said: &StoredStatus| {
+            let status = self.remote_status(work, said, &assignment);
             // This worker wrote the status earlier, for work that it no longer owns.
-            if said.worker_id == self.shared.worker.worker_id {
+            if status.said.worker_id == self.shared.worker.worker_id {
                 return KnownStatus::Here(Status::let_go().into());
             }
-            let worker = assignment.whereabouts(&said.worker_id);
-            KnownStatus::Remote(RemoteStatus { said: said.clone(), worker })
+            KnownStatus::Remote(status)
         };
         let others = status_store::of_connector(&book, name)
             .filter(|(id, _)| !assignment.has(&Work::Task(name.to_owned(), *id)));
         let mut tasks: BTreeMap<u32, KnownStatus> =
-            others.map(|(id, said)| (id, remote(said))).collect();
+            others.map(|(id, said)| (id, remote(&Work::Task(name.to_owned(), id), said))).collect();
         let (own, own_tasks) = own.unzip();
         let here = own.filter(|_| assignment.has(&whole)).map(|own| KnownStatus::Here(own.into()));
-        let connector = here.or_else(|| book.get(&whole).map(remote));
+        let connector = here.or_else(|| book.get(&whole).map(|said| remote(&whole, said)));
         // A connector that has not been assigned yet still exists.
         let exists = self.configs().properties(name).is_some();
         let nobodys = || exists.then(|| KnownStatus::Here(Status::unassigned().into()));

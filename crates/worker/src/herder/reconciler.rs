@@ -56,12 +56,15 @@ impl Folder {
         self.path.is_some() && state.look.as_ref().is_none_or(|look| look.files.contains_key(file))
     }
 
-    /// Returns a finding for each error in the folder.
+    /// Returns a finding for each error of the folder and its connector files.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let Some(folder) = &self.path else { return Vec::new() };
         let state = self.state.lock();
-        let wrong = state.wrong.iter().map(|(file, why)| finding(folder, file, why));
-        wrong.chain(state.of_pipelines.iter().cloned()).collect()
+        state.wrong.iter().map(|(file, why)| finding(folder, file, why)).collect()
+    }
+
+    pub(crate) fn pipeline_findings(&self) -> Vec<Finding> {
+        self.state.lock().of_pipelines.clone()
     }
 
     /// Returns every file of the latest scan, with its text if it is a valid pipeline file. Returns

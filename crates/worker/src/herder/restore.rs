@@ -1,5 +1,6 @@
 //! Restores a worker's state from the log at startup.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -14,8 +15,8 @@ use crate::distributed::LocalAssignment;
 use crate::plan::{Division, PlanCache, Planned, task_plan};
 use crate::plugins::{Plugins, Properties};
 use crate::storage::{
-    ActiveTopics, Audits, Cluster, ConfigState, OffsetTopics, Replay, StoredStatuses, TargetState,
-    config_records, journal, status_store, topics,
+    ActiveTopics, Audits, Cluster, ConfigState, OffsetTopics, PeerReports, Replay, ReportKey,
+    StoredStatuses, TargetState, config_records, journal, status_store, topics,
 };
 use crate::task::{Fences, RetentionProbe, Shared};
 use crate::telemetry::MeterRegistry;
@@ -48,7 +49,7 @@ pub(crate) async fn restore(
 
     let active_topics = Arc::new(ActiveTopics::new(&cluster, config));
     let audits = Audits::default();
-    let (book, status_tail) =
+    let (book, peers, status_tail) =
         read_statuses(&cluster, &config.status_topic, &active_topics, &audits).await?;
     let plans = plans(&configs, plugins, config).await;
     let (configs, seen) = watch::channel(configs);
@@ -88,6 +89,8 @@ pub(crate) async fn restore(
         configs,
         plans,
         folder: Folder::new(config.connectors_dir.clone()),
+        peers: peers.into(),
+        own_report: Default::default(),
         holds: holds.into(),
         config_tail: config_tail.into(),
         status_tail: status_tail.into(),
@@ -161,14 +164,24 @@ async fn read_statuses(
     topic: &str,
     active_topics: &ActiveTopics,
     audits: &Audits,
-) -> Result<(StoredStatuses, Replay), KafkaError> {
+) -> Result<(StoredStatuses, PeerReports, Replay), KafkaError> {
+    let mut reports = BTreeMap::new();
     let mut book = StoredStatuses::new();
     let mut tail = Replay::open(&cluster.reader, &cluster.admin, topic).await?;
     tail.catch_up(&mut |record| {
         status_store::apply(&mut book, record.key.as_deref(), record.value.as_deref());
         active_topics.apply(record.key.as_deref(), record.value.is_some());
         audits.apply(record.key.as_deref(), record.value.as_deref());
+        if let Some(key) = ReportKey::parse(record.key.as_deref()) {
+            reports.insert(key, record.value);
+        }
     })
     .await?;
-    Ok((book, tail))
+
+    // Most of the topic consists of replaced reports, so only the last ones are parsed.
+    let mut peers = PeerReports::default();
+    for (key, value) in reports {
+        peers.apply(&key, value.as_deref(), None);
+    }
+    Ok((book, peers, tail))
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use highwater_kafka::{KafkaError, OutgoingRecord};
@@ -14,7 +14,9 @@ use super::Herder;
 use super::restore::{self, wanted_tasks};
 use crate::distributed::{LocalAssignment, Work};
 use crate::status::{State, Status};
-use crate::storage::{Audits, ConfigState, Effect, Restart, WatermarkWatch, status_store};
+use crate::storage::{
+    Audits, ConfigState, Effect, ReportKey, Restart, WatermarkWatch, status_store,
+};
 use crate::telemetry::LogLevel;
 
 /// Delay before retrying a state topic that could not be read.
@@ -106,6 +108,11 @@ impl Herder {
         let mut each = |record: highwater_kafka::ReadRecord| {
             let key = record.key.as_deref();
             let value = record.value.as_deref();
+            if let Some(key) = ReportKey::parse(key) {
+                self.peers.lock().apply(&key, value, Some(Instant::now()));
+                return;
+            }
+
             self.shared.statuses.send_modify(|book| status_store::apply(book, key, value));
             active_topics.apply(key, value.is_some());
             self.shared.audits.apply(key, value);

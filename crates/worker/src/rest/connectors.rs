@@ -17,7 +17,7 @@ use crate::config::debezium;
 use crate::config::masking;
 use crate::herder::{Herder, OffsetChangeOptions, Put, Refusal, ResourceKind};
 use crate::plugins::{Plugin, Properties};
-use crate::status::{ConnectorStatus, KnownStatus, State as TaskState};
+use crate::status::{ConnectorStatus, KnownStatus, RemoteStatus, State as TaskState};
 use crate::storage::{Restart as Anew, TargetState};
 
 /// Handles `GET /connectors`. `expand` may be repeated, and unknown values are ignored.
@@ -202,6 +202,7 @@ pub(crate) struct Restart {
 fn is_working(herder: &Herder, name: &str, id: u32, task: &KnownStatus) -> bool {
     let meter = herder.shared.meters.of(name, id);
     matches!(task.state(), TaskState::Running | TaskState::Paused)
+        && !task.remote().is_some_and(RemoteStatus::is_stalled)
         && meter.is_none_or(|meter| !meter.target_wait.is_failing.load(Ordering::Relaxed))
 }
 
@@ -323,14 +324,15 @@ fn info_json(herder: &Herder, name: &str) -> Result<Value, Refusal> {
     }))
 }
 
-pub(crate) fn status_json(herder: &Herder, name: &str) -> Result<Value, Refusal> {
+fn status_json(herder: &Herder, name: &str) -> Result<Value, Refusal> {
     Ok(json!(status_of(herder, name, &herder.status(name)?)))
 }
 
-fn status_of(herder: &Herder, name: &str, status: &ConnectorStatus) -> ShownStatus {
+pub(crate) fn status_of(herder: &Herder, name: &str, status: &ConnectorStatus) -> ShownStatus {
     let worker_id = &herder.config.worker_id;
     let version = version(herder, name);
     let mut connector = status.shown_connector(worker_id, version);
+    herder.add_freshness(name, &mut connector);
     if let Some(count) = herder.pending_dead_letters(name) {
         connector.highwater["dead_letters"] = count.to_string().into();
     }

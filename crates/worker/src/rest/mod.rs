@@ -38,7 +38,7 @@ use axum::{Json, Router};
 use serde_json::{Value, json};
 
 use crate::herder::{Health, Herder, Refusal, health};
-pub(crate) use connectors::status_json;
+pub(crate) use connectors::status_of;
 use forward::forwarded;
 
 /// The state that all handlers share.

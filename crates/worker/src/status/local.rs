@@ -19,6 +19,9 @@ use super::state::State;
 /// Name of the status fact (a named value) that holds a task's warnings, one on each line.
 const WARNINGS: &str = "warnings";
 
+/// The member of a status that describes the data which the source retains.
+const HOLD: &str = "hold";
+
 /// The latest measurement of the data, such as WAL, that a source system retains until the
 /// connector has read it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -136,14 +139,22 @@ impl ConnectorStatus {
     /// The object includes the data, such as WAL, that the source retains. If the connector has no
     /// such measurement, a task's measurement is used.
     pub(crate) fn shown_connector(&self, worker_id: &str, version: Option<&str>) -> InstanceStatus {
-        let mut connector = self.connector.clone();
-        if let KnownStatus::Here(status) = &mut connector
-            && status.held.is_none()
+        let mut connector = self.connector.shown(worker_id, version);
+        let mut tasks = self.tasks.values().map(|task| task.shown(worker_id, version).highwater);
+
+        if let Some(own) = connector.highwater.as_object_mut()
+            && !own.contains_key(HOLD)
+            && let Some(hold) = tasks.find_map(|task| task.get(HOLD).cloned())
         {
-            let mut own = self.tasks.values().filter_map(KnownStatus::here);
-            status.held = own.find_map(|task| task.held.clone());
+            own.insert(HOLD.to_owned(), hold);
         }
-        connector.shown(worker_id, version)
+        connector
+    }
+
+    /// Returns false if a server has not reported the present state of its part.
+    pub(crate) fn is_known(&self) -> bool {
+        let parts = self.tasks.values().chain([&self.connector]);
+        parts.filter_map(KnownStatus::remote).all(|part| part.report.is_some())
     }
 
     /// Returns the `tasks` array of Kafka Connect's status.
@@ -274,7 +285,7 @@ impl Status {
     }
 
     /// Returns Kafka Connect's status object, with Highwater's additional fields.
-    fn shown(&self, worker_id: &str, version: Option<&str>) -> InstanceStatus {
+    pub(crate) fn shown(&self, worker_id: &str, version: Option<&str>) -> InstanceStatus {
         InstanceStatus {
             state: self.state.into(),
             worker_id: worker_id.to_owned(),
@@ -333,7 +344,7 @@ impl Status {
                 "stale_tables",
                 (!self.stale_tables.is_empty()).then(|| stale_json(&self.stale_tables)),
             ),
-            ("hold", self.held.as_ref().map(Held::json)),
+            (HOLD, self.held.as_ref().map(Held::json)),
         ];
         if let Value::Object(object) = &mut ours {
             object.extend(

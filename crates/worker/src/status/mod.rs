@@ -8,6 +8,7 @@ mod freshness;
 mod impact;
 mod local;
 mod remote;
+mod report;
 mod stall;
 mod state;
 mod trace;
@@ -20,5 +21,9 @@ pub(crate) use local::{
     ConnectorStatus, Held, KnownStatus, Restarts, Status, add_warning, error_json,
 };
 pub(crate) use remote::{NOT_RUNNING, RemoteStatus, StoredStatus, Whereabouts};
+pub use report::FileProblem;
+pub(crate) use report::{
+    ConnectorReport, PartReport, ServerReport, SharedFinding, StatusStamp, TaskTotals,
+};
 pub(crate) use stall::StallDetector;
 pub(crate) use state::State;

@@ -4,15 +4,19 @@
 use highwater_api::internal::InstanceStatus;
 use highwater_connector::remedy::{RESTART, RESUME};
 use highwater_connector::{Finding, Severity};
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::impact::Impact;
+use super::report::PartReport;
 use super::state::State;
 use super::trace::{self, TraceError};
 use crate::secrets::Redactor;
 
 /// The code with which `highwater doctor` reports a paused or stopped connector.
 pub(crate) const NOT_RUNNING: &str = "CONNECTOR_NOT_RUNNING";
+
+const NO_REPORT: &str = "The state is unknown, because its server does not report it";
 
 /// A status as it is stored in the status topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,27 +42,46 @@ pub(crate) enum Whereabouts {
 }
 
 /// The status of a connector or task that another worker runs.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub(crate) struct RemoteStatus {
     /// The last reported status.
     pub(crate) said: StoredStatus,
     /// The location of the worker that reported it.
     pub(crate) worker: Whereabouts,
+    /// The whole state. `None` if the worker is dead or silent, or runs a release that shares none.
+    pub(crate) report: Option<Box<PartReport>>,
 }
 
-/// The status sentence shown for a connector or task on another worker when only its state is
-/// known.
-const KNOWN_THERE: &str = "Details are available from its worker";
+/// Highwater's additions to the status of a part that has no report.
+#[derive(Serialize)]
+struct UnknownState {
+    unknown: bool,
+    activity: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<Value>,
+}
 
 impl RemoteStatus {
     /// Returns Kafka Connect's status object, with Highwater's additional fields.
     pub(crate) fn shown(&self) -> InstanceStatus {
         let StoredStatus { state, trace, worker_id, version, .. } = self.said.clone();
-        let mut ours = json!({ "activity": self.activity() });
-        if let Some(told) = self.told() {
-            ours["error"] = told.json();
-        }
+        let ours = match &self.report {
+            Some(report) => report.status.highwater.clone(),
+            None => json!(UnknownState {
+                unknown: true,
+                activity: self.activity(),
+                error: self.told().map(|told| told.json())
+            }),
+        };
+
         InstanceStatus { state: state.into(), worker_id, trace, version, highwater: ours }
+    }
+
+    /// Returns true if the task has reported that it waits for its target.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.report
+            .as_ref()
+            .is_some_and(|it| it.status.highwater.get("unconfirmed_since").is_some())
     }
 
     /// Returns the error parsed from the trace, if a Highwater worker wrote it.
@@ -85,8 +108,8 @@ impl RemoteStatus {
                 format!("Worker {id} has left the group; another worker will take over")
             }
             (_, Some(what)) => what,
-            (Whereabouts::At(url), None) => format!("{KNOWN_THERE} (ask {id} with --url {url})"),
-            (Whereabouts::Unknown, None) => format!("{KNOWN_THERE} (ask {id})"),
+            (Whereabouts::At(url), None) => format!("{NO_REPORT} (ask {id} with --url {url})"),
+            (Whereabouts::Unknown, None) => format!("{NO_REPORT} (ask {id})"),
         }
     }
 
@@ -181,7 +204,7 @@ mod tests {
             generation: 3,
             version: None,
         };
-        RemoteStatus { said, worker }
+        RemoteStatus { said, worker, report: None }
     }
 
     fn ours() -> String {
@@ -242,6 +265,7 @@ mod tests {
         );
         assert_eq!((&shown["trace"], shown.get("version")), (&json!(ours()), None));
         assert_eq!(shown["highwater"]["error"]["code"], "X_1");
+        assert_eq!(shown["highwater"]["unknown"], true);
         let says =
             |part: RemoteStatus| part.shown().highwater["activity"].as_str().unwrap().to_owned();
         let runs = says(part(State::Running, None, at()));
