@@ -89,7 +89,7 @@ open_enum! {
         Moving = "moving",
         /// No record was delivered recently.
         Idle = "idle",
-        /// All tasks run on other servers, so this server has no metrics for them.
+        /// A task runs on another server, which does not report its state.
         Remote = "remote",
     }
 }
@@ -97,7 +97,7 @@ open_enum! {
 impl ConnectorHealth {
     /// Returns whether the connector is running without a known problem.
     pub fn is_well(&self) -> bool {
-        *self >= Self::CatchingUp
+        *self >= Self::CatchingUp && *self != Self::Remote
     }
 }
 
@@ -145,6 +145,12 @@ pub struct ConnectorOverview {
     /// The comparison of a sink's tables with their source. Absent unless `audit.enabled` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audit: Option<AuditOverview>,
+    /// The time up to which it has delivered every change of its source.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fresh_until: Option<String>,
+    /// The pipeline file that has its settings. Its remedies then show lines for that file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
     /// Records per second.
     pub rate: Option<f64>,
     /// The lag in seconds.

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
+use highwater_api::overview::Concern;
 use highwater_connector::remedy::alternatives;
 use highwater_control::error::CommandError;
 use serde_json::Value;
@@ -136,6 +137,32 @@ pub(crate) fn table(headings: &[&str], rows: &[Vec<String>], empty: &str) -> Str
 pub(crate) fn remedy_lines(remedy: &str) -> impl Iterator<Item = (&'static str, String)> {
     let labels = std::iter::once("do").chain(std::iter::repeat("or"));
     labels.zip(alternatives(remedy).map(str::to_owned))
+}
+
+/// Formats rows like [`facts`], and escapes their texts. An indented line continues its row.
+pub(crate) fn paragraphs(rows: &[(&str, String)]) -> String {
+    let lines = rows.iter().flat_map(|(label, text)| {
+        let labels = std::iter::once(*label).chain(std::iter::repeat(""));
+        labels.zip(text.split("\n  ").map(highwater_control::text::safe))
+    });
+    facts(&Vec::from_iter(lines))
+}
+
+/// Returns the rows of a concern. It omits a sentence with which the pipeline's `summary` begins.
+pub(crate) fn concern_lines(
+    concern: &Concern,
+    summary: Option<&str>,
+) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    if !summary.is_some_and(|it| it.starts_with(&concern.sentence)) {
+        let label = if concern.needs_attention { "problem" } else { "note" };
+        lines.push((label, concern.sentence.clone()));
+    }
+
+    lines.extend(concern.code.clone().map(|code| ("code", code)));
+    lines.extend(concern.what.clone().map(|what| ("what", what)));
+    lines.extend(concern.remedy.iter().flat_map(|remedy| remedy_lines(remedy)));
+    lines
 }
 
 /// Prints the error on standard error and returns its exit code.

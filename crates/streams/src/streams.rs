@@ -119,6 +119,12 @@ impl Streams {
         crate::api::status::all(&self.service)
     }
 
+    /// Returns the same statuses without starting a check, which would log in to the sources.
+    #[doc(hidden)]
+    pub fn known_statuses(&self) -> Vec<StreamStatus> {
+        crate::api::status::known(&self.service)
+    }
+
     /// Runs the stream health checks for `highwater doctor`.
     pub async fn examine(&self) -> Vec<Finding> {
         doctor::examine(&self.service).await

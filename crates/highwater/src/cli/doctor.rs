@@ -150,7 +150,7 @@ fn text(report: &Value) -> String {
 }
 
 pub(crate) fn paragraph(finding: &Value) -> String {
-    let part = |name: &str| output::plain(&finding[name]);
+    let part = |name: &str| output::plain(&finding[name]).replace("\n  ", "\n        ");
     let head = format!("{} {}: {}", part("severity"), part("code"), part("subject"));
     let facts =
         output::facts(&[("  what", part("what")), ("  why", part("reason")), ("  do", part("do"))]);

@@ -43,7 +43,7 @@ pub(crate) async fn run(cli: &Cli, registry: &Registry) -> Result<(), CommandErr
         Command::Run(arguments) => Box::pin(pipelines::run::run(cli, arguments, registry)).await,
         Command::Pipeline { command } => pipeline::run(cli, command).await,
         Command::Server(flags) => server::run(flags, registry).await,
-        Command::Status { watch } => status::run(cli, *watch).await,
+        Command::Status { watch, check } => status::run(cli, *watch, *check).await,
         Command::Connector { command } => {
             Ok(connector::run(cli, command).await?.print(cli.output)?)
         }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use highwater_api::Received;
 use highwater_api::audit::{AuditOverview, AuditState};
 use highwater_api::overview::{
-    Condition, ConnectorOverview, Hold, LogOverview, Origin, PipelineOverview, ServerOverview, Step,
+    ConcernKind, Condition, ConnectorOverview, Hold, LogOverview, Origin, PipelineOverview,
+    ServerOverview, Step,
 };
 use highwater_api::problem::ErrorObject;
 use highwater_api::streams::{ClientLag, StreamStatus};
@@ -14,6 +15,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::fetch;
 use highwater_control::text::{or_dash, safe};
 use highwater_control::units;
+use highwater_reports::internal::pipeline_names;
 use serde_json::Value;
 
 use super::api::Api;
@@ -35,7 +37,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Moves the cursor to the top left and clears the screen (ECMA-48 CUP and ED).
 const CLEAR: &str = "\x1b[H\x1b[J";
 
-pub(crate) async fn run(cli: &Cli, watch: bool) -> Result<(), CommandError> {
+pub(crate) async fn run(cli: &Cli, watch: bool, check: bool) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     let overview: Received<ServerOverview> = fetch(&api, PATH).await?;
     if watch {
@@ -43,10 +45,28 @@ pub(crate) async fn run(cli: &Cli, watch: bool) -> Result<(), CommandError> {
     }
     output::result(cli.output, &overview.json, &text(&api.url, &overview.body))?;
     if !overview.body.blocked {
-        return Ok(());
+        return if check { require_no_attention(&overview.body) } else { Ok(()) };
     }
     Err(CommandError::new(Exit::Failed, "STATUS_BLOCKED", "something has failed or is blocked")
         .remedy("follow the \"do\" line of each problem, then run highwater status again"))
+}
+
+/// Fails if a pipeline needs a person.
+fn require_no_attention(overview: &ServerOverview) -> Result<(), CommandError> {
+    let troubled = overview.pipelines.iter().filter(|it| needs_attention(it));
+    let names: Vec<_> = troubled.flat_map(pipeline_names).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    let what = format!("a person should look at pipeline {}", cell(&names, |name| safe(name)));
+    Err(CommandError::new(Exit::Failed, "PIPELINE_CONDITION", what)
+        .remedy("follow the advice of each problem, then run highwater status --check again"))
+}
+
+/// An older server reports only the condition.
+fn needs_attention(pipeline: &PipelineOverview) -> bool {
+    pipeline.needs_attention.unwrap_or(pipeline.condition != Condition::Running)
 }
 
 /// Prints the overview repeatedly until the user interrupts the command. Continues across a restart
@@ -86,6 +106,7 @@ fn text(url: &str, overview: &ServerOverview) -> String {
     ];
     let mut sections = vec![output::facts(&facts)];
     sections.extend(section("log", &error_lines(&log.error.flatten(), None, &log.since.flatten())));
+    sections.extend(pipelines.iter().filter_map(pipeline_problems));
     sections.extend(connectors.iter().filter_map(connector_problems));
     sections.extend(streams.iter().filter_map(stream_problems));
     // A source that nothing reads has its row among the connectors.
@@ -126,10 +147,11 @@ fn disk(log: &LogOverview) -> String {
     format!("the log uses {used}{limit}{}", volume.unwrap_or_default())
 }
 
-/// Formats the problems of a connector, a stream or the log. Returns `None` if there are none.
+/// Formats the problems of a pipeline, a connector, a stream or the log. Returns `None` if there are none.
 fn section(subject: &str, lines: &[(&str, String)]) -> Option<String> {
-    (!lines.is_empty())
-        .then(|| format!("{}\n  {}", safe(subject), output::facts(lines).replace('\n', "\n  ")))
+    (!lines.is_empty()).then(|| {
+        format!("{}\n  {}", safe(subject), output::paragraphs(lines).replace('\n', "\n  "))
+    })
 }
 
 fn error_lines(
@@ -145,8 +167,21 @@ fn error_lines(
     let since = since.as_ref().and_then(|since| since.parse::<jiff::Timestamp>().ok());
     lines.extend(since.map(|since| ("since", format!("{since:.0}"))));
     lines.push(("kept", safe(or_dash(&error.kept))));
-    lines.extend(output::remedy_lines(&safe(or_dash(&error.remedy))));
+    lines.extend(output::remedy_lines(&or_dash(&error.remedy)));
     lines
+}
+
+/// Formats a pipeline's condition, and the concerns that the sections of its steps do not have.
+fn pipeline_problems(pipeline: &PipelineOverview) -> Option<String> {
+    let sentence = pipeline.sentence.as_deref()?;
+    let mut lines = vec![("state", format!("{}: {sentence}", pipeline.condition))];
+
+    for concern in &pipeline.concerns {
+        if concern.part.is_none() || concern.kind == ConcernKind::Schema {
+            lines.extend(output::concern_lines(concern, Some(sentence)));
+        }
+    }
+    section(&format!("pipeline {}", cell(&pipeline_names(pipeline), |name| safe(name))), &lines)
 }
 
 fn connector_problems(connector: &ConnectorOverview) -> Option<String> {
@@ -155,13 +190,13 @@ fn connector_problems(connector: &ConnectorOverview) -> Option<String> {
     let hold = connector.hold.as_ref().map(Hold::details).unwrap_or_default();
     if hold.pressing == Some(true) {
         lines.push(("holds", safe(or_dash(&hold.says))));
-        lines.extend(error.is_none().then(|| ("do", safe(or_dash(&hold.remedy)))));
+        lines.extend(error.is_none().then(|| ("do", or_dash(&hold.remedy))));
     }
     let stale = connector.stale_tables.iter().flatten().map(|stale| stale.table.clone());
     lines.extend(stale_summary(stale).map(|tables| ("stale", tables)));
     let letters = dead_letter_summary(name, connector.dead_letters.as_deref());
     lines.extend(letters.map(|text| ("dead letters", text)));
-    lines.extend(connector.warnings.iter().map(|warning| ("warning", safe(warning))));
+    lines.extend(connector.warnings.iter().map(|warning| ("warning", warning.clone())));
     lines.extend(connector.audit.iter().flat_map(audit_lines));
     section(&format!("connector {name}"), &lines)
 }
@@ -172,7 +207,7 @@ fn audit_lines(audit: &AuditOverview) -> Vec<(&'static str, String)> {
         let label = if table.state == AuditState::Different { "differs" } else { "unchecked" };
         lines.push((label, safe(format!("{}: {}", table.table, table.what))));
         lines.extend(table.rows.iter().map(|row| ("row", safe(row))));
-        lines.extend(table.remedy.iter().map(|remedy| ("do", safe(remedy))));
+        lines.extend(table.remedy.iter().map(|remedy| ("do", remedy.clone())));
     }
     lines
 }

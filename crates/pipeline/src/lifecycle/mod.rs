@@ -8,7 +8,6 @@ mod delete;
 mod edit;
 pub(crate) mod file;
 pub(crate) mod hiding;
-mod schema_status;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -1,17 +1,14 @@
 //! Lists, describes, exports, pauses and resumes pipelines.
 
 use highwater_api::build;
-use highwater_api::lifecycle::{
-    PartStatus, Phase, PipelineFile, PipelineList, PipelineStatus, Steered,
-};
-use highwater_api::overview::{Condition, ConnectorHealth, ServerOverview, StepKind};
+use highwater_api::lifecycle::{PartStatus, PipelineFile, PipelineList, PipelineStatus, Steered};
+use highwater_api::overview::{Condition, ServerOverview, StepKind};
 use highwater_control::error::CommandError;
 use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::{origin, setting};
 use highwater_control::server::{fetch, stream_path, url_flag};
 use highwater_control::text::shell_word;
 
-use super::schema_status;
 use crate::file::PipelineSpec;
 use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
 use crate::model::selection::{Lists, names_of};
@@ -91,8 +88,9 @@ async fn steer<'a>(
 
 fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) -> PipelineStatus {
     let Pipeline { name, record, .. } = pipeline;
-    let wired =
-        overview.pipelines.iter().find(|it| it.sources.iter().any(|step| step.name == *name));
+    let judged = overview.pipelines.iter().find(|it| {
+        it.name.as_ref() == Some(name) || it.sources.iter().any(|step| step.name == *name)
+    });
     let state = |kind: StepKind, part: &str| {
         let mut steps =
             overview.pipelines.iter().flat_map(|it| it.sources.iter().chain(&it.readers));
@@ -117,55 +115,25 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
             if member.kind == Kind::Stream { StepKind::Stream } else { StepKind::Sink },
             &part.part,
         );
+        if member.kind == Kind::Copy {
+            let entry = overview.connectors.iter().find(|it| it.name == part.part);
+            part.audit = entry.and_then(|it| it.audit.clone());
+        }
         part
     });
-    let own = own_condition(pipeline, overview);
-    let recovering = record.recovery.as_ref().map(|it| (Condition::Degraded, Some(it.sentence())));
-    let own = own.or(recovering);
-    let of_parts =
-        wired.map_or((Condition::Unknown, None), |it| (it.condition.clone(), it.sentence.clone()));
-    let (condition, sentence) = own.filter(|own| own.0 <= of_parts.0).unwrap_or(of_parts);
-    let (condition, sentence) = schema_status::combine(pipeline, condition, sentence);
 
     build!(PipelineStatus {
         name: name.clone(),
         phase: record.phase.clone(),
-        condition,
-        sentence,
+        condition: judged.map_or(Condition::Unknown, |it| it.condition.clone()),
+        sentence: judged.and_then(|it| it.sentence.clone()),
+        needs_attention: judged.and_then(|it| it.needs_attention),
+        concerns: judged.map(|it| it.concerns.clone()).unwrap_or_default(),
         file: record.file.clone(),
         held: record.held.clone(),
         source,
         destinations: destinations.collect(),
     })
-}
-
-/// Returns the condition that a pipeline has because of its record.
-fn own_condition(
-    pipeline: &Pipeline,
-    overview: &ServerOverview,
-) -> Option<(Condition, Option<String>)> {
-    let record = &pipeline.record;
-    let broken = |sentence: &str| Some((Condition::Broken, Some(sentence.to_owned())));
-    let is_unfinished = matches!(record.phase, Phase::Creating | Phase::Changing);
-    let waiting = pipeline.connectors().find_map(|own| {
-        let mut all = overview.connectors.iter();
-        all.find(|it| it.name == own.name && it.state == ConnectorHealth::Waiting)
-    });
-
-    let sentence = match (&record.unapplied, waiting) {
-        _ if record.phase == Phase::Deleting => return broken("Its deletion has not finished"),
-        _ if pipeline.source.is_none() => return broken("Its source connector does not exist"),
-        _ if !record.held.is_empty() => "A change of its file waits for consent".to_owned(),
-        (Some(why), _) => format!("Its file is not applied: {}; {}", why.what, why.remedy),
-        _ if !is_unfinished => return None,
-        (None, Some(part)) => {
-            format!("A change has not finished, and waits for {}: {}", part.name, part.sentence)
-        }
-        (None, None) => {
-            "A change has not finished; if none is running, apply the file again".to_owned()
-        }
-    };
-    Some((Condition::Degraded, Some(sentence)))
 }
 
 fn described(stored: &StoredConnector, lists: &Lists) -> PartStatus {

@@ -27,6 +27,7 @@ pub(crate) static BACKGROUND_UPDATE: tokio::sync::Mutex<()> = tokio::sync::Mutex
 pub(crate) type Keys = BTreeMap<String, BTreeSet<String>>;
 
 /// The value of a `highwater-pipeline-NAME` record. It has no `Debug`, because it can hold secrets.
+/// The overview reads some members too, as `DeclaredPipeline`.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Record {
@@ -42,6 +43,9 @@ pub(crate) struct Record {
     pub(crate) keys: Keys,
     /// All settings after the last change. A plan mentions others that the file lacks.
     pub(crate) known_keys: Keys,
+    /// The file's streams. `keys` has its connectors.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) streams: BTreeSet<String>,
     /// The URLs that have references, as they were written, by the names of their connectors.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) urls: BTreeMap<String, String>,
@@ -129,6 +133,7 @@ impl Default for Record {
             trail: None,
             keys: Keys::new(),
             known_keys: Keys::new(),
+            streams: BTreeSet::new(),
             urls: BTreeMap::new(),
             starting: BTreeSet::new(),
             overwrites: BTreeSet::new(),

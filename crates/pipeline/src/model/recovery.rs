@@ -58,7 +58,7 @@ pub(crate) struct Failure {
 }
 
 impl Recovery {
-    /// Describes the current stage, for a status.
+    /// Describes the current stage, for a plan.
     pub(crate) fn sentence(&self) -> String {
         let doing = match (&self.failure, self.stage) {
             (Some(failure), _) => format!("a step is retried, because {}", failure.what),

@@ -155,6 +155,7 @@ fn trouble(part: &Value) -> Option<State> {
         "FAILED" => Some(State::Failed),
         "STOPPED" => Some(State::Stopped),
         "PAUSED" => Some(State::Paused),
+        _ if own["unknown"] == true => Some(State::Remote),
         _ if own["blocked"].is_object() || own["error"]["code"] == "LOG_NO_SPACE" => {
             Some(State::Blocked)
         }
@@ -207,7 +208,7 @@ fn moving(trend: Trend, lag: Option<f64>) -> ConnectorAssessment {
 }
 
 /// Capitalizes a plain first word. Names such as `public.orders` keep their spelling.
-pub(super) fn capitalized(text: &str) -> String {
+fn capitalized(text: &str) -> String {
     let is_word = text.split(' ').next().is_some_and(|it| it.chars().all(char::is_alphabetic));
     match text.split_at_checked(1).filter(|_| is_word) {
         Some((first, rest)) => first.to_ascii_uppercase() + rest,

@@ -47,6 +47,11 @@ impl LogStatus {
         }
     }
 
+    /// Returns true if Apache Kafka did not answer the last probe.
+    pub(super) fn is_silent(&self) -> bool {
+        matches!(self, Self::Kafka(status) if matches!(status.lock().error, Some(Some(_))))
+    }
+
     /// Returns the topics of the embedded log. Returns `None` on Apache Kafka, where the list can be
     /// large and would have to be requested.
     pub(super) async fn topics(&self) -> Option<BTreeMap<String, StoredTopic>> {

@@ -8,6 +8,7 @@ mod history;
 mod log_status;
 mod pipelines;
 mod rates;
+mod records;
 mod stream_lag;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -19,11 +20,10 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session, sees_whole_pipelines};
-use highwater_api::audit::AuditState;
 use highwater_api::build;
 use highwater_api::overview::{
-    ConnectorHealth, ConnectorKind, ConnectorOverview, Hold, LogOverview, ServerOverview,
-    StateChange,
+    ConnectorHealth, ConnectorKind, ConnectorOverview, Hold, LogOverview, PipelineOverview,
+    ServerOverview, StateChange,
 };
 use highwater_api::problem::ErrorObject;
 use highwater_api::snapshots::StaleTable;
@@ -32,7 +32,6 @@ use highwater_control::cluster::Cluster;
 use highwater_control::text::{items, plain};
 use highwater_kafka::Bootstrap;
 use highwater_streams::Streams;
-use highwater_worker::internal::file_problem;
 use highwater_worker::{ConnectorSummary, Worker};
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -45,6 +44,7 @@ use assessment::ConnectorAssessment;
 use consumer_groups::ConsumerGroups;
 use history::{History, Sample};
 use log_status::LogStatus;
+pub use pipelines::pipeline_names;
 use pipelines::{Connector, Parts, Stream};
 use rates::Rates;
 
@@ -62,13 +62,24 @@ struct Overview {
     stream_rates: Mutex<Rates<String>>,
 }
 
+/// The pipelines of the overview, for the doctor and the metrics.
+#[derive(Clone)]
+pub struct PipelineConditions(Arc<Overview>);
+
+impl PipelineConditions {
+    /// Returns the pipelines that the user may describe. It makes no stream log in to a source.
+    pub async fn pipelines(&self, pass: &Session) -> Vec<PipelineOverview> {
+        report(&self.0, None, self.0.streams.known_statuses(), pass).await.pipelines
+    }
+}
+
 /// Starts sampling the connectors, and returns the routes. `embedded` is `None` on Apache Kafka.
 pub(crate) fn router(
     worker: Worker,
     streams: Streams,
     embedded: Option<&EmbeddedLog>,
     bootstrap: &Bootstrap,
-) -> Router {
+) -> (Router, PipelineConditions) {
     let log = embedded.map_or_else(
         || LogStatus::of_kafka(bootstrap, worker.configs_topic()),
         |embedded| LogStatus::Embedded(embedded.log.clone()),
@@ -83,11 +94,12 @@ pub(crate) fn router(
         stream_rates: Mutex::default(),
     });
     tokio::spawn(keep_sampling(Arc::downgrade(&overview)));
-    Router::new()
+    let routes = Router::new()
         .route("/highwater/v1/overview", get(server))
         .route("/highwater/v1/overview/granted", get(granted))
         .route("/highwater/v1/connectors/{name}/overview", get(connector))
-        .with_state(overview)
+        .with_state(Arc::clone(&overview));
+    (routes, PipelineConditions(overview))
 }
 
 async fn keep_sampling(overview: Weak<Overview>) {
@@ -110,7 +122,7 @@ async fn server(
     Extension(pass): Extension<Session>,
 ) -> Json<ServerOverview> {
     let log = overview.log.overview().await;
-    report(&overview, log, &pass).await
+    Json(report(&overview, log, overview.stream_entries(), &pass).await)
 }
 
 /// Returns the server overview for a user who has grants only on individual resources. Omits the
@@ -119,30 +131,31 @@ async fn granted(
     State(overview): State<Arc<Overview>>,
     Extension(pass): Extension<Session>,
 ) -> Json<ServerOverview> {
-    report(&overview, None, &pass).await
+    Json(report(&overview, None, overview.stream_entries(), &pass).await)
 }
 
 /// Reports the connectors, streams and pipelines that the user may describe.
 async fn report(
     overview: &Overview,
     log: Option<LogOverview>,
+    mut streams: Vec<StreamStatus>,
     pass: &Session,
-) -> Json<ServerOverview> {
+) -> ServerOverview {
     let stored = overview.log.topics().await;
     let is_shown = |resource: Resource<'_>| pass.allows(Operation::Describe, resource);
     let now = Timestamp::now();
     let mut summaries = overview.worker.summaries();
+    let declared = records::declared(&overview.worker, &summaries, &streams, pass);
+
     summaries.retain(|it| is_shown(Resource::Connector(&it.name)));
     let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
-    let mut streams = overview.stream_entries();
     streams.retain(|it| is_shown(Resource::Stream(&it.name)));
     stream_lag::mark_behind(&overview.cluster, &mut streams).await;
     let mut groups = overview.groups.as_ref().map(ConsumerGroups::latest).unwrap_or_default();
     groups.retain(|group| is_shown(Resource::Group(&group.name)));
-    let steps = summaries.iter().zip(&connectors).map(|(summary, entry)| Connector {
-        step: pipelines::connector_step(entry),
-        topics: &summary.topics,
-        has_tables: summary.schema_topic.is_some(),
+
+    let steps = summaries.iter().zip(&connectors).map(|(summary, entry)| {
+        Connector::of(entry, &summary.topics, summary.schema_topic.is_some())
     });
     let is_complete = sees_whole_pipelines(pass);
     let pipelines = pipelines::assemble(Parts {
@@ -150,6 +163,9 @@ async fn report(
         streams: streams.iter().map(Stream::of).collect(),
         groups,
         stored: stored.as_ref(),
+        files: records::file_problems(&overview.worker, pass),
+        declared,
+        is_log_silent: overview.log.is_silent(),
         shows_topic: &|topic| is_shown(Resource::Topic(topic)),
         is_complete,
     });
@@ -164,7 +180,7 @@ async fn report(
     let blocked = counts.keys().any(|state| *state <= ConnectorHealth::Blocked)
         || streams.iter().any(|stream| stream.error.is_some())
         || log.as_ref().is_some_and(|log| matches!(log.error, Some(Some(_))));
-    Json(build!(ServerOverview {
+    build!(ServerOverview {
         at: format!("{now:.0}"),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         blocked,
@@ -174,7 +190,7 @@ async fn report(
         pipelines,
         pipelines_complete: is_complete,
         log
-    }))
+    })
 }
 
 async fn connector(State(overview): State<Arc<Overview>>, Path(name): Path<String>) -> Response {
@@ -267,25 +283,20 @@ impl Overview {
             || dead_letters.as_str().is_some_and(|it| it != "0");
         let audit =
             self.worker.audit(&connector.name).and_then(|it| audit::audit_overview(&it, now));
-        let unapplied = file_problem(&self.worker, &connector.name)
-            .map(|why| format!("its pipeline file is not applied: {}; {}", why.what, why.remedy));
-        let needs_attention = verdict.state <= ConnectorHealth::Behind
-            || hold["pressing"] == true
-            || lacks_records
-            || unapplied.is_some()
-            || audit.as_ref().is_some_and(|audit| audit.state == AuditState::Different);
         // The time is measured at intervals, and perhaps by another server.
         let differs = ["receiver_differs", "missed_changes", "history_incomplete"]
             .iter()
             .any(|name| assessment::facts(connector, name).next().is_some());
-        let sentence = match assessment::own_fact(connector, "complete_until").filter(|_| !differs)
-        {
+        let time = |fact| if differs { None } else { assessment::own_fact(connector, fact) };
+        let fresh_until = time("complete_until").or_else(|| time("delivered_until"));
+        let sentence = match time("complete_until") {
             Some(time) if verdict.state == ConnectorHealth::Idle && !lacks_records => {
                 format!("{}; has every change up to {time}", verdict.sentence)
             }
             _ => verdict.sentence,
         };
-        build!(ConnectorOverview {
+
+        let mut entry = build!(ConnectorOverview {
             name: connector.name.clone(),
             kind: connector.status["type"].as_str().map_or(ConnectorKind::Unknown, Into::into),
             class: connector.class.clone(),
@@ -293,9 +304,9 @@ impl Overview {
             sentence,
             at_rest: matches!(own["state"].as_str(), Some("PAUSED" | "STOPPED")),
             since: verdict.since,
-            needs_attention,
+            fresh_until: fresh_until.map(str::to_owned),
             error: verdict.error.as_object().map(ErrorObject::of),
-            warnings: warnings.map(str::to_owned).chain(loss).chain(unapplied).collect(),
+            warnings: warnings.map(str::to_owned).chain(loss).collect(),
             stale_tables: Some(stale),
             incomplete_copy: Some(is_incomplete),
             audit,
@@ -308,6 +319,9 @@ impl Overview {
             hold: Hold::of(hold),
             dead_letters: dead_letters.as_str().map(str::to_owned),
             dead_letter_topic: connector.dead_letter_topic.clone()
-        })
+        });
+        entry.needs_attention =
+            pipelines::connector_concerns(&entry).iter().any(|it| it.needs_attention);
+        entry
     }
 }

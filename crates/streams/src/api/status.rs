@@ -38,6 +38,11 @@ fn refresh_warnings(service: Arc<Service>) {
 
 pub(crate) fn all(service: &Arc<Service>) -> Vec<StreamStatus> {
     refresh_warnings(service.clone());
+    known(service)
+}
+
+/// Returns each stream's status, with the warnings of its last check.
+pub(crate) fn known(service: &Service) -> Vec<StreamStatus> {
     let mut streams: Vec<StreamStatus> =
         service.registry.all().iter().map(|stream| brief(stream)).collect();
     streams.extend(service.registry.unreadable().iter().map(|unreadable| {

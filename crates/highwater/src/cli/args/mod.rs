@@ -148,6 +148,9 @@ pub(crate) enum Command {
         /// Refresh every two seconds until interrupted. With --output json, print one document per line.
         #[arg(long)]
         watch: bool,
+        /// Also exit with code 1 if a pipeline needs a person, for example because it has a warning or its state is unknown.
+        #[arg(long, conflicts_with = "watch")]
+        check: bool,
     },
     /// Manage connectors.
     Connector {

@@ -6,6 +6,7 @@ use highwater_api::build;
 use highwater_api::lifecycle::{
     DeleteRequest, PartStatus, PipelineFile, PipelineList, PipelinePlan, PipelineStatus, Steered,
 };
+use highwater_api::overview::ConcernKind;
 use highwater_api::repair::RepairPlan;
 use highwater_control::error::{CommandError, Exit, OUTPUT_CLOSED};
 use highwater_control::operator::Operator as _;
@@ -23,6 +24,9 @@ use crate::cli::args::pipeline::{ComparedCopies, PipelineCommand, PipelineName};
 use crate::cli::terminal::Terminal;
 use crate::output::{self, Output, Report};
 use crate::server::TIME_LIMIT;
+
+/// The number of recent events that `pipeline show` prints. Its JSON has all.
+const SHOWN_EVENTS: usize = 10;
 
 pub(crate) async fn run(cli: &Cli, command: &PipelineCommand) -> Result<(), CommandError> {
     let mut api = Api::of(cli)?;
@@ -266,9 +270,22 @@ pub(super) fn show(api: &dyn Server, pipeline: &PipelineStatus) -> String {
         ("pipeline", safe(&pipeline.name)),
         ("state", safe(format!("{}{reason}", pipeline.condition))),
     ];
+    for mut concern in pipeline.concerns.iter().cloned() {
+        // The held steps have rows of their own.
+        if concern.kind == ConcernKind::File {
+            concern.what = None;
+        }
+        lines.extend(output::concern_lines(&concern, pipeline.sentence.as_deref()));
+    }
     lines.extend(pipeline.file.iter().map(|file| ("file", safe(file))));
     lines.extend(pipeline.held.iter().map(|step| ("held", safe(&step.sentence))));
+    for part in &pipeline.destinations {
+        lines.extend(
+            part.audit.iter().map(|it| ("audit", format!("{}: {}", part.name, it.sentence))),
+        );
+    }
     lines.push(("status", format!("highwater status{}", url_flag(api))));
+
     let row = |part: &PartStatus| {
         let tables = if part.tables.is_empty() { "all".to_owned() } else { part.tables.join(", ") };
         let left_out = [&part.exclude_tables[..], &part.exclude_columns].concat().join(", ");
@@ -277,9 +294,13 @@ pub(super) fn show(api: &dyn Server, pipeline: &PipelineStatus) -> String {
         [&part.name, &part.kind, &part.state, &or_dash(&part.place), &tables].map(safe).to_vec()
     };
     let rows: Vec<_> = pipeline.source.iter().chain(&pipeline.destinations).map(row).collect();
-    format!(
-        "{}\n\n{}",
-        facts(&lines),
-        columns(&["PART", "KIND", "STATE", "PLACE", "TABLES"], &rows)
-    )
+    let parts = columns(&["PART", "KIND", "STATE", "PLACE", "TABLES"], &rows);
+    let mut sections = vec![output::paragraphs(&lines), parts];
+
+    let events = pipeline.events.iter().take(SHOWN_EVENTS);
+    let rows: Vec<_> = events.map(|it| [&it.at, &it.part, &it.what].map(safe).to_vec()).collect();
+    if !rows.is_empty() {
+        sections.push(format!("Recent events\n{}", columns(&["TIME", "PART", "EVENT"], &rows)));
+    }
+    sections.join("\n\n")
 }

@@ -1,6 +1,7 @@
 //! Diagnostic checks of the server and its host machine, for `GET /highwater/v1/doctor` and
 //! `highwater server --check`.
 
+mod conditions;
 mod cutover;
 pub(crate) mod folders;
 
@@ -9,13 +10,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
+use highwater_access::Session;
 use highwater_api::build;
 use highwater_api::health::DoctorReport;
 use highwater_connector::{Finding, Severity};
 use highwater_control::kind::Kinds;
 use highwater_kafka::Bootstrap;
 use highwater_log::{Log, LogError, Opening, PartitionState, TopicInfo};
+use highwater_reports::internal::PipelineConditions;
 use highwater_streams::Streams;
 use highwater_worker::Worker;
 use serde_json::{Value, json};
@@ -34,6 +37,7 @@ pub(crate) struct Doctor {
     pub(crate) worker: Worker,
     pub(crate) streams: Streams,
     pub(crate) kinds: Kinds,
+    pub(crate) conditions: PipelineConditions,
     /// The command-line flag and the address of each listener to check.
     pub(crate) listeners: Vec<(&'static str, SocketAddr)>,
 }
@@ -50,7 +54,9 @@ impl Doctor {
     /// Returns the doctor's route.
     pub(crate) fn router(self) -> Router {
         let doctor = Arc::new(self);
-        let answer = async move || Json(report(doctor.findings().await));
+        let answer = async move |Extension(pass): Extension<Session>| {
+            Json(report(doctor.findings(&pass).await))
+        };
         Router::new().route("/highwater/v1/doctor", get(answer))
     }
 
@@ -62,7 +68,7 @@ impl Doctor {
         flag == "--kafka-listen" && guard.is_whole()
     }
 
-    async fn findings(&self) -> Vec<Finding> {
+    async fn findings(&self, pass: &Session) -> Vec<Finding> {
         let _one = self.one.lock().await;
         let mut findings = match &self.log {
             CheckedLog::Embedded { log, data_dir, guard, quota } => {
@@ -83,6 +89,8 @@ impl Doctor {
         super::operations::add_file_problems(&self.worker, &mut findings);
         cutover::correct(&mut findings, &self.worker, &self.kinds).await;
         findings.extend(self.streams.examine().await);
+        conditions::add(&mut findings, &self.conditions.pipelines(pass).await);
+
         // The server creates its data folder for its owner only, so a local server exposes no secret.
         let is_local = self.listeners.iter().all(|(_, address)| address.ip().is_loopback());
         if is_local && matches!(self.log, CheckedLog::Embedded { .. }) {

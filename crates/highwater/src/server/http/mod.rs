@@ -25,6 +25,7 @@ use highwater_api::health::Liveness;
 use highwater_console::{Authenticate, Console, redirect_browsers};
 use highwater_control::kind::Kinds;
 use highwater_log::Log;
+use highwater_reports::internal::PipelineConditions;
 use highwater_reports::response::http_error;
 use highwater_streams::CloseOnRefusal;
 use highwater_worker::Worker;
@@ -33,6 +34,7 @@ use parking_lot::Mutex;
 use tower_service::Service;
 
 use super::readiness::{Phase, Readiness};
+use super::telemetry::conditions::ConditionGauge;
 use super::telemetry::gauges::{self, LogGauges};
 use crate::output;
 use crate::security::origin_check::{self, Allowed};
@@ -49,6 +51,7 @@ pub(crate) struct Gate {
     log: OnceLock<LogGauges>,
     /// The worker, set once it runs. Supplies the task metrics.
     worker: OnceLock<Worker>,
+    conditions: OnceLock<ConditionGauge>,
 }
 
 impl Gate {
@@ -59,6 +62,7 @@ impl Gate {
             parts: OnceLock::new(),
             log: OnceLock::new(),
             worker: OnceLock::new(),
+            conditions: OnceLock::new(),
         }
     }
 
@@ -81,7 +85,15 @@ impl Gate {
         let _ = self.worker.set(worker);
     }
 
-    fn metrics(&self, recorded: &PrometheusHandle) -> String {
+    /// Adds the pipelines' conditions to the metrics.
+    pub(crate) fn measure_pipelines(&self, conditions: PipelineConditions) {
+        self.conditions.get_or_init(|| ConditionGauge::new(conditions));
+    }
+
+    async fn metrics(&self, recorded: &PrometheusHandle) -> String {
+        if let Some(conditions) = self.conditions.get() {
+            conditions.sample().await;
+        }
         gauges::of_process();
         if let Some(log) = self.log.get() {
             log.take();
@@ -136,7 +148,7 @@ pub(crate) fn router(
     };
     let guard = middleware::from_fn_with_state(Arc::new(guard), guarded);
     let api = Router::new()
-        .route("/metrics", get(async move || measured.metrics(&metrics)))
+        .route("/metrics", get(async move || measured.metrics(&metrics).await))
         .route("/highwater/v1/ticket", ticket)
         .route("/highwater/v1/health/live", get(live))
         .route("/highwater/v1/health/ready", get(move || std::future::ready(readiness.answer())))

@@ -46,6 +46,7 @@ pub(crate) fn describe() {
     highwater_streams::describe_metrics();
     highwater_servicenow::describe_metrics();
     describe_listener();
+    super::conditions::describe();
     crate::server::operations::audit::describe_metrics();
     crate::security::user_store::describe_metrics();
     crate::security::listener_tls::describe_metrics();

@@ -4,33 +4,57 @@
 //! caller passes only the steps that the user may describe, so no other step can appear in a name,
 //! an id or a count (rule A1).
 
+mod concerns;
+mod condition;
+mod declared;
 mod step;
 #[cfg(test)]
 mod tests;
 mod topics;
 mod wiring;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_api::build;
-use highwater_api::overview::{Condition, Origin, PipelineOverview, Step, StepKind};
+use highwater_api::overview::{
+    Concern, Condition, ConnectorOverview, Origin, PipelineOverview, Step,
+};
 use highwater_api::streams::StreamStatus;
 use highwater_worker::ConnectorTopics;
+use highwater_worker::internal::FileProblem;
 
-pub(super) use step::{Group, GroupProgress, connector_step};
+pub(super) use concerns::connector_concerns;
+use condition::{PipelineEvidence, judge};
+pub(super) use declared::DeclaredPipeline;
+pub(super) use step::{Group, GroupProgress};
 pub(super) use topics::StoredTopic;
 use topics::{Names, Stored};
 use wiring::Wired;
 
 pub(super) struct Connector<'a> {
-    pub(super) step: Step,
-    pub(super) topics: &'a ConnectorTopics,
+    step: Step,
+    concerns: Vec<Concern>,
+    topics: &'a ConnectorTopics,
     /// Whether the connector is a source that describes tables, which a stream requires.
-    pub(super) has_tables: bool,
+    has_tables: bool,
+}
+
+impl<'a> Connector<'a> {
+    /// Converts an entry of the overview's `connectors`.
+    pub(super) fn of(
+        entry: &ConnectorOverview,
+        topics: &'a ConnectorTopics,
+        has_tables: bool,
+    ) -> Self {
+        let concerns = connector_concerns(entry);
+        Self { step: step::connector_step(entry, &concerns), concerns, topics, has_tables }
+    }
 }
 
 pub(super) struct Stream<'a> {
     step: Step,
+    concerns: Vec<Concern>,
     /// `None` if the stream's definition cannot be read.
     topic: Option<&'a str>,
 }
@@ -38,7 +62,8 @@ pub(super) struct Stream<'a> {
 impl<'a> Stream<'a> {
     /// Converts an entry of the overview's `streams`.
     pub(super) fn of(entry: &'a StreamStatus) -> Self {
-        Self { step: step::stream_step(entry), topic: entry.topic.as_deref() }
+        let concerns = concerns::stream_concerns(entry);
+        Self { step: step::stream_step(entry, &concerns), concerns, topic: entry.topic.as_deref() }
     }
 }
 
@@ -49,6 +74,12 @@ pub(super) struct Parts<'a> {
     pub(super) streams: Vec<Stream<'a>>,
     pub(super) groups: Vec<Arc<Group>>,
     pub(super) stored: Stored<'a>,
+    /// The pipelines' records, by name.
+    pub(super) declared: BTreeMap<String, DeclaredPipeline>,
+    /// The problems of the followed files, including those that belong to no pipeline yet.
+    pub(super) files: Vec<FileProblem>,
+    /// Whether Apache Kafka does not answer.
+    pub(super) is_log_silent: bool,
     /// Returns whether the user may describe a topic.
     pub(super) shows_topic: &'a dyn Fn(&str) -> bool,
     /// Whether the user may describe every step and topic. Otherwise no absence is reported.
@@ -58,17 +89,97 @@ pub(super) struct Parts<'a> {
 /// Returns the pipelines, worst first. All running pipelines sort alike, so that each keeps its
 /// place as its steps alternate between moving and idle.
 pub(super) fn assemble(mut parts: Parts<'_>) -> Vec<PipelineOverview> {
+    let connectors = parts.connectors.iter().map(|it| (&it.step, &it.concerns));
+    let steps = connectors.chain(parts.streams.iter().map(|it| (&it.step, &it.concerns)));
+    let key = |step: &Step| (step.kind.clone(), step.name.clone());
+    let concerns: BTreeMap<_, _> = steps.map(|(step, all)| (key(step), all.clone())).collect();
+
     let wired = wiring::connect(&mut parts);
-    let mut pipelines: Vec<_> = wired.into_iter().map(|it| assess(it, &parts)).collect();
+    let mut pipelines: Vec<_> = wired.into_iter().map(|it| describe(it, &parts)).collect();
+    add_sourceless(&mut pipelines, &parts.declared);
+    add_files(&mut pipelines, &mut parts.declared, parts.files);
+
+    for pipeline in &mut pipelines {
+        let names = pipeline_names(pipeline).into_iter();
+        let asked: Vec<_> = names.filter_map(|it| Some((it, parts.declared.get(it)?))).collect();
+        let steps = pipeline.sources.iter().chain(&pipeline.readers);
+        let of_steps = steps.filter_map(|it| concerns.get(&key(it))).flatten().cloned().collect();
+        let is_log_silent = parts.is_log_silent;
+
+        let judged = judge(&asked, PipelineEvidence { wiring: pipeline, of_steps, is_log_silent });
+        pipeline.condition = judged.condition;
+        pipeline.sentence = judged.sentence;
+        pipeline.needs_attention = Some(judged.needs_attention);
+        pipeline.concerns = judged.concerns;
+    }
+
     pipelines.sort_by(|a, b| (&a.condition, &a.id).cmp(&(&b.condition, &b.id)));
     pipelines
 }
 
-fn assess(wired: Wired<'_>, parts: &Parts<'_>) -> PipelineOverview {
+/// Returns the names under which the views show a pipeline. Sources that share their topics share
+/// one condition. A pipeline without a name goes by its id.
+pub fn pipeline_names(pipeline: &PipelineOverview) -> Vec<&str> {
+    if pipeline.sources.is_empty() {
+        return vec![pipeline.name.as_ref().unwrap_or(&pipeline.id)];
+    }
+    pipeline.sources.iter().map(|source| source.name.as_str()).collect()
+}
+
+/// Gives each record whose source does not exist its remaining readers, or a pipeline without steps.
+fn add_sourceless(
+    pipelines: &mut Vec<PipelineOverview>,
+    declared: &BTreeMap<String, DeclaredPipeline>,
+) {
+    for (name, record) in declared {
+        if pipelines.iter().flat_map(|it| &it.sources).any(|source| source.name == *name) {
+            continue;
+        }
+
+        let reads_trail = |it: &PipelineOverview| {
+            it.name.is_none() && record.trail.as_ref().is_some_and(|own| it.topics.contains(own))
+        };
+        let mut pipeline = match pipelines.iter().position(reads_trail) {
+            Some(at) => pipelines.swap_remove(at),
+            None => without_steps(format!("source-{name}")),
+        };
+        pipeline.name = Some(name.clone());
+        pipeline.origin = Origin::Gone;
+        pipeline.interrupted = true;
+        pipelines.push(pipeline);
+    }
+}
+
+/// Gives each file's problem to the pipeline that came from the file, or to one without steps.
+fn add_files(
+    pipelines: &mut Vec<PipelineOverview>,
+    declared: &mut BTreeMap<String, DeclaredPipeline>,
+    files: Vec<FileProblem>,
+) {
+    for problem in files {
+        if let Some(owner) = declared.values_mut().find(|it| it.has_file(&problem.file)) {
+            owner.unapplied.get_or_insert(problem);
+            continue;
+        }
+
+        let id = format!("file-{}", problem.file);
+        pipelines.push(without_steps(id.clone()));
+        declared.entry(id).or_insert_with(DeclaredPipeline::adopted).unapplied = Some(problem);
+    }
+}
+
+fn without_steps(id: String) -> PipelineOverview {
+    let routing = "topics".to_owned();
+    build!(PipelineOverview { id, origin: Origin::Missing, interrupted: true, routing })
+}
+
+/// Returns a pipeline's steps and topics, without its condition.
+fn describe(wired: Wired<'_>, parts: &Parts<'_>) -> PipelineOverview {
     let origin = origin(&wired, parts);
     let Wired { mut sources, mut readers, topics, routing, has_tables } = wired;
     let first = sources.first().or(readers.first());
     let id = first.map(|step| format!("{}-{}", step.kind, step.name));
+    let name = sources.first().map(|source| source.name.clone());
     sources.sort_by_key(|source| source.condition.clone());
     readers.sort_by(|a, b| (&a.condition, &a.kind, &a.name).cmp(&(&b.condition, &b.kind, &b.name)));
     let shown: Names<'_> = topics.into_iter().filter(|topic| (parts.shows_topic)(topic)).collect();
@@ -78,9 +189,9 @@ fn assess(wired: Wired<'_>, parts: &Parts<'_>) -> PipelineOverview {
         Origin::Gone | Origin::Missing => true,
         _ => false,
     };
-    let mut pipeline = build!(PipelineOverview {
+    build!(PipelineOverview {
         id: id.unwrap_or_default(),
-        condition: Condition::Running,
+        name,
         origin,
         interrupted,
         sources,
@@ -89,11 +200,7 @@ fn assess(wired: Wired<'_>, parts: &Parts<'_>) -> PipelineOverview {
         bytes: sizes.reduce(u64::saturating_add).map(|bytes| bytes.to_string()),
         topics: shown.into_iter().map(str::to_owned).collect(),
         readers,
-    });
-    if let Some((condition, sentence)) = problem(&pipeline) {
-        (pipeline.condition, pipeline.sentence) = (condition, Some(sentence));
-    }
-    pipeline
+    })
 }
 
 fn origin(wired: &Wired<'_>, parts: &Parts<'_>) -> Origin {
@@ -116,31 +223,4 @@ fn origin(wired: &Wired<'_>, parts: &Parts<'_>) -> Origin {
     } else {
         Origin::External
     }
-}
-
-/// Returns the worst condition among the origin and the steps, with its sentence. The earlier step
-/// wins a tie, because it may be the cause of the later one's problem.
-fn problem(pipeline: &PipelineOverview) -> Option<(Condition, String)> {
-    let of_origin = match pipeline.origin {
-        Origin::Source => None,
-        Origin::Gone => Some((Condition::Broken, "The source is gone, so nothing new arrives")),
-        Origin::Missing => Some((Condition::Degraded, "There is no topic to read yet")),
-        Origin::External => Some((Condition::Unknown, "No source connector writes these records")),
-        _ => Some((Condition::Unknown, "The state of the source is not known")),
-    };
-    let steps = pipeline.sources.iter().chain(&pipeline.readers);
-    let troubled: Vec<_> = steps.filter(|step| step.condition < Condition::Running).collect();
-    let of_step = troubled.iter().min_by_key(|step| &step.condition).map(|worst| {
-        let is_cause = pipeline.interrupted && worst.kind == StepKind::Source;
-        let effect =
-            if is_cause && !pipeline.readers.is_empty() { ", so nothing new arrives" } else { "" };
-        let others = match troubled.len() - 1 {
-            0 => String::new(),
-            1 => "; 1 more step is not running well".to_owned(),
-            more => format!("; {more} more steps are not running well"),
-        };
-        (worst.condition.clone(), format!("{}{effect}{others}", step::problem(worst)))
-    });
-    let of_origin = of_origin.map(|(condition, sentence)| (condition, sentence.to_owned()));
-    of_origin.into_iter().chain(of_step).min_by_key(|(condition, _)| condition.clone())
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use highwater_api::build;
 use highwater_api::overview::{
-    Condition, ConnectorHealth, ConnectorKind, ConnectorOverview, Step, StepKind,
+    Concern, Condition, ConnectorHealth, ConnectorKind, ConnectorOverview, Step, StepKind,
 };
 use highwater_api::streams::StreamStatus;
 
-use crate::overview::assessment::capitalized;
+use super::concerns::{defects, worst};
 
 /// A consumer group of an application.
 pub(crate) struct Group {
@@ -25,30 +25,15 @@ pub(crate) struct GroupProgress {
     pub(crate) rate: Option<f64>,
 }
 
-fn defect(connector: &ConnectorOverview) -> Option<String> {
-    let defects = [
-        (connector.stale_tables.as_ref().is_some_and(|all| !all.is_empty()), "stale tables"),
-        (connector.incomplete_copy == Some(true), "incomplete tables"),
-        (connector.dead_letters.as_ref().is_some_and(|count| count != "0"), "dead letters"),
-        (connector.audit.as_ref().is_some_and(|audit| audit.different > 0), "tables that differ"),
-    ];
-    defects.into_iter().find_map(|(applies, defect)| applies.then(|| defect.to_owned()))
-}
-
 /// Converts an entry of the overview's `connectors`.
-pub(in crate::overview) fn connector_step(entry: &ConnectorOverview) -> Step {
-    let condition = match entry.state {
-        ConnectorHealth::Failed | ConnectorHealth::Blocked => Condition::Broken,
-        _ if entry.needs_attention => Condition::Degraded,
-        ConnectorHealth::Stopped | ConnectorHealth::Paused => Condition::Paused,
-        _ => Condition::Running,
-    };
+pub(super) fn connector_step(entry: &ConnectorOverview, concerns: &[Concern]) -> Step {
+    let defect = if entry.state > ConnectorHealth::Paused { defects(entry).next() } else { None };
     build!(Step {
         kind: if entry.kind == ConnectorKind::Sink { StepKind::Sink } else { StepKind::Source },
         name: entry.name.clone(),
         state: entry.state.to_string(),
-        condition,
-        defect: defect(entry).filter(|_| entry.state > ConnectorHealth::Paused),
+        condition: worst(concerns),
+        defect: defect.map(|it| it.name().to_owned()),
         rate: entry.rate,
         lag_seconds: entry.lag_seconds,
         lag_records: entry.lag_records.clone()
@@ -56,20 +41,20 @@ pub(in crate::overview) fn connector_step(entry: &ConnectorOverview) -> Step {
 }
 
 /// Converts an entry of the overview's `streams`. The lag is that of the slowest client.
-pub(super) fn stream_step(entry: &StreamStatus) -> Step {
+pub(super) fn stream_step(entry: &StreamStatus, concerns: &[Concern]) -> Step {
     let clients = entry.connections.unwrap_or(0);
-    let (state, condition) = match entry.behind {
-        _ if entry.error.is_some() => ("failed", Condition::Broken),
-        _ if clients == 0 => ("no clients", Condition::Running),
-        Some(Some(true)) => ("behind", Condition::Degraded),
-        Some(Some(false)) => ("connected", Condition::Running),
-        _ => ("unknown", Condition::Unknown),
+    let state = match entry.behind {
+        _ if entry.error.is_some() => "failed",
+        _ if clients == 0 => "no clients",
+        Some(Some(true)) => "behind",
+        Some(Some(false)) => "connected",
+        _ => "unknown",
     };
     build!(Step {
         kind: StepKind::Stream,
         name: entry.name.clone(),
         state: state.to_owned(),
-        condition,
+        condition: worst(concerns),
         rate: entry.rate.flatten().filter(|_| clients > 0),
         lag_records: entry.largest_lag().map(str::to_owned),
         clients: entry.connections
@@ -95,15 +80,4 @@ pub(super) fn group_step(group: &Group, topics: &[&str]) -> Step {
 pub(super) fn is_halted(step: &Step) -> bool {
     use ConnectorHealth::{Blocked, Failed, Paused, Stopped, Waiting};
     matches!(step.state.as_str().into(), Failed | Blocked | Waiting | Stopped | Paused)
-}
-
-/// Describes the problem of a step that is not running well, such as `Sink a has failed`.
-pub(super) fn problem(step: &Step) -> String {
-    let subject = capitalized(&format!("{} {}", step.kind, step.name));
-    match step.state.as_str() {
-        "failed" => format!("{subject} has failed"),
-        state if is_halted(step) || state == "behind" => format!("{subject} is {state}"),
-        _ if let Some(defect) = &step.defect => format!("{subject} has {defect}"),
-        _ => format!("{subject} needs attention"),
-    }
 }

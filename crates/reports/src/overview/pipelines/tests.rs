@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use highwater_api::audit::AuditOverview;
 use highwater_api::build;
 use highwater_api::overview::{ConnectorHealth as State, ConnectorOverview};
 use highwater_api::streams::StreamStatus;
@@ -22,17 +23,14 @@ struct Server {
     streams: Vec<StreamStatus>,
     groups: Vec<Arc<Group>>,
     stored: Vec<&'static str>,
+    /// The record of the pipeline `db`.
+    record: Option<Value>,
+    is_log_silent: bool,
 }
 
 impl Server {
     fn add(&mut self, kind: &str, name: &str, state: State, topics: ConnectorTopics) {
-        let needs_attention = state <= State::Behind;
-        let entry = build!(ConnectorOverview {
-            name: name.to_owned(),
-            kind: kind.into(),
-            state,
-            needs_attention
-        });
+        let entry = build!(ConnectorOverview { name: name.to_owned(), kind: kind.into(), state });
         self.connectors.push(Declared { entry, topics });
     }
 
@@ -58,16 +56,17 @@ impl Server {
             ((*name).to_owned(), StoredTopic { bytes: 10, has_owner: name.starts_with("trail") })
         };
         let stored: BTreeMap<_, _> = self.stored.iter().map(topic).collect();
-        let connectors = self.connectors.iter().map(|declared| Connector {
-            step: connector_step(&declared.entry),
-            topics: &declared.topics,
-            has_tables: true,
-        });
+        let connectors =
+            self.connectors.iter().map(|it| Connector::of(&it.entry, &it.topics, true));
+        let declared = self.record.iter().map(|it| ("db".to_owned(), DeclaredPipeline::read(it)));
         json!(assemble(Parts {
             connectors: connectors.collect(),
             streams: self.streams.iter().map(Stream::of).collect(),
             groups: self.groups.clone(),
             stored: Some(&stored),
+            declared: declared.collect(),
+            files: Vec::new(),
+            is_log_silent: self.is_log_silent,
             shows_topic: &|topic| Some(topic) != hidden,
             is_complete: hidden.is_none(),
         }))
@@ -166,4 +165,77 @@ fn a_hidden_topic_leaves_no_name_size_group_or_claim_of_absence() {
     let partial = server.pipelines(Some("trail-secret"));
     assert_eq!(lines(&partial), ["unknown >>feed"]);
     assert!(!partial.to_string().contains("secret") && partial[0]["bytes"].is_null());
+}
+
+/// Returns the condition of a source with a copy after `change`, with `!` if it needs a person.
+fn judged(change: impl FnOnce(&mut Server)) -> String {
+    let mut server = Server::default();
+    server.source("db", State::Idle, trail("db"));
+    server.sink("copy", State::Moving, listed(&["db"]));
+    change(&mut server);
+
+    let pipelines = server.pipelines(None);
+    let [pipeline] = items(&pipelines) else { panic!("{pipelines}") };
+    assert_eq!(pipeline["name"], "db");
+    plain(&pipeline["condition"]) + if pipeline["needs_attention"] == true { "!" } else { "" }
+}
+
+#[test]
+fn the_record_decides_although_every_step_runs() {
+    let rejected = json!({ "file": "f", "code": "C", "what": "w", "remedy": "r" });
+    let step = json!({ "effect": "stop", "part": "db", "names": [], "sentence": "S" });
+    for (member, value, expected) in [
+        ("phase", json!("applied"), "running"),
+        ("phase", json!("changing"), "degraded!"),
+        ("phase", json!("deleting"), "broken!"),
+        ("v", json!(2), "unknown!"),
+        ("unapplied", rejected, "degraded!"),
+        ("held", json!([step]), "degraded!"),
+        ("recovery", json!({ "code": "C" }), "degraded"),
+        ("recovery", json!({ "code": "C", "failure": { "what": "w" } }), "degraded!"),
+        ("finishing", json!(["copy"]), "running"),
+        ("schemas", json!({ "copy": { "rejected": ["view v"] } }), "running"),
+        ("schemas", json!({ "copy": { "failure": "w" } }), "degraded!"),
+    ] {
+        let mut record = json!({ "v": 1, "phase": "applied" });
+        record[member] = value;
+        assert_eq!(judged(|it| it.record = Some(record.clone())), expected, "{record}");
+    }
+}
+
+#[test]
+fn a_pipeline_keeps_its_name_and_readers_without_its_source() {
+    let found = judged(|server| {
+        server.connectors.remove(0);
+        server.record = Some(json!({ "v": 1, "phase": "applied", "trail": "db" }));
+    });
+    assert_eq!(found, "broken!");
+}
+
+#[test]
+fn an_unknown_state_is_never_healthy() {
+    for state in [State::Remote, State::from("of a later release")] {
+        assert_eq!(judged(|it| it.connectors[1].entry.state = state), "unknown!");
+    }
+    assert_eq!(judged(|it| it.is_log_silent = true), "unknown!");
+}
+
+#[test]
+fn only_a_pause_of_the_whole_pipeline_needs_nobody() {
+    let pause =
+        |parts: &mut [Declared]| parts.iter_mut().for_each(|it| it.entry.state = State::Paused);
+    assert_eq!(judged(|it| pause(&mut it.connectors)), "paused");
+    assert_eq!(judged(|it| pause(&mut it.connectors[1..])), "paused!");
+}
+
+#[test]
+fn a_first_audit_is_healthy_while_it_advances() {
+    for (audit, expected) in [
+        (build!(AuditOverview { unchecked: 3 }), "running"),
+        (build!(AuditOverview { unchecked: 3, stalled: true }), "degraded!"),
+        (build!(AuditOverview { unchecked: 1, uncopied: 1 }), "degraded!"),
+        (build!(AuditOverview { different: 1 }), "degraded!"),
+    ] {
+        assert_eq!(judged(|it| it.connectors[1].entry.audit = Some(audit)), expected);
+    }
 }

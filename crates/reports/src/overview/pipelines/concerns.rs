@@ -1,0 +1,175 @@
+//! The concerns of one connector or stream, which `condition` combines. No I/O.
+
+use highwater_api::audit::{AuditOverview, AuditState};
+use highwater_api::build;
+use highwater_api::overview::{
+    Concern, ConcernKind, Condition, ConnectorHealth, ConnectorKind, ConnectorOverview, Hold,
+};
+use highwater_api::problem::ErrorObject;
+use highwater_api::streams::StreamStatus;
+use highwater_connector::remedy::Action;
+
+/// Returns a concern. It needs a person unless the pipeline runs, or rests on request.
+pub(super) fn concern(kind: ConcernKind, condition: Condition, sentence: String) -> Concern {
+    let needs_attention = !matches!(condition, Condition::Running | Condition::Paused);
+    build!(Concern { kind, condition, needs_attention, sentence })
+}
+
+/// Returns the worst condition that these concerns cause.
+pub(super) fn worst(concerns: &[Concern]) -> Condition {
+    concerns.iter().map(|it| it.condition.clone()).min().unwrap_or(Condition::Running)
+}
+
+pub(in crate::overview) fn connector_concerns(entry: &ConnectorOverview) -> Vec<Concern> {
+    let kind = if entry.kind == ConnectorKind::Sink { "Sink" } else { "Source" };
+    let subject = format!("{kind} {}", entry.name);
+
+    let mut concerns = Vec::from_iter(of_state(&subject, entry));
+    concerns.extend(defects(entry).map(|defect| defect.concern(&subject, entry)));
+    concerns.extend(entry.hold.as_ref().and_then(|hold| of_hold(&subject, hold)));
+    concerns.extend(of_warnings(&subject, &entry.warnings));
+    about(&entry.name, concerns)
+}
+
+pub(super) fn stream_concerns(entry: &StreamStatus) -> Vec<Concern> {
+    let subject = format!("Stream {}", entry.name);
+    let state = match entry.behind {
+        _ if entry.error.is_some() => Some((Condition::Broken, "has failed")),
+        _ if entry.connections.unwrap_or(0) == 0 => None,
+        Some(Some(true)) => Some((Condition::Degraded, "is behind")),
+        Some(Some(false)) => None,
+        _ => Some((Condition::Unknown, "has an unknown lag")),
+    };
+
+    let mut concerns = Vec::new();
+    if let Some((condition, predicate)) = state {
+        let found = concern(ConcernKind::State, condition, format!("{subject} {predicate}"));
+        concerns.push(explained(found, &entry.activity, entry.error.as_ref()));
+    }
+    concerns.extend(of_warnings(&subject, entry.warnings.as_deref().unwrap_or_default()));
+    about(&entry.name, concerns)
+}
+
+fn about(part: &str, mut concerns: Vec<Concern>) -> Vec<Concern> {
+    for concern in &mut concerns {
+        concern.part = Some(part.to_owned());
+    }
+    concerns
+}
+
+fn explained(mut concern: Concern, what: &str, error: Option<&ErrorObject>) -> Concern {
+    concern.what = Some(what.to_owned());
+    if let Some(error) = error.map(ErrorObject::details) {
+        concern.code = Some(error.code);
+        concern.remedy = error.remedy;
+    }
+    concern
+}
+
+fn of_state(subject: &str, entry: &ConnectorOverview) -> Option<Concern> {
+    use ConnectorHealth as State;
+
+    let is_in_state = format!("{subject} is {}", entry.state);
+    let (condition, sentence) = match entry.state {
+        State::Snapshot | State::CatchingUp | State::Moving | State::Idle => return None,
+        State::Failed => (Condition::Broken, format!("{subject} has failed")),
+        State::Blocked => (Condition::Broken, is_in_state),
+        State::Waiting | State::Behind => (Condition::Degraded, is_in_state),
+        State::Stopped | State::Paused => (Condition::Paused, is_in_state),
+        _ => (Condition::Unknown, format!("{subject} does not report its state")),
+    };
+
+    let found = concern(ConcernKind::State, condition, sentence);
+    Some(explained(found, &entry.sentence, entry.error.as_ref()))
+}
+
+fn of_hold(subject: &str, hold: &Hold) -> Option<Concern> {
+    let hold = hold.details();
+    if hold.pressing != Some(true) {
+        return None;
+    }
+
+    let sentence = format!("{subject} needs attention");
+    let mut found = concern(ConcernKind::Hold, Condition::Degraded, sentence);
+    found.what = hold.says;
+    found.remedy = hold.remedy;
+    Some(found)
+}
+
+/// Every warning counts, so that no source can leave out a selected table and look healthy.
+fn of_warnings(subject: &str, warnings: &[String]) -> Option<Concern> {
+    let sentence = match warnings.len() {
+        0 => return None,
+        1 => format!("{subject} has a warning"),
+        count => format!("{subject} has {count} warnings"),
+    };
+
+    let mut found = concern(ConcernKind::Warning, Condition::Degraded, sentence);
+    found.what = Some(warnings.join("\n  "));
+    Some(found)
+}
+
+/// A reason why a destination lacks data, or cannot be shown to have it, although its tasks run.
+#[derive(Clone, Copy)]
+pub(super) enum DataDefect {
+    StaleTables,
+    IncompleteTables,
+    DeadLetters,
+    DifferentTables,
+    UncopiedTables,
+    StalledAudit,
+}
+
+pub(super) fn defects(entry: &ConnectorOverview) -> impl Iterator<Item = DataDefect> {
+    let audit = |test: fn(&AuditOverview) -> bool| entry.audit.as_ref().is_some_and(test);
+    let defects = [
+        (entry.stale_tables.as_ref().is_some_and(|all| !all.is_empty()), DataDefect::StaleTables),
+        (entry.incomplete_copy == Some(true), DataDefect::IncompleteTables),
+        (entry.dead_letters.as_ref().is_some_and(|count| count != "0"), DataDefect::DeadLetters),
+        (audit(|it| it.different > 0), DataDefect::DifferentTables),
+        (audit(|it| it.uncopied > 0), DataDefect::UncopiedTables),
+        (audit(|it| it.stalled), DataDefect::StalledAudit),
+    ];
+    defects.into_iter().filter_map(|(applies, defect)| applies.then_some(defect))
+}
+
+impl DataDefect {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::StaleTables => "stale tables",
+            Self::IncompleteTables => "incomplete tables",
+            Self::DeadLetters => "dead letters",
+            Self::DifferentTables => "tables that differ",
+            Self::UncopiedTables => "tables that are not copied",
+            Self::StalledAudit => "a stalled audit",
+        }
+    }
+
+    fn concern(self, subject: &str, entry: &ConnectorOverview) -> Concern {
+        let sentence = format!("{subject} has {}", self.name());
+        let mut found = concern(ConcernKind::Data, Condition::Degraded, sentence);
+        let mut name_first = |state: AuditState| {
+            let mut tables = entry.audit.iter().flat_map(|audit| &audit.tables);
+            if let Some(table) = tables.find(|table| table.state == state) {
+                found.what = Some(format!("{}: {}", table.table, table.what));
+                found.remedy.clone_from(&table.remedy);
+            }
+        };
+
+        match self {
+            // The connector's warnings name these tables, with their remedies.
+            Self::StaleTables | Self::IncompleteTables => {}
+            Self::DeadLetters => found.remedy = Some(Action::DeadLetters.of(&entry.name)),
+            Self::UncopiedTables => name_first(AuditState::Unchecked),
+            Self::DifferentTables => {
+                name_first(AuditState::Different);
+                found.kind = ConcernKind::Audit;
+            }
+            Self::StalledAudit => {
+                found.what = entry.audit.as_ref().map(|audit| audit.sentence.clone());
+                found.kind = ConcernKind::Audit;
+            }
+        }
+        found
+    }
+}

@@ -1,0 +1,254 @@
+//! Computes a pipeline's one condition from what was asked for and what is observed (rule U12).
+//! Every view shows the result of [`judge`], and none has a judgement of its own. No I/O.
+
+use std::collections::BTreeSet;
+
+use highwater_api::lifecycle::Phase;
+use highwater_api::overview::{
+    Concern, ConcernKind, Condition, ConnectorHealth, Origin, PipelineOverview, Step, StepKind,
+};
+use highwater_connector::remedy::Action;
+use highwater_control::text::shell_word;
+
+use super::concerns::{concern, worst};
+use super::declared::{DeclaredPipeline, RunningRecovery};
+
+/// The number of rejected objects that a concern names.
+const NAMED_OBJECTS: usize = 20;
+
+/// What is observed of a pipeline.
+pub(super) struct PipelineEvidence<'a> {
+    /// Its origin and its steps.
+    pub(super) wiring: &'a PipelineOverview,
+    /// The concerns of the sources, and then those of the readers.
+    pub(super) of_steps: Vec<Concern>,
+    /// Whether Apache Kafka does not answer, so that the steps' reports may be old.
+    pub(super) is_log_silent: bool,
+}
+
+/// A pipeline's condition, with its reasons.
+pub(super) struct Judgement {
+    pub(super) condition: Condition,
+    pub(super) sentence: Option<String>,
+    pub(super) needs_attention: bool,
+    pub(super) concerns: Vec<Concern>,
+}
+
+/// Judges a pipeline. `asked` has the record of each of its sources, by name.
+pub(super) fn judge(
+    asked: &[(&str, &DeclaredPipeline)],
+    observed: PipelineEvidence<'_>,
+) -> Judgement {
+    let PipelineEvidence { wiring, mut of_steps, is_log_silent } = observed;
+
+    // A recovery stops and starts the connectors itself.
+    if asked.iter().all(|(_, declared)| declared.recovery.is_none()) {
+        flag_partial_rest(wiring, &mut of_steps);
+    }
+
+    let mut concerns = Vec::new();
+    for (name, declared) in asked {
+        concerns.extend(of_file(declared));
+        concerns.extend(of_change(name, declared, wiring, &of_steps));
+        concerns.extend(declared.recovery.as_ref().map(of_recovery));
+    }
+    if asked.is_empty() {
+        concerns.extend(of_origin(&wiring.origin));
+    }
+    if is_log_silent {
+        let sentence = "The log does not answer".to_owned();
+        concerns.push(concern(ConcernKind::State, Condition::Unknown, sentence));
+    }
+    concerns.extend(of_steps);
+    for (_, declared) in asked {
+        let sinks = wiring.readers.iter().filter(|step| step.kind == StepKind::Sink);
+        concerns.extend(sinks.filter_map(|sink| of_schema(declared, &sink.name)));
+    }
+
+    // The earlier concern wins a tie, because it may be the cause of the later one.
+    concerns.sort_by(|a, b| a.condition.cmp(&b.condition));
+    Judgement {
+        condition: worst(&concerns),
+        sentence: summary(wiring, &concerns),
+        needs_attention: concerns.iter().any(|it| it.needs_attention),
+        concerns,
+    }
+}
+
+/// A pipeline that rests as a whole is what was asked for. One part that rests while the others run
+/// falls behind until somebody resumes it.
+fn flag_partial_rest(wiring: &PipelineOverview, of_steps: &mut [Concern]) {
+    let is_running_connector = |step: &Step| {
+        let state = ConnectorHealth::from(step.state.as_str());
+        matches!(step.kind, StepKind::Source | StepKind::Sink)
+            && !matches!(state, ConnectorHealth::Paused | ConnectorHealth::Stopped)
+    };
+
+    if wiring.sources.iter().chain(&wiring.readers).any(is_running_connector) {
+        for resting in of_steps.iter_mut().filter(|it| it.condition == Condition::Paused) {
+            resting.needs_attention = true;
+        }
+    }
+}
+
+fn apply_command(declared: &DeclaredPipeline) -> String {
+    format!("highwater pipeline apply {}", shell_word(declared.file.as_deref().unwrap_or("FILE")))
+}
+
+fn of_file(declared: &DeclaredPipeline) -> Option<Concern> {
+    let why = declared.unapplied.as_ref();
+    let degraded = |sentence| concern(ConcernKind::File, Condition::Degraded, sentence);
+
+    let mut found = if declared.held.is_empty() {
+        degraded(format!("Its file is not applied: {}", why?.what))
+    } else {
+        let mut held = degraded("A change of its file waits for consent".to_owned());
+        let steps: Vec<_> = declared.held.iter().map(|step| step.sentence.as_str()).collect();
+        held.what = Some(steps.join("\n  "));
+        held
+    };
+    found.code = why.map(|it| it.code.clone());
+    found.remedy = Some(why.map_or_else(|| apply_command(declared), |it| it.remedy.clone()));
+    Some(found)
+}
+
+/// Compares the last change with the parts that exist.
+fn of_change(
+    name: &str,
+    declared: &DeclaredPipeline,
+    wiring: &PipelineOverview,
+    of_steps: &[Concern],
+) -> Option<Concern> {
+    let apply = apply_command(declared);
+    let delete = format!("highwater pipeline delete {}", shell_word(name));
+    let advise = |kind, condition, sentence: &str, remedy: String| {
+        let mut found = concern(kind, condition, sentence.to_owned());
+        found.remedy = Some(remedy);
+        Some(found)
+    };
+
+    match declared.phase {
+        Phase::Deleting => {
+            advise(ConcernKind::Change, Condition::Broken, "Its deletion has not finished", delete)
+        }
+        Phase::Creating | Phase::Changing => {
+            let remedy = format!("if no change is running, apply the file again: {apply}");
+            advise(ConcernKind::Change, Condition::Degraded, &unfinished(of_steps), remedy)
+        }
+        // A file that was never applied has no part yet.
+        Phase::Adopted if wiring.name.is_none() => None,
+        _ if wiring.sources.is_empty() => {
+            let sentence = "Its source connector does not exist";
+            let remedy = format!("to remove the rest of the pipeline: {delete}");
+            advise(ConcernKind::Missing, Condition::Broken, sentence, remedy)
+        }
+        Phase::Adopted | Phase::Applied if declared.missing.is_empty() => None,
+        Phase::Adopted | Phase::Applied => {
+            let names = declared.missing.join(", ");
+            let sentence = format!("A destination of its file does not exist: {names}");
+            let remedy = format!("remove it from the file unless it is needed, then run {apply}");
+            advise(ConcernKind::Missing, Condition::Degraded, &sentence, remedy)
+        }
+        _ => {
+            let remedy = "upgrade this server".to_owned();
+            advise(
+                ConcernKind::Change,
+                Condition::Unknown,
+                "A later release has changed it",
+                remedy,
+            )
+        }
+    }
+}
+
+fn unfinished(of_steps: &[Concern]) -> String {
+    let is_waiting =
+        |it: &&Concern| it.kind == ConcernKind::State && it.condition == Condition::Degraded;
+
+    match of_steps.iter().find(is_waiting) {
+        Some(Concern { part: Some(part), what: Some(what), .. }) => {
+            format!("A change has not finished, and waits for {part}: {what}")
+        }
+        _ => "A change has not finished".to_owned(),
+    }
+}
+
+fn of_recovery(RunningRecovery { code, failure }: &RunningRecovery) -> Concern {
+    let sentence = format!("It is recovering from {code}");
+    let mut found = concern(ConcernKind::Recovery, Condition::Degraded, sentence);
+    found.needs_attention = failure.is_some();
+
+    if let Some(failure) = failure {
+        found.sentence += &format!(": a step is retried, because {}", failure.what);
+        found.remedy = Some(failure.remedy.clone()).filter(|remedy| !remedy.is_empty());
+    }
+    found
+}
+
+fn of_origin(origin: &Origin) -> Option<Concern> {
+    let (condition, sentence) = match origin {
+        Origin::Source => return None,
+        Origin::Gone => (Condition::Broken, "The source is gone, so nothing new arrives"),
+        Origin::Missing => (Condition::Degraded, "There is no topic to read yet"),
+        Origin::External => (Condition::Unknown, "No source connector writes these records"),
+        _ => (Condition::Unknown, "The state of the source is not known"),
+    };
+
+    let mut found = concern(ConcernKind::Missing, condition, sentence.to_owned());
+    // Another Kafka client may write the topics, and nobody can make its state known.
+    found.needs_attention = *origin != Origin::External;
+    Some(found)
+}
+
+/// A rejected object does not degrade the pipeline, because it can follow from the operator's own
+/// choice, as does a view of a table that is not selected.
+fn of_schema(declared: &DeclaredPipeline, sink: &str) -> Option<Concern> {
+    let outcome = declared.schemas.get(sink);
+    let restart = Action::Restart.of(sink);
+
+    let (condition, sentence, remedy) =
+        if let Some(why) = outcome.and_then(|it| it.failure.as_ref()) {
+            let sentence = format!("The schema of {sink} is not finished: {why}");
+            (Condition::Degraded, sentence, Some(format!("fix the cause, then run {restart}")))
+        } else if declared.finishing.contains(sink) {
+            let sentence =
+                format!("The schema of {sink} will be finished when its target has caught up");
+            (Condition::Running, sentence, None)
+        } else {
+            let rejected = &outcome?.rejected;
+            let named = rejected.chunks(NAMED_OBJECTS).next()?;
+            let mut sentence = format!("The target of {sink} rejected {}", named.join(", "));
+            if rejected.len() > named.len() {
+                sentence += &format!(" and {} more", rejected.len() - named.len());
+            }
+            let remedy = format!("the server's log has the causes; to try again, run {restart}");
+            (Condition::Running, sentence, Some(remedy))
+        };
+
+    let mut found = concern(ConcernKind::Schema, condition, sentence);
+    found.part = Some(sink.to_owned());
+    found.remedy = remedy;
+    Some(found)
+}
+
+/// Returns the first concern's sentence, with its effect and the number of other troubled steps.
+fn summary(wiring: &PipelineOverview, concerns: &[Concern]) -> Option<String> {
+    let first = concerns.first()?;
+    let mut sentence = first.sentence.clone();
+    let Some(part) = &first.part else { return Some(sentence) };
+
+    let is_cause = first.kind == ConcernKind::State
+        && wiring.sources.iter().any(|source| source.name == *part);
+    if is_cause && wiring.interrupted && !wiring.readers.is_empty() {
+        sentence += ", so nothing new arrives";
+    }
+
+    let troubled = concerns.iter().filter(|it| it.condition < Condition::Running);
+    let others: BTreeSet<_> = troubled.flat_map(|it| &it.part).filter(|it| *it != part).collect();
+    match others.len() {
+        0 => {}
+        1 => sentence += "; 1 more step is not running well",
+        more => sentence += &format!("; {more} more steps are not running well"),
+    }
+    Some(sentence)
+}

@@ -1,0 +1,63 @@
+//! Reads what was asked for: the pipelines' records, and the problems of their files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_access::{Operation, Resource, Session};
+use highwater_api::streams::StreamStatus;
+use highwater_worker::internal::{FileProblem, file_problem, pipeline_file_findings};
+use highwater_worker::{ConnectorSummary, Worker};
+
+use super::pipelines::DeclaredPipeline;
+
+/// The beginning of the names of the records that are about cut-overs, and not about pipelines.
+const CUTOVER_PREFIX: &str = "=cutover:";
+
+/// Returns the record of each pipeline, by name.
+pub(super) fn stored(worker: &Worker) -> BTreeMap<String, DeclaredPipeline> {
+    let records = worker.pipeline_records().into_iter();
+    let records = records.filter(|(name, _)| !name.starts_with(CUTOVER_PREFIX));
+    records.map(|(name, record)| (name, DeclaredPipeline::read(&record))).collect()
+}
+
+/// Returns the pipelines that the user may describe. `connectors` and `streams` are all that exist.
+pub(super) fn declared(
+    worker: &Worker,
+    connectors: &[ConnectorSummary],
+    streams: &[StreamStatus],
+    pass: &Session,
+) -> BTreeMap<String, DeclaredPipeline> {
+    let connectors: BTreeSet<_> = connectors.iter().map(|it| &it.name).collect();
+    let streams: BTreeSet<_> = streams.iter().map(|it| &it.name).collect();
+    let mut pipelines = stored(worker);
+
+    // Only the worker knows the problem of a file that the leader does not follow.
+    for name in &connectors {
+        if let Some(problem) = file_problem(worker, name) {
+            let entry = pipelines.entry((*name).clone()).or_insert_with(DeclaredPipeline::adopted);
+            entry.unapplied = Some(problem);
+        }
+    }
+
+    pipelines.retain(|name, _| pass.allows(Operation::Describe, Resource::Connector(name)));
+    for pipeline in pipelines.values_mut().filter(|it| it.file.is_some()) {
+        let lost_sinks = pipeline.keys.keys().filter(|name| !connectors.contains(name));
+        let lost_streams = pipeline.streams.iter().filter(|name| !streams.contains(name));
+        pipeline.missing = lost_sinks.chain(lost_streams).cloned().collect();
+    }
+    pipelines
+}
+
+/// Returns the problems of the followed files. A file can name any connector, so only a user who
+/// may describe all of them sees these.
+pub(super) fn file_problems(worker: &Worker, pass: &Session) -> Vec<FileProblem> {
+    if !pass.allows(Operation::Describe, Resource::Connector("*")) {
+        return Vec::new();
+    }
+
+    let problems = pipeline_file_findings(worker).into_iter().filter_map(|finding| {
+        let file = finding.subject.strip_prefix("file ")?.to_owned();
+        let code = finding.code.into_owned();
+        Some(FileProblem { file, code, what: finding.what, remedy: finding.remedy })
+    });
+    problems.collect()
+}
