@@ -19,6 +19,14 @@ groups:
           summary: "The job highwater has no targets."
 
       # Pipelines
+      - alert: HighwaterPipelineNeedsAttention
+        expr: max by (job, namespace, pipeline) (highwater_pipeline_condition{needs_attention="true"}) == 1
+        for: 10m
+        keep_firing_for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Pipeline {{ $labels.pipeline }} needs a person."
+          do: "highwater status --check"
       - alert: HighwaterConnectorStands
         expr: highwater_connector_running == 0 and on (instance, connector) highwater_connector_wanted == 1
         for: 5m

@@ -20,6 +20,12 @@ pub mod trail_retention;
 pub use overview::audit::{AUDIT_OVERVIEW, audit_overview};
 pub use overview::delay_of;
 
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::overview::{PipelineConditions, pipeline_names};
+}
+
 use axum::Router;
 use highwater_broker::Coordinator;
 use highwater_control::kind::Kinds;
@@ -52,11 +58,26 @@ pub fn router(
     bootstrap: &Bootstrap,
     kinds: &Kinds,
 ) -> Router {
+    router_with_conditions(worker, streams, embedded, bootstrap, kinds).0
+}
+
+/// Works like [`router`], and also returns the pipelines' conditions. It can change in any release.
+#[doc(hidden)]
+pub fn router_with_conditions(
+    worker: &Worker,
+    streams: &Streams,
+    embedded: Option<&EmbeddedLog>,
+    bootstrap: &Bootstrap,
+    kinds: &Kinds,
+) -> (Router, internal::PipelineConditions) {
     if let Some(embedded) = embedded {
         tokio::spawn(TrailRetention::new(embedded, worker, streams, bootstrap).follow());
     }
-    overview::router(worker.clone(), streams.clone(), embedded, bootstrap)
+    let (routes, conditions) =
+        overview::router(worker.clone(), streams.clone(), embedded, bootstrap);
+    let routes = routes
         .merge(topics::router(bootstrap, worker.clone()))
         .merge(row_history::router(bootstrap, worker.clone()))
-        .merge(sink_target::router(bootstrap, worker.clone(), kinds.clone()))
+        .merge(sink_target::router(bootstrap, worker.clone(), kinds.clone()));
+    (routes, conditions)
 }

@@ -71,6 +71,7 @@ WAL_LIMIT = 'highwater_source_retained_limit_bytes{connector="shop"}'
 FIRING = [
     ("Down", {"up": ZERO, WANTED: ENDED}),
     ("Absent", {"up": ENDED, WANTED: ENDED}),
+    ("PipelineNeedsAttention", {'highwater_pipeline_condition{pipeline="shop",needs_attention="true"}': ONE}),
     ("ConnectorStands", {RUNNING: ZERO}),
     ("ConnectorVanished", {WANTED: ENDED, RUNNING: ENDED}),
     ("SlotLeftBehind", {"highwater_connector_slots_left_behind": ONE}),
@@ -116,6 +117,7 @@ FIRING = [
 
 QUIET = {
     "a healthy server": {},
+    "a paused pipeline": {'highwater_pipeline_condition{condition="paused",needs_attention="false"}': ONE},
     "a paused connector": {WANTED: ZERO, RUNNING: ZERO, STALENESS: "901x90"},
     "a slot within half of its limit": {WAL_LIMIT: "100x90"},
     "a short restart": {RUNNING: "1x87 0x2"},

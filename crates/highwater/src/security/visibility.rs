@@ -187,7 +187,7 @@ fn shows_series(line: &str, pass: &Session) -> bool {
     while let Some((label, quoted)) = rest.split_once("=\"") {
         let (value, after) = unquote(quoted);
         let resource = match label.trim_start_matches(',') {
-            "connector" => Some(Resource::Connector(&value)),
+            "connector" | "pipeline" => Some(Resource::Connector(&value)),
             "stream" => Some(Resource::Stream(&value)),
             "topic" => Some(Resource::Topic(&value)),
             _ => None,

@@ -254,13 +254,14 @@ impl Server {
         let sampled = embedded.as_ref().map(|own| {
             highwater_reports::EmbeddedLog::new(own.log.clone(), own.coordinator.clone())
         });
-        let reports = highwater_reports::router(
+        let (reports, conditions) = highwater_reports::router_with_conditions(
             &worker,
             &streams,
             sampled.as_ref(),
             &bootstrap,
             &registry.kinds,
         );
+        gate.measure_pipelines(conditions.clone());
         let operations_on =
             |api| Operations::new(settings, http_address, api, registry, &worker, &bootstrap);
         let operations = Arc::new(operations_on(router));
@@ -273,6 +274,7 @@ impl Server {
             worker: worker.clone(),
             streams: streams.clone(),
             kinds: registry.kinds.clone(),
+            conditions,
             listeners,
         };
         let backups = embedded.as_ref().map(|embedded| embedded.backups(settings));

@@ -338,7 +338,15 @@ pub(super) fn complete(record: &mut Record, wanted: &Wanted<'_>, changes: &Chang
         }
         record.known_keys =
             keys(|_, change| change.after.keys().cloned().chain(["begin".to_owned()]).collect());
+        let streams = wanted.destinations.iter().filter(|it| it.kind == Kind::Stream);
+        record.streams = streams.map(|it| it.part.name.clone()).collect();
     }
+
+    // A destination that an edit has removed is not missing.
+    let is_wanted = |name: &String| wanted.destinations.iter().any(|it| it.part.name == *name);
+    record.keys.retain(|name, _| *name == wanted.source.name || is_wanted(name));
+    record.streams.retain(is_wanted);
+
     record.phase = Phase::Applied;
     record.starting.clear();
     record.is_source_changed = false;
