@@ -16,6 +16,7 @@ pub mod conversion;
 mod engine;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod keeper;
 pub mod mysql;
 pub mod postgres;
 mod resolve;
@@ -35,5 +36,9 @@ pub use url::{DatabaseUrl, unwrapped_url, url_scheme};
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::keeper::{
+        Keepable, SessionKeeper, SessionLease, delays_shutdown, has_room, is_alive,
+    };
     pub use crate::postgres::pooler::Pooler;
+    pub use crate::postgres::shutdown::{is_shutting_down, watch_shutdown};
 }

@@ -1,5 +1,7 @@
 //! Lists tables, and reads their columns and keys.
 
+use highwater_database::ReadOnlySession;
+
 use crate::column::Column;
 use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
 
@@ -92,6 +94,25 @@ fn keys(rows: &[Vec<String>], index: usize, column: usize) -> Vec<Vec<String>> {
     indexes.map(|rows| rows.iter().map(|row| text(row, column).to_owned()).collect()).collect()
 }
 
+/// Does what [`Database::tables`] does.
+///
+/// # Errors
+/// If the query fails.
+pub async fn list_tables(session: &mut ReadOnlySession) -> Result<Vec<Listed>, Error> {
+    let sql = if session.engine() == Engine::Postgres { POSTGRES_TABLES } else { MYSQL_TABLES };
+    let name = |row: &[String], at| TableName {
+        schema: text(row, at).to_owned(),
+        table: text(row, at + 1).to_owned(),
+    };
+    let rows = session.rows(sql).await?;
+    let tables = rows.chunk_by(|left, right| name(left, 0) == name(right, 0)).map(|rows| {
+        let ancestors = rows.iter().map(|row| name(row, 3)).filter(|it| !it.table.is_empty());
+        let is_partitioned = text(&rows[0], 2) == "t";
+        Listed { name: name(&rows[0], 0), is_partitioned, ancestors: ancestors.collect() }
+    });
+    Ok(tables.collect())
+}
+
 impl Database {
     /// Lists the tables outside the system's schemas. In MySQL, these are the tables of every
     /// database, as far as the user has a privilege on them.
@@ -99,18 +120,7 @@ impl Database {
     /// # Errors
     /// If the query fails.
     pub async fn tables(&mut self) -> Result<Vec<Listed>, Error> {
-        let sql = if self.engine == Engine::Postgres { POSTGRES_TABLES } else { MYSQL_TABLES };
-        let name = |row: &[String], at| TableName {
-            schema: text(row, at).to_owned(),
-            table: text(row, at + 1).to_owned(),
-        };
-        let rows = self.rows(sql).await?;
-        let tables = rows.chunk_by(|left, right| name(left, 0) == name(right, 0)).map(|rows| {
-            let ancestors = rows.iter().map(|row| name(row, 3)).filter(|it| !it.table.is_empty());
-            let is_partitioned = text(&rows[0], 2) == "t";
-            Listed { name: name(&rows[0], 0), is_partitioned, ancestors: ancestors.collect() }
-        });
-        Ok(tables.collect())
+        list_tables(&mut self.session).await
     }
 
     /// Returns the approximate row counts of the tables for which the server has statistics.

@@ -66,3 +66,8 @@ impl Database {
         self.session.value(sql).await
     }
 }
+
+/// Returns the session under a database.
+pub const fn session_of(database: &mut Database) -> &mut ReadOnlySession {
+    &mut database.session
+}

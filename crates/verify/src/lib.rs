@@ -69,6 +69,13 @@ pub use source_queries::{ListedColumn, file_number, lsn_halves};
 pub use stepwise::{ComparedRange, CopiedTable, JudgedRow, Matching, Suspects, TablePair};
 pub use streamed_target::{StreamedColumn, StreamedTarget};
 
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::catalog::list_tables;
+    pub use crate::database::session_of;
+}
+
 // Former names.
 #[doc(hidden)]
 #[deprecated(since = "0.3.0", note = "renamed to `DifferenceKind`")]

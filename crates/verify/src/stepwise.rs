@@ -128,6 +128,8 @@ pub(crate) struct Matched {
 pub struct ComparedRange {
     /// The keys, as the texts of their columns.
     pub keys: Vec<Vec<String>>,
+    /// The number of the source's rows that no earlier range has counted.
+    pub rows: u64,
     /// Whether the table has no further range.
     pub is_last: bool,
     /// The first part of the table that could not be compared so far, such as a column.
@@ -169,6 +171,7 @@ impl TablePair {
         });
         Ok(ComparedRange {
             keys: keys.unwrap_or_default(),
+            rows: range.rows,
             is_last: range.is_last,
             unchecked: None,
         })

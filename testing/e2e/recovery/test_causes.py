@@ -97,6 +97,11 @@ class Causes(PipelineCase):
         self.write("ALTER ROLE cdc CONNECTION LIMIT -1")
         self.flows()
 
+    def end_kept_sessions(self) -> None:
+        """The periodic checks would otherwise log in again only after ten minutes."""
+        kept = "usename = 'cdc' AND backend_type = 'client backend'"
+        self.write(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {kept}")
+
     def test_background_checks_use_a_rotated_password(self):
         secret = self.server.folder / "secrets" / "password"
         secret.write_text("a")
@@ -104,6 +109,7 @@ class Causes(PipelineCase):
         reader = "SELECT active_pid FROM pg_replication_slots"
         before = self.write(reader)
         self.write("ALTER ROLE cdc PASSWORD 'b'")
+        self.end_kept_sessions()
         self.shows("the last check of the tables failed")
         secret.write_text("b")
         self.clears("the last check of the tables failed")
@@ -120,6 +126,7 @@ class Causes(PipelineCase):
         self.run_command(f"highwater connector patch shop-sink {secrets}")
         self.flows()
         self.write("ALTER ROLE cdc PASSWORD 'b'; ALTER ROLE postgres PASSWORD 'c'")
+        self.end_kept_sessions()
         self.shows("do not follow the source", "shop-sink")
         target.write_text("c")
         source.write_text("b")

@@ -54,6 +54,18 @@ pub struct HostList {
 }
 
 impl HostList {
+    /// Returns true if both lists lead to the same server.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        match (self.pinned.get(), other.pinned.get()) {
+            (None, None) => {
+                self.hosts == other.hosts
+                    && self.wanted == other.wanted
+                    && self.preference == other.preference
+            }
+            (own, other) => own == other,
+        }
+    }
+
     /// Builds the host list from a source connector's settings. `text` returns the value of a
     /// configuration key.
     pub(super) fn new(text: &dyn Fn(&str) -> String, prefix: &str) -> Result<Self, String> {
@@ -137,6 +149,14 @@ impl Login {
     fn at(&self, host: &Host) -> Self {
         let Host { name, address, port } = host.clone();
         Self { host: name, address, port, ..self.clone() }
+    }
+
+    /// Returns a login for each server that a session of this login may be on.
+    pub(super) fn candidates(&self) -> Vec<Self> {
+        if self.pinned_host().is_some() || self.hosts.hosts.len() < 2 {
+            return vec![self.current()];
+        }
+        self.hosts.hosts.iter().map(|host| self.at(host)).collect()
     }
 
     /// Returns the server that [`Self::pin_host`] chose, if it has chosen one.

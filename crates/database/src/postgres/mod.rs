@@ -14,6 +14,7 @@ mod revocation;
 mod schemas;
 pub(crate) mod service_file;
 mod session;
+pub(crate) mod shutdown;
 mod tls;
 mod transport;
 mod url;

@@ -85,7 +85,7 @@ impl Backlog {
         let work = Background::spawn(async move {
             loop {
                 tokio::time::sleep(INTERVAL).await;
-                let next = async { last.next(&mut logins.connect().await?).await }.await;
+                let next = measure(&logins, &last).await;
                 last = next.unwrap_or(Measurement { files: Vec::new(), purge: None, ..last });
                 report.send_replace(last.clone());
                 // A task that waits for the server or the log publishes no status itself.
@@ -120,6 +120,13 @@ impl Backlog {
     pub(super) fn stall(&self) -> Option<Stall> {
         self.measured.borrow().stall
     }
+}
+
+async fn measure(logins: &Logins, last: &Measurement) -> Result<Measurement> {
+    let mut lease = logins.lease().await?;
+    let next = last.next(&mut lease.session).await?;
+    logins.keep(lease).await;
+    Ok(next)
 }
 
 fn bytes_after(ends: &[Location], at: &Location) -> Option<u64> {

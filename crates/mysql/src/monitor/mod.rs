@@ -115,11 +115,12 @@ async fn repeat_checks(
         sleep(pause).await;
         let _ = timeout(IDLE_PAUSE.max(pause * PAUSE_FACTOR), ddl.notified()).await;
         let began = Instant::now();
-        let check = async {
-            preflight::inspect(&settings, &mut logins.connect().await?, Occasion::Running).await
-        };
-        if let Ok(found) = check.await {
+        if let Ok(mut lease) = logins.lease().await
+            && let Ok(found) =
+                preflight::inspect(&settings, &mut lease.session, Occasion::Running).await
+        {
             report.send_replace(found);
+            logins.keep(lease).await;
         }
         pause = SHORTEST_PAUSE.max(began.elapsed() * PAUSE_FACTOR);
     }

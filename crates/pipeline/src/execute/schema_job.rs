@@ -62,12 +62,13 @@ impl SchemaJob<'_> {
     pub(super) async fn run(self) {
         let mut failures = 0;
         let mut last_start = None;
+        let mut watched = None;
 
         loop {
             let start = self.wait_for_tasks().await;
             let is_restarted = last_start.replace(start.clone()).as_ref() != Some(&start);
 
-            match Box::pin(self.attempt(is_restarted)).await {
+            match Box::pin(self.attempt(is_restarted, &mut watched)).await {
                 Ok(pause) => {
                     failures = 0;
                     self.pause(pause, &start, || self.is_requested()).await;
@@ -88,8 +89,12 @@ impl SchemaJob<'_> {
     }
 
     /// Finishes the schema unless it is current. Returns the time until the next attempt, if the
-    /// source's definitions must be watched.
-    async fn attempt(&self, retries_rejected: bool) -> Result<Option<Duration>> {
+    /// source's definitions must be watched. `watched` keeps the copy, and so its session, until then.
+    async fn attempt(
+        &self,
+        retries_rejected: bool,
+        watched: &mut Option<StoredCopy>,
+    ) -> Result<Option<Duration>> {
         // A command's copy beside a file's is adopted too.
         let record = self.record();
         let name = &self.sink.name;
@@ -120,6 +125,7 @@ impl SchemaJob<'_> {
         }
 
         self.record_result(Some(SchemaProgress { version, rejected, failure: None })).await?;
+        *watched = Some(copy);
         Ok(definitions.is_some().then_some(pause))
     }
 

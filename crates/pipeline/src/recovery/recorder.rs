@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use highwater_api::topics::SourceTables;
@@ -30,7 +31,8 @@ const TICK: Duration = Duration::from_secs(2);
 /// The time between two reads of the tables' descriptions, and before a failed write is retried.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// The time after which a copy's record is read again, because its target may have been restored.
+/// The average time after which a copy's record is read again, because its target may have been
+/// restored.
 const TRUST: Duration = Duration::from_mins(10);
 
 /// The time after which a silent target no longer delays the others.
@@ -141,6 +143,12 @@ fn warn_of_outdated(context: Context<'_>, sink: &str) {
     ));
 }
 
+/// Spreads [`TRUST`], so that the copies do not all log in at once.
+fn trust(sink: &str) -> Duration {
+    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(sink);
+    TRUST / 2 + Duration::from_secs(hash % TRUST.as_secs())
+}
+
 fn has_policy(source: &StoredConnector) -> bool {
     source.config.contains_key(RECOVERY_POLICY)
 }
@@ -181,7 +189,8 @@ async fn attend(
     }
 
     // The settings may name another target.
-    let known = progress.stored.as_ref().filter(|(_, at)| !is_changed && at.elapsed() < TRUST);
+    let known =
+        progress.stored.as_ref().filter(|(_, at)| !is_changed && at.elapsed() < trust(&sink.name));
     let storing = store(context, &pipeline.name, sink, rules, known.map(|it| it.0.clone()));
     let silent = || refused("the target does not answer".to_owned(), RETRY);
     let stored = tokio::time::timeout(TIMEOUT, storing).await.unwrap_or_else(|_| Err(silent()));

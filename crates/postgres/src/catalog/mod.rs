@@ -16,12 +16,13 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_database::internal::{Keepable, watch_shutdown};
 use highwater_database::postgres::Login;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{Client, Row, Statement};
+use tokio_postgres::{Client, Row, SimpleQueryMessage, Statement};
 
 use crate::client::replication_connection::{PREPARE, SESSION_SETTINGS, silent, until_shutdown};
 use crate::error::{code, from_login, from_query, pooler, sqlstate, unreadable};
@@ -48,6 +49,23 @@ impl Drop for Catalog {
     }
 }
 
+impl Keepable for Catalog {
+    async fn first_fields(&mut self, sql: &str) -> Option<Vec<String>> {
+        let first = |message: &SimpleQueryMessage| match message {
+            SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+            _ => None,
+        };
+        Some(self.client.simple_query(sql).await.ok()?.iter().filter_map(first).collect())
+    }
+}
+
+/// Decides how often a connection looks for a shutdown, which takes another connection each time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lifespan {
+    Brief,
+    Lasting,
+}
+
 /// The oldest supported server version, PostgreSQL 13. It is the first version that can publish
 /// partitioned tables and that reports a slot's `wal_status`.
 const MIN_SERVER_VERSION: i32 = 130_000;
@@ -60,14 +78,36 @@ impl Catalog {
     /// # Errors
     /// When the server is unreachable or rejects the connection.
     pub(crate) async fn connect(login: &Login) -> Result<Self, ConnectorError> {
-        match timeout(login.connect_timeout, Self::prepared(login)).await {
+        Self::open(login, Lifespan::Brief).await
+    }
+
+    /// Opens a connection that will be idle for most of its life.
+    ///
+    /// # Errors
+    /// When the server is unreachable or rejects the connection.
+    pub(crate) async fn connect_lasting(login: &Login) -> Result<Self, ConnectorError> {
+        Self::open(login, Lifespan::Lasting).await
+    }
+
+    /// Undoes what a periodic check has left in the session.
+    ///
+    /// # Errors
+    /// When the server does not answer in time.
+    pub(crate) async fn reset(&self) -> Result<(), ConnectorError> {
+        // A cached plan may not suit a catalog that has grown.
+        self.statements.lock().clear();
+        self.statement("resetting the connection", "RESET lock_timeout").await
+    }
+
+    async fn open(login: &Login, lifespan: Lifespan) -> Result<Self, ConnectorError> {
+        match timeout(login.connect_timeout, Self::prepared(login, lifespan)).await {
             Ok(catalog) => catalog,
             Err(_) => Err(silent(login, login.connect_timeout)),
         }
     }
 
-    async fn prepared(login: &Login) -> Result<Self, ConnectorError> {
-        let mut catalog = Self::log_in(login).await?;
+    async fn prepared(login: &Login, lifespan: Lifespan) -> Result<Self, ConnectorError> {
+        let mut catalog = Self::log_in(login, lifespan).await?;
         // A pooler that ignores startup options would pass every later setting on to other clients.
         let sql =
             "SELECT FROM pg_catalog.pg_settings WHERE name = 'bytea_output' AND source = 'client'";
@@ -101,14 +141,18 @@ impl Catalog {
         Ok(catalog)
     }
 
-    async fn log_in(login: &Login) -> Result<Self, ConnectorError> {
+    async fn log_in(login: &Login, lifespan: Lifespan) -> Result<Self, ConnectorError> {
         let login = login.pin_host().await.map_err(from_login)?;
         let (client, connection) = login.connect(&options()).await.map_err(from_login)?;
         let server = login.clone();
         let driver = tokio::spawn(async move {
             // An open connection would keep a smart shutdown waiting (rule R8). Either way, pending
             // queries receive an error.
-            tokio::select! { _ = connection => {}, () = until_shutdown(&server) => {} }
+            tokio::select! {
+                _ = connection => {}
+                () = until_shutdown(&server), if lifespan == Lifespan::Brief => {}
+                () = watch_shutdown(&server), if lifespan == Lifespan::Lasting => {}
+            }
         });
         let statements = Mutex::default();
         let was_locked_out = AtomicBool::new(false);

@@ -68,7 +68,7 @@ async fn repeat(
     interval: Duration,
     report: &watch::Sender<Option<String>>,
 ) -> Result<std::convert::Infallible, ConnectorError> {
-    let catalog = Catalog::connect(&settings.login).await?;
+    let catalog = Catalog::connect_lasting(&settings.login).await?;
     let as_usual = r#"SET search_path = "$user", public; SET row_security = on"#;
     catalog.statement("preparing the connection", as_usual).await?;
     loop {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
+pub(crate) use highwater_database::internal::is_shutting_down;
 use highwater_database::postgres::Login;
 use highwater_database::postgres::tls_error;
 use highwater_database::postgres::{Transport, tls_cause};
@@ -16,7 +17,7 @@ use super::auth::{Authentication, Step};
 use super::byte_reader::{Cursor, DecodeError};
 use super::frame::{Frame, FrameBuffer};
 use super::session_mark::{Owner, SessionMark};
-use crate::error::{ServerError, connection, from_login, sqlstate, unreadable};
+use crate::error::{ServerError, connection, from_login, unreadable};
 
 /// Session settings of every connection. They make the snapshot and the stream format values
 /// identically, regardless of server, database or role settings.
@@ -112,7 +113,7 @@ impl Session {
     pub(crate) async fn connect(login: &Login) -> Result<Self, ConnectorError> {
         let attempt = async {
             let login = &login.pin_host().await.map_err(from_login)?;
-            let mut session = Self::greet(login, true).await?;
+            let mut session = Self::greet(login).await?;
             session.authenticate(login).await?;
             session.query(PREPARE).await?;
             Ok(session)
@@ -124,14 +125,14 @@ impl Session {
     }
 
     /// Opens a connection and sends the startup message.
-    async fn greet(login: &Login, is_replication: bool) -> Result<Self, ConnectorError> {
+    async fn greet(login: &Login) -> Result<Self, ConnectorError> {
         let stream = Transport::open(login).await?;
         let frames = FrameBuffer::new(HANDSHAKE_LIMIT);
         let mut session = Self { stream, frames, login: login.clone(), mark: None };
         let parameters = [
             ("user", login.user.as_str()),
             ("database", login.database.as_str()),
-            ("replication", if is_replication { "database" } else { "false" }),
+            ("replication", "database"),
             ("application_name", "highwater"),
             ("client_encoding", "UTF8"),
         ];
@@ -299,16 +300,6 @@ impl Session {
             }
         }
     }
-}
-
-/// Returns true if the server rejects new connections because it is shutting down.
-///
-/// Like `pg_isready`, the check disconnects before authenticating, so it cannot cause a failed
-/// login that locks the account.
-pub(crate) async fn is_shutting_down(login: &Login) -> bool {
-    let answer = async { Session::greet(&login.current(), false).await?.message().await };
-    let Ok(Ok((b'E', body))) = timeout(SHUTDOWN_CHECK, answer).await else { return false };
-    server_error("connecting", body).sqlstate == sqlstate::CANNOT_CONNECT_NOW
 }
 
 /// Completes when the server begins to shut down.

@@ -1,7 +1,7 @@
 //! Periodic background checks of the replication slot, the publication and the captured tables, and
 //! the checks of `highwater doctor`.
 //!
-//! Each check opens its own connection and closes it afterwards.
+//! The periodic checks keep their connection, and share it with those of tasks with the same login.
 
 pub(crate) mod doctor;
 pub(crate) mod old_values;
@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use highwater_cdc::source::Warnings;
 use highwater_connector::{ConnectorError, Fact, Finding, Hold, TaskStore};
+use highwater_database::Address;
+use highwater_database::internal::SessionKeeper;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -107,9 +109,11 @@ impl Watch {
         let woken = Arc::clone(&wake);
         let own = Arc::clone(&settings);
         let work = Background::spawn(async move {
+            let keeper = SessionKeeper::for_task();
             loop {
                 let began = Instant::now();
-                let failure = match timeout(CHECK_TIMEOUT, check(&own, &*store, &results)).await {
+                let checking = connect_and_check(&own, &*store, &keeper, &results);
+                let failure = match timeout(CHECK_TIMEOUT, checking).await {
                     Ok(checked) => checked.err().map(|error| error.what),
                     Err(_) => Some("the server did not respond in time".to_owned()),
                 };
@@ -201,19 +205,31 @@ impl Watch {
 }
 
 /// Connects with the credentials as they are now, which may have been rotated since the task began.
-async fn connect(settings: &Settings, store: &dyn TaskStore) -> Result<Catalog, ConnectorError> {
+async fn connect_and_check(
+    settings: &Settings,
+    store: &dyn TaskStore,
+    keeper: &SessionKeeper,
+    shared: &Mutex<Shared>,
+) -> Result<(), ConnectorError> {
     let mut login = settings.login.clone();
     login.user = store.current_secret("database.user").await.unwrap_or(login.user);
     login.password = store.current_secret("database.password").await.unwrap_or(login.password);
-    Catalog::connect(&login).await
+
+    let address = Address::Postgres(login.clone());
+    let lease = keeper.lease(&address, Box::pin(Catalog::connect_lasting(&login))).await?;
+    check(settings, &lease.session, shared).await?;
+
+    if lease.session.reset().await.is_ok() {
+        keeper.keep(lease).await;
+    }
+    Ok(())
 }
 
 async fn check(
     settings: &Settings,
-    store: &dyn TaskStore,
+    catalog: &Catalog,
     shared: &Mutex<Shared>,
 ) -> Result<(), ConnectorError> {
-    let catalog = connect(settings, store).await?;
     let holding = catalog.holding(&settings.slot).await?;
     let capacity = catalog.capacity().await?;
     let (files, barriers) = {
@@ -233,7 +249,7 @@ async fn check(
         return Ok(());
     }
 
-    match restore::check(settings, &catalog, &files.delivered, &found.0).await {
+    match restore::check(settings, catalog, &files.delivered, &found.0).await {
         Err(trouble) if trouble.code == code::RESTORED => {
             shared.lock().trouble = Some(trouble);
             return Ok(());
@@ -241,8 +257,8 @@ async fn check(
         checked => checked?,
     }
 
-    let found = survey::withdraw(settings, &catalog, found, &files).await?;
-    let (mut inventory, point) = survey::widen(settings, &catalog, found, &files).await?;
+    let found = survey::withdraw(settings, catalog, found, &files).await?;
+    let (mut inventory, point) = survey::widen(settings, catalog, found, &files).await?;
     if let Err(trouble) = preflight::lineage::check(settings, &inventory) {
         shared.lock().trouble = Some(trouble);
         return Ok(());
@@ -252,12 +268,12 @@ async fn check(
     findings.extend(preflight::warnings(settings, &inventory));
     let has_unpublished = matches!(plan(settings, &inventory, false), Ok(Plan::Add(_)));
     if settings.announces_defaults() {
-        survey::add_missing_values(&catalog, &mut inventory, &files).await?;
+        survey::add_missing_values(catalog, &mut inventory, &files).await?;
     }
 
     let renamed =
         inventory.renames.warnings(|name| inventory.captured().any(|it| it.name.plain() == name));
-    let survey = survey::survey(&catalog, inventory, point, &files).await?;
+    let survey = survey::survey(catalog, inventory, point, &files).await?;
     let survey = Survey { barriers, has_unpublished, ..survey };
     let mut shared = shared.lock();
     shared.warn(findings);

@@ -173,7 +173,7 @@ fn running_keys() -> Vec<ConfigKey> {
         /// below the server's wal_sender_timeout.
         "status.update.interval.ms": Int { min: 100, max: 60_000 }, Some("10000"), Low;
         /// Time between two checks of the slot, the publication and the captured tables,
-        /// milliseconds, 100 to 3600000. Each check opens its own connection.
+        /// milliseconds, 100 to 3600000.
         "slot.watch.interval.ms": Int { min: 100, max: 3_600_000 }, Some("10000"), Low;
         /// Whether a ddl record carries the constant default of a new column. The table is then not read
         /// again if the trail's only readers are SQL sinks with schema.evolution=follow. A Kafka client

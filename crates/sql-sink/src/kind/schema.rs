@@ -16,6 +16,9 @@ use highwater_control::remedy::RETRY;
 use highwater_control::selection::{Narrowing, is_bookkeeping, selected};
 use highwater_control::text::{cut, plain, printable};
 use highwater_database::Address;
+use highwater_database::ReadOnlySession;
+use highwater_database::internal::SessionKeeper;
+use highwater_verify::internal::list_tables;
 use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::{Map, Value};
 
@@ -25,6 +28,7 @@ use super::evolution;
 use super::pg_dump::PgDump;
 use super::replaced::is_set_aside;
 use crate::record;
+use crate::schema::CATALOG_TIMEOUT;
 use crate::schema::counters::{self, Written};
 use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage, definitions};
 
@@ -495,16 +499,20 @@ impl Schema {
 
 /// Returns a digest of the definitions that a source connector with this `config` captures.
 pub(super) async fn digest_source(
+    keeper: &SessionKeeper,
     source: &Endpoint,
     config: &Value,
 ) -> Result<String, CommandError> {
-    let mut source = Database::connect(source.address(), "source", STATEMENT_TIMEOUT).await?;
-    let tables = selected(config, &source.tables().await?)?;
+    let connect = ReadOnlySession::connect(source.address(), "source", CATALOG_TIMEOUT);
+    let mut lease = keeper.lease(source.address(), Box::pin(connect)).await?;
+    let tables = selected(config, &list_tables(&mut lease.session).await?)?;
     let lineages = tables.into_iter().flat_map(|it| it.ancestors.into_iter().chain([it.name]));
     let names = lineages.map(|it| record::TableName { schema: Some(it.schema), table: it.table });
 
-    let digest = definitions::digest(&mut source.into_session(), names.collect()).await;
-    digest.map_err(|error| failed(error.into()))
+    let digest = definitions::digest(&mut lease.session, names.collect()).await;
+    let digest = digest.map_err(|error| failed(error.into()))?;
+    keeper.keep(lease).await;
+    Ok(digest)
 }
 
 /// Returns the SQL that sets the counters in the tables that `sink`, or any sink, has written.

@@ -38,8 +38,9 @@ impl PageScan<'_> {
     pub(crate) async fn advance(mut self, cursor: &mut Cursor) -> Result<ComparedRange, Error> {
         cursor.shrink_to(LIMITS.rows);
         let began = Instant::now();
+        let mut rows = 0;
         let (keys, last) = match cursor.is_target_leading {
-            false => self.source_page(cursor).await?,
+            false => self.source_page(cursor, &mut rows).await?,
             true => self.target_page(cursor).await?,
         };
         cursor.adapt(began.elapsed(), LIMITS);
@@ -47,7 +48,7 @@ impl PageScan<'_> {
         let unchecked = cursor.unchecked.take().or(self.source.first_unchecked(self.table.name));
         let is_last = cursor.move_past(last);
         cursor.unchecked.clone_from(&unchecked);
-        Ok(ComparedRange { keys, is_last, unchecked })
+        Ok(ComparedRange { keys, rows, is_last, unchecked })
     }
 
     const fn sides(&mut self) -> RowSides<'_> {
@@ -55,14 +56,20 @@ impl PageScan<'_> {
         RowSides { source: self.source, target, options: self.options }
     }
 
-    /// Returns the keys that differ, and the page's last key unless the table has ended.
-    async fn source_page(&mut self, cursor: &mut Cursor) -> Result<(Vec<Key>, Option<Key>), Error> {
+    /// Returns the keys that differ, and the page's last key unless the table has ended. Adds
+    /// its rows to `count`.
+    async fn source_page(
+        &mut self,
+        cursor: &mut Cursor,
+        count: &mut u64,
+    ) -> Result<(Vec<Key>, Option<Key>), Error> {
         let table = self.table;
         let mut last = cursor.after.clone();
         // Each row of the source adds its hash, and each row of the target subtracts its own.
         let mut balances = BTreeMap::new();
         let rows = RowChoice::Page { after: &cursor.page, rows: cursor.rows() as usize };
         let add = |row: HashedRow, _: &[usize]| {
+            *count += 1;
             last = Some(row.key.clone());
             // Two keys of the source can be one key in the target.
             let hash = digest(&row.digests);
