@@ -72,6 +72,13 @@ groups:
           summary: "The audit found that the copy of {{ $labels.connector }} differs from its source."
           code: VERIFY_DIFFERENT
           do: "highwater status"
+      - alert: HighwaterAuditStalled
+        expr: max by (job, namespace, connector) (highwater_audit_stalled) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The audit of {{ $labels.connector }} has stopped advancing, so a difference would go unnoticed."
+          do: "highwater status"
       - alert: HighwaterSinkStalled
         expr: highwater_sink_stalled_seconds > 120
         labels: {severity: critical}

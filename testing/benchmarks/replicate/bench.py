@@ -7,10 +7,10 @@ Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no
 
 Environment:
   HW_RUNS=n     rounds (default 3)
-  HW_ROWS=n     rows of the narrow table, and of the larger cut-over (default 1000000)
+  HW_ROWS=n     rows of the narrow table, and of the larger cut-over (default 1000000); the audit gets twice as many
   HW_ORDERS=n   orders in the mix (default 50000)
   HW_TABLES=n   tables at the start (default 2000); a tenth of them get changes
-  HW_WORK=a,b   only these of narrow, orders, trips and pause
+  HW_WORK=a,b   only these of narrow, orders, trips, pause and audit
 """
 
 import os
@@ -19,7 +19,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
-from testing.benchmarks.replicate import narrow, orders, pause, trips
+from testing.benchmarks.replicate import audit, narrow, orders, pause, trips
 from testing.benchmarks.replicate.servers import Servers
 from testing.benchmarks.verdict import main, report, rounded, say
 
@@ -33,11 +33,12 @@ TARGETS = {
     "trips_per_batch": ("at most", 15),
     "start_trips_per_table": ("at most", 10),
     "pause_at_ten_times": ("at most", 1.5),
+    "audit_of_verify": ("at least", 0.005),
     "trail_bytes_per_row": ("at most", 120),
     "peak_mb": ("below", 200),
     "orders_peak_mb": ("below", 200),
 }
-WORKLOADS = ("narrow", "orders", "trips", "pause")
+WORKLOADS = ("narrow", "orders", "trips", "pause", "audit")
 
 
 def setting(name: str, default: int) -> int:
@@ -66,6 +67,8 @@ class Bench:
             yield trips.at_the_start(self.servers, tables)
         if "pause" in chosen:
             yield pause.at_ten_times(self.servers, setting("ROWS", 1_000_000) // 10)
+        if "audit" in chosen:
+            yield audit.of_verify(self.servers, 2 * setting("ROWS", 1_000_000))
 
     def run(self) -> int:
         """Returns the exit code."""

@@ -1,6 +1,6 @@
 """Checks that the audit finds the differences that exist, and no others, while the source is written."""
 
-# suite: part=verify only=a_planted_difference
+# suite: part=verify only=a_planted_difference,never_copied
 # suite: part=audit full
 
 import itertools
@@ -89,6 +89,48 @@ class Audit(ReplicateTest):
         self.assertIn("all 2 tables matched within the last", self.status())
         self.shell(f"highwater connector patch {self.sink} audit.enabled=false")
         self.until("the result is removed", lambda audit: not audit)
+
+    def test_a_table_that_is_never_copied_does_not_match(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        # Only the source's warning can make the audit look again within this interval.
+        self.start(source, target, "--set slot.watch.interval.ms=500 --sink-set audit.interval.ms=3600000")
+        self.until("all tables match", lambda audit: audit.get("state") == "matched")
+
+        source.run("CREATE UNLOGGED TABLE drafts (id int PRIMARY KEY); INSERT INTO drafts VALUES (1)")
+        self.until("the table is counted", lambda audit: audit["uncopied"] == 1)
+        self.assertRegex(self.status(), "2 of 3 tables matched .*; 1 table is not copied")
+
+        source.run("ALTER TABLE drafts SET LOGGED")
+        self.until("it has matched too", lambda audit: audit["matched"] == 3 and audit["coverage"] == 1)
+        [feed] = self.server.rest("GET", f"/highwater/v1/connectors/{self.sink}/target")["feeds"]
+        self.assertEqual([table["audit"]["state"] for table in feed["tables"]], ["matched"] * 3)
+
+    def test_periodic_checks_keep_their_sessions_and_replace_lost_ones(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        self.start(source, target, "--schema full --set slot.watch.interval.ms=100 --sink-set audit.enabled=false")
+        own = """FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'highwater'
+            AND backend_type = 'client backend'"""
+        reused = f"SELECT count(*) {own} AND state = 'idle' AND query_start > backend_start + '9s'"
+
+        wait_until("the source and the sink reuse a session", lambda: source.run(reused) == "2", every=0.5)
+        source.run(f"SELECT pg_terminate_backend(pid) {own}; CREATE INDEX later ON orders (n)")
+        wait_until("the index follows", lambda: target.run("SELECT to_regclass('later')"), every=0.5)
+
+        self.doCleanups()
+        wait_until("no session is left", lambda: source.run(f"SELECT count(*) {own}") == "0")
+
+    def test_an_audit_that_cannot_log_in_stalls(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        self.start(source, target)
+        self.until("all tables match", lambda audit: audit.get("state") == "matched")
+
+        Schema("postgres", "postgres").run(f"ALTER DATABASE {target.name} ALLOW_CONNECTIONS false")
+        metric = f'highwater_audit_stalled{{connector="{self.sink}"}} 1'
+        wait_until("the metric shows it", lambda: metric in self.server.text("/metrics"), TIMEOUT, every=1)
+        self.assertIn("stalled because", self.status())
+
+        Schema("postgres", "postgres").run(f"ALTER DATABASE {target.name} ALLOW_CONNECTIONS true")
+        wait_until("it advances again", lambda: not self.audit()["stalled"], TIMEOUT, every=1)
 
     def test_migrations_are_no_difference_but_a_dropped_copy_is(self) -> None:
         for engines in (("postgres", "mysql"), ("mysql", "postgres")):

@@ -1,5 +1,6 @@
 //! The stored state of one sink's audit: each table's cursor and result. No I/O.
 //!
+//! `reports` reads the tables' results from the stored form.
 //! Times are Unix milliseconds. A table has matched only if one pass saw each of its rows equal.
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::progress::AuditProgress;
 use super::schedule::Pace;
 use super::{Schedule, scope};
 
@@ -34,15 +36,46 @@ pub struct Ledger {
     /// The tables whose changes may be missing from the source's log, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) doubts: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) progress: AuditProgress,
+}
+
+/// A selected table, as a plan has found it.
+pub(super) struct ListedTable {
+    pub(super) name: String,
+    /// The estimate of the database's statistics, or 0.
+    pub(super) rows: u64,
+    pub(super) gap: Option<(Gap, &'static str)>,
+}
+
+/// The reason why a table's rows have not been compared.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Gap {
+    /// The source should capture the table, and does not.
+    Uncopied,
+    /// The copy is not expected to be equal.
+    Exempt,
+    /// The definitions allow no comparison. Each pass reads them again.
+    Incomparable,
+    /// The last pass was given up.
+    Failed,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Table {
     pub(super) outcome: Outcome,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) gap: Option<Gap>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) difference: Option<Difference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pass: Option<Pass>,
+    /// The rows that the last pass has counted, or the statistics' estimate if that is higher.
+    #[serde(default)]
+    pub(super) rows: u64,
     /// The end of the last pass. `None` if the next one is due at once.
-    ended_at: Option<i64>,
+    pub(super) ended_at: Option<i64>,
     visited_at: i64,
     failures: u32,
 }
@@ -64,6 +97,9 @@ struct Pass {
     /// The columns and the key, without which the cursor has no meaning.
     definition: String,
     cursor: Cursor,
+    /// The rows before the cursor. A pass of release 0.4.0 has not counted them.
+    #[serde(default)]
+    compared: u64,
     unsettled: usize,
     /// Whether the range at the cursor has more differing rows than can be stored. It is compared
     /// again when the stored ones are equal, or after the interval.
@@ -113,6 +149,7 @@ impl Row {
 pub(super) struct RangeResult {
     /// The position after the range.
     pub(super) cursor: Cursor,
+    pub(super) rows: u64,
     pub(super) is_last: bool,
     pub(super) key_columns: Vec<String>,
     pub(super) confirmed: Vec<Row>,
@@ -136,6 +173,11 @@ fn has_elapsed(since: Option<i64>, time: Duration, now: i64) -> bool {
     since.is_none_or(|since| u128::from(now.abs_diff(since)) >= time.as_millis())
 }
 
+/// Makes a step due, which lists the tables again.
+pub const fn relist(ledger: &mut Ledger) {
+    ledger.listed_at = None;
+}
+
 impl Ledger {
     /// Discards the matches and cursors if the connectors' settings have changed, because the target
     /// or the compared columns may be different ones. A difference remains until it is disproved.
@@ -150,6 +192,7 @@ impl Ledger {
             return false;
         }
         self.settings = settings;
+        self.progress = AuditProgress::default();
         self.listed_at = None;
         for table in self.tables.values_mut() {
             *table = Table { difference: table.difference.take(), ..Table::default() };
@@ -180,21 +223,38 @@ impl Ledger {
         let Some(pace) = schedule.pace.filter(|_| schedule.hindrance().is_none()) else {
             return true;
         };
-        has_elapsed(self.listed_at, pace.interval, now) || self.next(pace, now).is_some()
+        self.is_due(pace, now)
     }
 
-    /// Replaces the list of tables, and keeps the state of those that remain.
-    pub(super) fn list(&mut self, names: impl Iterator<Item = String>, now: i64) {
+    pub(super) fn is_due(&self, pace: Pace, now: i64) -> bool {
+        self.is_listing_due(pace, now)
+            || self.tables.values().any(|it| it.work(pace, now).is_some())
+    }
+
+    pub(super) fn is_listing_due(&self, pace: Pace, now: i64) -> bool {
+        has_elapsed(self.listed_at, pace.interval, now)
+    }
+
+    /// Replaces the list of tables, and keeps the state of those that are still compared.
+    pub(super) fn list(&mut self, listed: Vec<ListedTable>, now: i64) {
         let mut former = std::mem::take(&mut self.tables);
-        let entry = |name: String| (name.clone(), former.remove(&name).unwrap_or_default());
-        self.tables = names.map(entry).collect();
+        for ListedTable { name, rows, gap } in listed {
+            let mut table = former.remove(&name).filter(|it| !it.is_left_out()).unwrap_or_default();
+            table.rows = table.rows.max(rows);
+            if let Some((gap, reason)) = gap {
+                table.exempt(gap, reason, now);
+            }
+            self.tables.insert(name, table);
+        }
         self.listed_at = Some(now);
     }
 
     /// Returns the table that has waited longest, so that a large one does not delay the others.
+    /// Rechecks come first.
     pub(super) fn next(&self, pace: Pace, now: i64) -> Option<(String, Work)> {
         let due = self.tables.iter().filter_map(|(name, it)| Some((name, it, it.work(pace, now)?)));
-        let (name, _, work) = due.min_by_key(|(_, table, _)| table.visited_at)?;
+        let (name, _, work) =
+            due.min_by_key(|(_, table, work)| (*work == Work::Scan, table.visited_at))?;
         Some((name.clone(), work))
     }
 
@@ -207,18 +267,37 @@ impl Ledger {
         let others = self.tables.iter().filter(|(other, _)| *other != name);
         let stored: usize = others.flat_map(|(_, it)| &it.difference).map(|it| it.rows.len()).sum();
         let room = MAX_ROWS.saturating_sub(stored).min(MAX_TABLE_ROWS);
+        self.progress.advanced_at = Some(now);
         self.table(name).note_range(range, room, now)
     }
 }
 
 impl Table {
-    fn work(&self, pace: Pace, now: i64) -> Option<Work> {
+    /// Returns true if the table gets no pass until a listing says otherwise.
+    pub(super) const fn is_left_out(&self) -> bool {
+        matches!(self.gap, Some(Gap::Uncopied | Gap::Exempt))
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.pass.as_ref().is_some_and(|pass| pass.is_held)
+    }
+
+    /// Returns the rows that the current pass has compared.
+    pub(super) fn compared(&self) -> u64 {
+        self.pass.as_ref().map_or(0, |pass| pass.compared)
+    }
+
+    pub(super) fn is_scan_due(&self, pace: Pace, now: i64) -> bool {
         let interval = match &self.difference {
             Some(it) if it.lacking.is_some() => pace.recheck(),
             _ => pace.interval,
         };
-        let is_scan_due = self.pass.as_ref().is_some_and(|pass| !pass.is_held)
-            || has_elapsed(self.ended_at, interval, now);
+        let is_running = self.pass.is_some() && !self.is_held();
+        !self.is_left_out() && (is_running || has_elapsed(self.ended_at, interval, now))
+    }
+
+    fn work(&self, pace: Pace, now: i64) -> Option<Work> {
+        let is_scan_due = self.is_scan_due(pace, now);
         let is_recheck_due = self.difference.as_ref().is_some_and(|it| {
             // Two rechecks in a row would keep a slow audit from ever continuing its pass.
             let is_scans_turn = is_scan_due && it.rechecked_at == self.visited_at;
@@ -241,10 +320,12 @@ impl Table {
         self.pass.take_if(|pass| pass.definition != definition);
         // Only a table with all its columns has a definition.
         self.difference.take_if(|difference| difference.lacking.is_some());
+        self.gap.take_if(|gap| *gap == Gap::Incomparable);
         let begin = || Pass {
             began_at: now,
             definition: definition.to_owned(),
             cursor: Cursor::default(),
+            compared: 0,
             unsettled: 0,
             is_held: false,
         };
@@ -312,6 +393,7 @@ impl Table {
         }
 
         pass.cursor = range.cursor;
+        pass.compared += range.rows;
         pass.unsettled += range.unsettled;
         let Pass { began_at, unsettled, .. } = *pass;
         if let Some(difference) = &mut self.difference {
@@ -339,6 +421,7 @@ impl Table {
             1 => Outcome::Unchecked("1 row kept changing".to_owned()),
             rows => Outcome::Unchecked(format!("{rows} rows kept changing")),
         };
+        self.rows = self.compared();
         self.end_pass(outcome, now);
         true
     }
@@ -372,9 +455,10 @@ impl Table {
     }
 
     /// Records that the table cannot be compared, so that no difference could ever be cleared.
-    pub(super) fn exempt(&mut self, reason: &str, now: i64) {
+    pub(super) fn exempt(&mut self, gap: Gap, reason: &str, now: i64) {
         self.difference = None;
         self.end_pass(Outcome::Unchecked(reason.to_owned()), now);
+        self.gap = Some(gap);
     }
 
     /// Records a failed attempt. Returns true if the pass has been given up.
@@ -384,12 +468,14 @@ impl Table {
         let is_final = self.failures >= MAX_FAILURES;
         if is_final {
             self.end_pass(Outcome::Unchecked(reason.to_owned()), now);
+            self.gap = Some(Gap::Failed);
         }
         is_final
     }
 
     fn end_pass(&mut self, outcome: Outcome, now: i64) {
         self.outcome = outcome;
+        self.gap = None;
         self.pass = None;
         self.failures = 0;
         self.ended_at = Some(now);

@@ -1,16 +1,23 @@
 //! The audit: `verify` in the background, with a budget and a stored cursor.
 //!
-//! The server calls [`step`] whenever the [`Ledger`] has work and the [`Schedule`] allows it. `step`
-//! does the I/O. `scope` decides which pipelines and tables can be compared, `schedule` when, and
-//! `ledger` what the results mean. `report` describes them, and `extra_rows` passes some on to the
-//! sink. `server` is what the audit and a repair need from the server.
+//! The server takes a [`step`] whenever the [`Ledger`] has work and the [`Schedule`] allows it. `step`
+//! compares, `plan` lists the tables, and `sessions` keeps the connections, within the `quota`.
+//! `scope` decides which pipelines and tables can be compared, `schedule` when, `progress` in which
+//! order, and `ledger` what the results mean. `meter` measures the spent budget. `report` describes
+//! the results, and `extra_rows` passes some on to the sink. `server` is what the audit and a repair
+//! need from the server.
 
 pub(crate) mod extra_rows;
 mod ledger;
+mod meter;
+mod plan;
+mod progress;
+mod quota;
 mod report;
 mod schedule;
 pub(crate) mod scope;
 mod server;
+mod sessions;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -23,3 +30,13 @@ pub use step::step;
 
 /// The SQL sink's setting that turns the audit on.
 pub const ENABLED: &str = "audit.enabled";
+
+/// Items for Highwater's server. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::ledger::relist;
+    pub use super::progress::{AuditedState, expect_progress};
+    pub use super::scope::count_complaints;
+    pub use super::sessions::{AuditPool, AuditSessions};
+    pub use super::step::step_with;
+}

@@ -10,14 +10,18 @@ use highwater_control::text::cut;
 use highwater_verify::{TableName, TableReport};
 
 use super::Ledger;
-use super::ledger::{Difference, Outcome, Row, RowKind};
+use super::ledger::{Difference, Gap, Outcome, Row, RowKind};
 
 const LISTED_TABLES: usize = 20;
 const LISTED_ROWS: usize = 5;
 const VALUE_WIDTH: usize = 100;
 
 /// The least time between two records of progress, for each table.
-const STORAGE_TIME: Duration = Duration::from_millis(200);
+const STORAGE_TIME: Duration = Duration::from_millis(50);
+/// Progress is stored before the stored state could count as stalled.
+const MAX_STORAGE_TIME: Duration = Duration::from_secs(50);
+
+const UNCOPIED_REMEDY: &str = "run highwater doctor, which names the cause; or exclude the table";
 
 const KINDS: [(RowKind, &str); 3] =
     [(RowKind::Missing, "missing"), (RowKind::Extra, "extra"), (RowKind::Different, "different")];
@@ -26,13 +30,17 @@ impl Ledger {
     /// Returns the audit's entry of the overview, without the sentence, which depends on the time.
     pub fn overview(&self) -> AuditOverview {
         let mut different = Vec::new();
+        let mut uncopied = Vec::new();
         let mut explained = Vec::new();
         let mut matched = Vec::new();
         for (name, table) in &self.tables {
             match (&table.difference, &table.outcome) {
                 (Some(difference), _) => different.push((name, difference)),
                 (None, Outcome::MatchedSince(time)) => matched.push(*time),
-                (None, Outcome::Unchecked(reason)) => explained.push((name, reason)),
+                (None, Outcome::Unchecked(reason)) if table.gap == Some(Gap::Uncopied) => {
+                    uncopied.push((name, reason, Some(UNCOPIED_REMEDY)));
+                }
+                (None, Outcome::Unchecked(reason)) => explained.push((name, reason, None)),
                 (None, Outcome::Unknown) => {}
             }
         }
@@ -45,11 +53,13 @@ impl Ledger {
         };
 
         let tables = different.iter().take(LISTED_TABLES).map(|(name, it)| it.entry(name));
-        let others = explained.into_iter().take(LISTED_TABLES).map(|(name, reason)| {
+        let others = uncopied.iter().chain(&explained).take(LISTED_TABLES);
+        let others = others.map(|&(name, reason, remedy)| {
             build!(AuditedTable {
                 table: name.clone(),
                 state: AuditState::Unchecked,
-                what: reason.clone()
+                what: reason.clone(),
+                remedy: remedy.map(str::to_owned)
             })
         });
 
@@ -59,6 +69,12 @@ impl Ledger {
             different: different.len(),
             unchecked,
             matched_since: matched.iter().min().copied().map(time_text),
+            uncopied: uncopied.len(),
+            incomparable: explained.len(),
+            coverage: self.coverage(),
+            expected_end: self.progress.expected_end.map(time_text),
+            advanced_at: self.progress.advanced_at.map(time_text),
+            stalls_at: self.progress.stalls_at.map(time_text),
             tables: tables.chain(others).collect()
         })
     }
@@ -68,7 +84,13 @@ impl Ledger {
 /// progress is stored less often for many of them.
 pub fn is_worth_storing(stored: &AuditOverview, new: &AuditOverview, age: Duration) -> bool {
     let tables = u32::try_from(new.matched + new.different + new.unchecked).unwrap_or(u32::MAX);
-    stored.state != new.state || stored.different != new.different || age >= STORAGE_TIME * tables
+    stored.state != new.state
+        || stored.different != new.different
+        || stored.uncopied != new.uncopied
+        || stored.coverage.is_some() != new.coverage.is_some()
+        || stored.stalls_at.is_some() != new.stalls_at.is_some()
+        || stored.stalled && stored.stalls_at != new.stalls_at
+        || age >= MAX_STORAGE_TIME.min(STORAGE_TIME * tables)
 }
 
 impl Difference {

@@ -6,13 +6,19 @@ use highwater_control::error::CommandError;
 use highwater_control::kind::{Settings, setting};
 use highwater_verify::Error;
 
+use super::progress::AuditSpeed;
+
 /// The time between two checks whether a copy or a lag has ended, or a secret has changed. They use
 /// no database.
 const WAIT: Duration = Duration::from_secs(5);
 /// The time between two checks whether a pipeline can be audited.
 const OBSTACLE_WAIT: Duration = Duration::from_mins(1);
 const FIRST_RETRY: Duration = Duration::from_secs(15);
-const LAST_RETRY: Duration = Duration::from_hours(1);
+const LAST_RETRY: Duration = Duration::from_mins(10);
+const DEFAULT_INTERVAL: Duration = Duration::from_mins(10);
+
+/// The busy time of a step that had to give up its sessions. Its rest makes logins rare.
+const LONG_STEP: Duration = Duration::from_secs(3);
 
 /// The longest time between two reads of the rows that are known to differ.
 const RECHECK: Duration = Duration::from_mins(1);
@@ -65,15 +71,37 @@ impl Pace {
         let interval = setting(sink, "audit.interval.ms").parse();
         Self {
             percent: setting(sink, "audit.busy.percent").parse().unwrap_or(1).clamp(1, 100),
-            interval: interval.map_or(LAST_RETRY, Duration::from_millis),
+            interval: interval.map_or(DEFAULT_INTERVAL, Duration::from_millis),
             repairs: setting(sink, "audit.repair.enabled").trim().eq_ignore_ascii_case("true"),
         }
     }
 
-    /// Returns the busy time after which a step begins no further range. It grows with the budget,
-    /// which short steps could not use up.
-    pub(super) fn step_time(self) -> Duration {
-        Duration::from_millis(50) * self.percent.max(5)
+    /// Returns the busy time for comparing, in a step that has spent `setup` on logging in and
+    /// planning. It grows with the budget, which short steps could not use up.
+    pub(super) fn step_time(self, setup: Duration, is_displaced: bool) -> Duration {
+        let usual = Duration::from_millis(50) * self.percent.max(5);
+        let worthwhile = if is_displaced { LONG_STEP } else { LONG_STEP.min(setup * 4) };
+        usual.max(worthwhile).max(setup)
+    }
+
+    /// Returns the time for which work may be due without any progress.
+    pub(super) fn grace(self) -> Duration {
+        (self.interval * 3).clamp(Duration::from_mins(1), Duration::from_mins(30))
+    }
+
+    /// Returns the least time between the routine passes of two audits.
+    pub(super) fn start_spacing(self) -> Duration {
+        self.interval.min(DEFAULT_INTERVAL) / 60
+    }
+
+    /// Returns a pace under which only the work is due that cannot wait for its turn any longer.
+    pub(super) fn overdue(self) -> Self {
+        Self { interval: self.interval + self.interval.min(DEFAULT_INTERVAL) / 2, ..self }
+    }
+
+    /// Returns the milliseconds for which sessions wait for work that is not due yet.
+    pub(super) fn linger_ms(self) -> i64 {
+        i64::try_from(RECHECK.min(self.interval / 10).as_millis()).unwrap_or(0)
     }
 
     pub(super) fn recheck(self) -> Duration {
@@ -86,6 +114,9 @@ impl Pace {
 pub struct Schedule {
     /// `None` until a step has read the settings.
     pub(super) pace: Option<Pace>,
+    pub(super) speed: AuditSpeed,
+    /// Whether the source was reading tables at the last step.
+    pub(super) awaits_read: bool,
     not_before: Option<Instant>,
     failures: u32,
     hindrance: Option<Hindrance>,
@@ -104,6 +135,10 @@ impl Schedule {
     /// Returns true if a step may begin.
     pub fn allows_step(&self, now: Instant) -> bool {
         self.not_before.is_none_or(|time| now >= time)
+    }
+
+    pub(super) fn remaining_rest(&self) -> Duration {
+        self.not_before.map_or(Duration::ZERO, |at| at.saturating_duration_since(Instant::now()))
     }
 
     /// Fails if a login with the same settings has been rejected. It is never repeated on a timer,

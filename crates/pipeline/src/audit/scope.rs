@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::baseline::{ReadState, SourceTables};
+use highwater_cdc::filter::{Engine, WorkTable};
 use highwater_connector::remedy::internal::is_doubt;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::selection::qualified;
@@ -11,6 +12,7 @@ use highwater_verify::{Listed, TableName};
 use serde_json::Value;
 
 use super::Hindrance;
+use super::ledger::Gap;
 
 /// Fails if the settings make the copy differ on purpose, or if tables are being read.
 pub(super) fn admit(pipeline: &Pipeline, captured: &SourceTables) -> Result<(), Hindrance> {
@@ -104,6 +106,43 @@ pub(crate) fn captured_names(
         .collect()
 }
 
+fn is_captured(table: &Listed, captured: &BTreeMap<String, ReadState>) -> bool {
+    table.ancestors.iter().chain([&table.name]).any(|it| captured.contains_key(&qualified(it)))
+}
+
+/// Returns the `selected` tables whose rows never reach the copy, apart from the work tables of
+/// rebuild tools.
+pub(super) fn uncaptured_tables<'a>(
+    selected: &'a [Listed],
+    captured: &BTreeMap<String, ReadState>,
+) -> Vec<&'a TableName> {
+    let is_work = |name: &TableName| {
+        let is_of = |engine| WorkTable::recognize(engine, &name.schema, &name.table).is_some();
+        is_of(Engine::Postgres) || is_of(Engine::MySql)
+    };
+    let leaves = selected.iter().filter(|it| !it.is_partitioned && !is_captured(it, captured));
+    leaves.map(|table| &table.name).filter(|name| !is_work(name)).collect()
+}
+
+/// Decides whether a table that is not captured is a fault. Without an include list, an
+/// administrator can choose the tables through a publication or through capture instances.
+pub(super) fn uncaptured_gap(source: &Connector, lacks_capture_instance: bool) -> Gap {
+    let is_listed = ["table.include.list", "schema.include.list"]
+        .iter()
+        .any(|key| !source.setting(key).is_empty());
+    let is_administered = lacks_capture_instance
+        || !matches!(source.setting("publication.autocreate.mode").as_str(), "" | "filtered");
+    if is_administered && !is_listed { Gap::Exempt } else { Gap::Uncopied }
+}
+
+/// Counts the warnings and stale tables in a source's `status`. A table that the source cannot
+/// capture shows only there.
+pub fn count_complaints(status: &Value) -> usize {
+    let own = &status["tasks"][0]["highwater"];
+    own["facts"]["warnings"].as_str().unwrap_or_default().lines().count()
+        + items(&own["stale_tables"]).len()
+}
+
 /// Returns the `selected` tables that the source really captures, which an unpublished table is not.
 /// A partitioned table remains only with all its partitions, because its copy lacks the others' rows.
 pub(super) fn captured_tables(
@@ -111,10 +150,7 @@ pub(super) fn captured_tables(
     all: &[Listed],
     captured: &BTreeMap<String, ReadState>,
 ) -> Vec<Listed> {
-    let is_captured = |table: &&Listed| {
-        table.ancestors.iter().chain([&table.name]).any(|it| captured.contains_key(&qualified(it)))
-    };
-    let leaves = selected.iter().filter(|table| !table.is_partitioned).filter(is_captured);
+    let leaves = selected.iter().filter(|it| !it.is_partitioned && is_captured(it, captured));
     let leaves: BTreeSet<_> = leaves.map(|table| table.name.clone()).collect();
     let mut with_rows = BTreeSet::new();
     let mut incomplete = BTreeSet::new();
@@ -137,7 +173,7 @@ pub(super) fn exemptions(
 ) -> BTreeMap<TableName, &'static str> {
     let reason = |name: &TableName| match captured.get(&qualified(name)) {
         Some(ReadState::Stale) => Some("the source reports it as stale"),
-        None if name.is_described() => Some("the source does not capture it"),
+
         _ if partly_published.contains(name) => Some("the publication filters its rows or columns"),
         _ => None,
     };

@@ -1,32 +1,34 @@
-//! One step of the audit: it connects, compares ranges for a short time, and disconnects.
+//! One step of the audit: it compares ranges for a short time, after which the audit rests.
 //!
 //! A row is confirmed to differ only if the target keeps the same wrong value while it passes
 //! several barriers, and the table's definition is still the same afterwards.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
-use highwater_cdc::baseline::ReadState;
 use highwater_connector::text::row_data;
 use highwater_control::connector::Pipeline;
-use highwater_control::kind::{Verifier, setting};
+use highwater_control::kind::Verifier;
 use highwater_control::selection::qualified;
 use highwater_control::text::{cut, shell_word};
 use highwater_verify::{
-    Cause, CopiedTable, CopyOptions, Database, DifferenceKind, Engine, Error, JudgedRow, Listed,
-    Matching, Sessions, Suspects, TableName, TablePair,
+    Cause, CopiedTable, DifferenceKind, Error, JudgedRow, Matching, Sessions, Suspects, TablePair,
 };
 
-use super::ledger::{Difference, RangeResult, Row, RowKind, Table, Work};
+use super::ledger::{Difference, Gap, RangeResult, Row, RowKind, Table, Work};
+use super::meter::BusyMeter;
+use super::plan::AuditPlan;
+use super::progress::AuditSpeed;
 use super::schedule::{Pace, Reads, watch_pause};
-use super::{AuditServer, Hindrance, Ledger, Observation, Schedule, Side, scope};
+use super::sessions::{AuditPool, AuditSessions};
+use super::{AuditServer, Hindrance, Ledger, Observation, Schedule, scope};
 use crate::verify::advice::advice;
 use crate::waiting::catch_up::{self, SHORT_POLL_INTERVAL};
 
-/// The limit of each statement. It also ends a wait for a lock.
-const STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The limit of each request to a source whose connector reads the rows. Its catalog can be slow.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// One in this many parts of a step goes to the tables that have waited longest, whatever their size.
+const STEP_PARTS: u32 = 5;
+/// The server looks for due work once a second.
+const MIN_REST: Duration = Duration::from_secs(1);
+
 /// The busy time for one range's suspects, after which they get only the least number of reads.
 const REREAD_TIME: Duration = Duration::from_secs(2);
 /// The busy time that is counted for a barrier, at which the source connector checks its catalog.
@@ -48,9 +50,30 @@ const MAX_ERROR_WIDTH: usize = 200;
 
 /// Does the work that is due, records its results in `ledger`, and schedules the next step.
 pub async fn step(server: &impl AuditServer, ledger: &mut Ledger, schedule: &mut Schedule) {
-    let mut meter =
-        BusyMeter { began: Instant::now(), idle: Duration::ZERO, charged: Duration::ZERO };
-    let hindrance = run(server, ledger, schedule, &mut meter).await.err().map(|it| match it {
+    step_with(server, ledger, schedule, &mut AuditPool::default().join()).await;
+}
+
+/// Does what [`step`] does, and keeps the sessions if more work is due.
+pub async fn step_with(
+    server: &impl AuditServer,
+    ledger: &mut Ledger,
+    schedule: &mut Schedule,
+    kept: &mut AuditSessions,
+) {
+    let began_at = now();
+    let mut meter = BusyMeter::start();
+    let was_open = kept.is_open();
+    let mut result = Box::pin(run(server, ledger, schedule, kept, &mut meter)).await;
+    // A server may end an idle session, which a connector's reader notices only when it is used.
+    if was_open && matches!(result, Err(Hindrance::Failed(_))) {
+        kept.close();
+        result = Box::pin(run(server, ledger, schedule, kept, &mut meter)).await;
+    }
+    if result.is_err() {
+        kept.close();
+    }
+
+    let hindrance = result.err().map(|it| match it {
         Hindrance::Login(side, what) => Hindrance::Login(side, quoted(server, &what)),
         Hindrance::Failed(what) => Hindrance::Failed(quoted(server, &what)),
         other => other,
@@ -58,7 +81,14 @@ pub async fn step(server: &impl AuditServer, ledger: &mut Ledger, schedule: &mut
     if matches!(hindrance, Some(Hindrance::Obstacle(_))) {
         ledger.tables.clear();
     }
+
+    let is_whole = hindrance.is_none();
     schedule.note_step(meter.busy(), hindrance, Instant::now());
+    let rest = schedule.remaining_rest().max(MIN_REST);
+    if is_whole {
+        schedule.speed.note_cycle(meter.elapsed() + rest);
+    }
+    ledger.note_step(schedule, rest, began_at, now());
 }
 
 /// Prepares a database's message for the status. It may quote a row.
@@ -71,37 +101,22 @@ fn now() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Measures the time for which a step keeps the databases busy.
-struct BusyMeter {
-    began: Instant,
-    idle: Duration,
-    /// The estimated work that the step causes on other connections.
-    charged: Duration,
-}
-
-impl BusyMeter {
-    fn busy(&self) -> Duration {
-        self.began.elapsed().saturating_sub(self.idle) + self.charged
-    }
-
-    /// Awaits work that does not use the databases.
-    async fn wait<T>(&mut self, work: impl Future<Output = T>) -> T {
-        let began = Instant::now();
-        let result = work.await;
-        self.idle += began.elapsed();
-        result
-    }
-}
-
 async fn in_time<T>(work: impl Future<Output = Result<T, Hindrance>>) -> Result<T, Hindrance> {
     let late = |_| Err(Hindrance::Waiting("the target is behind its source".to_owned()));
     tokio::time::timeout(CATCH_UP_TIMEOUT, work).await.unwrap_or_else(late)
 }
 
-/// Waits until the target has the whole trail, and at least the records before `offset`.
-async fn caught_up(server: &impl AuditServer, offset: u64) -> Result<Observation, Hindrance> {
+async fn observe(server: &impl AuditServer) -> Result<Observation, Hindrance> {
     server.check_running()?;
-    let seen = server.observe().await?;
+    server.observe().await
+}
+
+/// Waits until the target has the whole trail, and at least the records before `offset`.
+async fn caught_up(
+    server: &impl AuditServer,
+    seen: Observation,
+    offset: u64,
+) -> Result<Observation, Hindrance> {
     let pipeline = seen.connectors();
     scope::admit(&pipeline, &seen.captured)?;
 
@@ -119,61 +134,69 @@ async fn run(
     server: &impl AuditServer,
     ledger: &mut Ledger,
     schedule: &mut Schedule,
+    kept: &mut AuditSessions,
     meter: &mut BusyMeter,
 ) -> Result<(), Hindrance> {
-    let seen = meter.wait(in_time(caught_up(server, 0))).await?;
+    schedule.awaits_read = false;
+    let seen = meter.wait(in_time(observe(server))).await?;
+    schedule.awaits_read = !scope::is_idle(&seen.captured, |_| true);
     let pace = *schedule.pace.insert(Pace::of(&seen.settings[1]));
+    let seen = meter.wait(in_time(caught_up(server, seen, 0))).await?;
+
     let verifier = seen.pipeline.verifier(server.host(), &seen.settings[1])?;
     let unsupported = || Hindrance::Obstacle("the target is not a database".to_owned());
     let address = verifier.address().ok_or_else(unsupported)?;
-    // A MySQL session can read every captured database.
-    let source = seen.pipeline.addresses(&seen.settings[0])?.into_iter().next();
 
-    schedule.allow_logins(&seen.settings)?;
-    let mut failed = |side: Side, error: Error| {
-        if error.cause != Cause::Login {
-            return Hindrance::from(error);
-        }
-        schedule.note_rejection(side, &seen.settings[side as usize], &error.what);
-        Hindrance::Login(side, error.what)
-    };
-    let target =
-        async || Database::connect(address, "target", STATEMENT_TIMEOUT).await.map(Box::new);
-
-    let rows = seen.pipeline.open_rows(&seen.settings[0], REQUEST_TIMEOUT).await;
-    let sessions = match (rows.map_err(|error| failed(Side::Source, error))?, source) {
-        (Some(rows), _) => {
-            Sessions::Rows(rows, target().await.map_err(|error| failed(Side::Sink, error))?)
-        }
-        (None, Some(source)) => {
-            let source = Database::connect(&source, "source", STATEMENT_TIMEOUT).await;
-            let source = source.map_err(|error| failed(Side::Source, error))?;
-            let mut target = *target().await.map_err(|error| failed(Side::Sink, error))?;
-            if verifier.is_cut_over(&mut target, &source.name, seen.pipeline.names().sink).await {
-                return Err(Hindrance::Obstacle("the target has been cut over".to_owned()));
-            }
-            Sessions::Databases(Box::new([source, target]))
-        }
-        (None, None) => {
-            ledger.list(std::iter::empty(), now());
-            return Ok(());
-        }
+    kept.plan.take_if(|plan| !plan.is_current(&seen) || ledger.is_listing_due(pace, now()));
+    let is_displaced = kept.is_displaced();
+    let mut open = meter.wait(kept.resume(&seen)).await;
+    if open.is_none() {
+        open = kept.open(&seen, address, schedule, meter).await?;
+    }
+    let Some(mut open) = open else {
+        ledger.list(Vec::new(), now());
+        kept.close();
+        return Ok(());
     };
 
-    let pipeline = seen.connectors();
-    let doubted = ledger.doubts.keys().cloned().collect();
-    let rereads_until = Duration::ZERO;
-    let mut step =
-        AuditStep { server, meter, verifier, pipeline, seen, sessions, doubted, rereads_until };
-    step.work(ledger, pace).await
-}
+    if let Sessions::Databases(both) = &mut open.sessions {
+        let [source, target] = &mut **both;
+        if verifier.is_cut_over(target, &source.name, seen.pipeline.names().sink).await {
+            return Err(Hindrance::Obstacle("the target has been cut over".to_owned()));
+        }
+    }
 
-/// The tables to compare, by their names in the source.
-struct AuditPlan {
-    all: Vec<Listed>,
-    options: CopyOptions,
-    tables: BTreeMap<String, CopiedTable>,
-    exemptions: BTreeMap<TableName, &'static str>,
+    let mut step = AuditStep {
+        server,
+        meter,
+        verifier,
+        pipeline: seen.connectors(),
+        seen,
+        sessions: &mut open.sessions,
+        pace,
+        speed: &mut schedule.speed,
+        doubted: ledger.doubts.keys().cloned().collect(),
+        rereads_until: Duration::ZERO,
+        rows: 0,
+    };
+    let plan = match kept.plan.take() {
+        Some(plan) => plan,
+        None => step.list(ledger).await?,
+    };
+    let time = pace.step_time(step.meter.busy(), is_displaced);
+    match step.work(&plan, ledger, time).await {
+        Ok(()) => kept.plan = Some(plan),
+        Err(Interruption::Step(hindrance)) => return Err(hindrance),
+        // A migration or a privilege may be the cause, so the next step logs in and lists the tables.
+        Err(Interruption::Table(_)) => {}
+    }
+
+    if kept.plan.is_some() && ledger.next(pace, now() + pace.linger_ms()).is_some() {
+        kept.park(open).await;
+    } else {
+        kept.close();
+    }
+    Ok(())
 }
 
 /// The reason why the work on a table has ended early.
@@ -205,53 +228,101 @@ struct AuditStep<'a, S> {
     pipeline: Pipeline,
     /// The state at the last barrier.
     seen: Observation,
-    sessions: Sessions,
+    sessions: &'a mut Sessions,
+    pace: Pace,
+    speed: &'a mut AuditSpeed,
     /// The tables that are stale only because the source's log may lack their changes.
     doubted: Vec<String>,
     /// The busy time up to which the current suspects may be read more often than they must.
     rereads_until: Duration,
+    /// The rows that the current visit of a table has compared.
+    rows: u64,
 }
 
 impl<S: AuditServer> AuditStep<'_, S> {
-    async fn work(&mut self, ledger: &mut Ledger, pace: Pace) -> Result<(), Hindrance> {
-        let plan = self.plan().await?;
+    /// Reads a plan, and gives its tables to the ledger.
+    async fn list(&mut self, ledger: &mut Ledger) -> Result<AuditPlan, Hindrance> {
+        let mut plan = self.plan().await?;
         if plan.tables.len() > MAX_TABLES {
             return Err(Hindrance::Obstacle(format!("there are more than {MAX_TABLES} tables")));
         }
 
-        ledger.list(plan.tables.keys().cloned(), now());
-
-        // Comparing gets at least as much time as connecting and planning have taken.
-        let until = self.meter.busy() + self.meter.busy().max(pace.step_time());
-        while self.meter.busy() < until
-            && let Some((name, work)) = ledger.next(pace, now())
-            && let Some(table) = plan.tables.get(&name)
-        {
-            ledger.table(&name).visit(work, now());
-            let result = self.compare(&plan, table, ledger, work, until).await;
-            let entry = ledger.table(&name);
-            if let Some(difference) = &mut entry.difference {
-                difference.remedy = self.remedy(&plan, table, difference);
+        // The source may not have noticed a new table yet. A barrier makes it look.
+        let is_known =
+            |name: &String| ledger.tables.get(name).is_some_and(|it| it.gap == Some(Gap::Uncopied));
+        if !plan.uncopied().all(is_known) {
+            if let Err(Interruption::Step(hindrance)) = self.pass_barrier(None).await {
+                return Err(hindrance);
             }
-
-            let result = match result {
-                // The copy may have the only good rows (rule R13).
-                Ok(()) if pace.repairs && !self.doubted.contains(&name) => {
-                    self.repair(&plan, table, entry).await
-                }
-                result => result,
-            };
-            match result {
-                Ok(()) => {}
-                Err(Interruption::Step(hindrance)) => return Err(hindrance),
-                // A migration may be the cause, so the next step lists the tables again.
-                Err(Interruption::Table(error)) => {
-                    entry.fail(&quoted(self.server, &error.what), now());
-                    break;
-                }
+            let before = std::mem::replace(&mut plan, self.plan().await?);
+            if !plan.uncopied().all(|name| before.gaps.contains_key(name)) {
+                return Err(Hindrance::Waiting("tables are being created".to_owned()));
             }
         }
+
+        ledger.list(plan.listing(self.sessions).await, now());
+        Ok(plan)
+    }
+
+    /// Compares for about this busy `time`: first the tables whose turn it is, then by size.
+    async fn work(
+        &mut self,
+        plan: &AuditPlan,
+        ledger: &mut Ledger,
+        time: Duration,
+    ) -> Result<(), Interruption> {
+        let pace = self.pace;
+        ledger.begin_round(pace, now());
+
+        let until = self.meter.busy() + time / STEP_PARTS;
+        while self.meter.busy() < until
+            && let Some((name, work)) = ledger.next(pace, now())
+        {
+            self.visit(plan, ledger, &name, work, until).await?;
+        }
+
+        // An overrun of the first part lengthens the rest, and takes nothing from the large tables.
+        let until = self.meter.busy() + (time - time / STEP_PARTS);
+        while self.meter.busy() < until {
+            let by_size = ledger.next_by_size(pace, now()).map(|name| (name, Work::Scan));
+            let Some((name, work)) = by_size.or_else(|| ledger.next(pace, now())) else { break };
+            self.visit(plan, ledger, &name, work, until).await?;
+        }
         Ok(())
+    }
+
+    /// Works on one table, and records a failed statement in its entry.
+    async fn visit(
+        &mut self,
+        plan: &AuditPlan,
+        ledger: &mut Ledger,
+        name: &str,
+        work: Work,
+        until: Duration,
+    ) -> Result<(), Interruption> {
+        let table = plan.tables.get(name).ok_or_else(migrating)?;
+        let is_pending = ledger.tables.get(name).is_some_and(|it| ledger.is_pending(it));
+        let began = self.meter.busy();
+        self.rows = 0;
+        ledger.table(name).visit(work, now());
+        let mut result = Box::pin(self.compare(plan, table, ledger, work, until)).await;
+
+        let entry = ledger.table(name);
+        if is_pending && work == Work::Scan && result.is_ok() {
+            self.speed.note_visit(entry, self.rows, self.meter.busy().saturating_sub(began));
+        }
+        if let Some(difference) = &mut entry.difference {
+            difference.remedy = self.remedy(plan, table, difference);
+        }
+
+        // The copy may have the only good rows (rule R13).
+        if result.is_ok() && self.pace.repairs && !self.doubted.iter().any(|it| it == name) {
+            result = self.repair(plan, table, entry).await;
+        }
+        if let Err(Interruption::Table(error)) = &result {
+            entry.fail(&quoted(self.server, &error.what), now());
+        }
+        result
     }
 
     fn remedy(&self, plan: &AuditPlan, table: &CopiedTable, difference: &Difference) -> String {
@@ -276,7 +347,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
         entry: &mut Table,
     ) -> Result<(), Interruption> {
         let Some((columns, keys)) = entry.rows_to_repair() else { return Ok(()) };
-        let Sessions::Databases(databases) = &mut self.sessions else { return Ok(()) };
+        let Sessions::Databases(databases) = &mut *self.sessions else { return Ok(()) };
         let [source, target] = &mut **databases;
 
         let names = scope::captured_names(table.source(), &plan.all, &self.seen.captured);
@@ -314,48 +385,9 @@ impl<S: AuditServer> AuditStep<'_, S> {
     }
 
     async fn plan(&mut self) -> Result<AuditPlan, Hindrance> {
-        let all = self.sessions.tables().await?;
-        let mut options = CopyOptions::default();
-        let publication = setting(&self.seen.settings[0], "publication.name");
-        let partly_published = match &mut self.sessions {
-            Sessions::Databases(both) if both[0].engine == Engine::Postgres => {
-                both[0].partly_published(publication).await?
-            }
-            _ => Vec::new(),
-        };
-
-        let stored = &self.seen.pipeline;
         let api = self.server.api();
-        let selected =
-            stored.select(api, &*self.verifier, &self.pipeline, &all, &mut options).await?;
-
-        let mut captured = self.seen.captured.tables.clone().unwrap_or_default();
-        for (name, state) in &mut captured {
-            if *state == ReadState::Stale && self.doubted.contains(name) {
-                *state = ReadState::Idle;
-            }
-        }
-
-        // A connector that reads the rows itself selects tables that it cannot capture, and the
-        // audit must not hide them.
-        let selected = if stored.reads_rows() {
-            selected
-        } else {
-            scope::captured_tables(selected, &all, &captured)
-        };
-        let mut exemptions = scope::exemptions(&selected, &captured, &partly_published);
-        let tables = self.sessions.copies(&selected, &options).await?;
-
-        let mut writers = BTreeMap::new();
-        for table in &tables {
-            if let Some(other) = writers.insert(table.target(), table.source()) {
-                let reason = "its copy also has the rows of another table";
-                exemptions.extend([other, table.source()].map(|name| (name.clone(), reason)));
-            }
-        }
-
-        let tables = tables.into_iter().map(|table| (qualified(table.source()), table)).collect();
-        Ok(AuditPlan { all, options, tables, exemptions })
+        AuditPlan::read(api, &*self.verifier, &self.seen, &self.doubted, self.sessions, self.meter)
+            .await
     }
 
     async fn compare(
@@ -368,11 +400,6 @@ impl<S: AuditServer> AuditStep<'_, S> {
     ) -> Result<(), Interruption> {
         let name = qualified(table.source());
         let entry = ledger.table(&name);
-        if let Some(reason) = plan.exemptions.get(table.source()) {
-            entry.exempt(reason, now());
-            return Ok(());
-        }
-
         match self.sessions.matching(table, &plan.options).await? {
             Matching::Comparable(pair) if work == Work::Recheck => {
                 let mut suspects = Suspects::new(entry.known_keys(&pair.key_columns()));
@@ -390,11 +417,12 @@ impl<S: AuditServer> AuditStep<'_, S> {
             }
             Matching::Lacking { .. } => {
                 entry.exempt(
+                    Gap::Incomparable,
                     "the target lacks the table or a column, which has no values yet",
                     now(),
                 );
             }
-            _ => entry.exempt("it has no usable key", now()),
+            _ => entry.exempt(Gap::Incomparable, "it has no usable key", now()),
         }
         Ok(())
     }
@@ -432,8 +460,10 @@ impl<S: AuditServer> AuditStep<'_, S> {
                 }
             }
 
+            self.rows += range.rows;
             let result = RangeResult {
                 cursor,
+                rows: range.rows,
                 is_last: range.is_last,
                 key_columns: pair.key_columns(),
                 unsettled: total - confirmed.len(),
@@ -498,7 +528,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
         server.check_running()?;
         let mut passing = Box::pin(in_time(async {
             let offset = catch_up::barrier(server.api(), source).await?.offset;
-            caught_up(server, offset).await
+            caught_up(server, observe(server).await?, offset).await
         }));
         self.meter.charged += BARRIER_COST;
 
@@ -529,8 +559,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
     /// the table or a hidden column.
     async fn current_matching(&mut self, name: &str) -> Result<Option<Matching>, Interruption> {
         let plan = self.plan().await?;
-        let table = plan.tables.get(name).filter(|it| !plan.exemptions.contains_key(it.source()));
-        let Some(table) = table else { return Ok(None) };
+        let Some(table) = plan.tables.get(name) else { return Ok(None) };
         Ok(Some(self.sessions.matching(table, &plan.options).await?))
     }
 

@@ -9,7 +9,8 @@ use highwater_control::kind::Settings;
 use highwater_verify::{Cursor, Listed, TableName};
 use serde_json::{Value, json};
 
-use super::ledger::{RangeResult, Row, RowKind, Work};
+use super::ledger::{Gap, ListedTable, RangeResult, Row, RowKind, Work};
+use super::progress::{AuditedState, expect_progress};
 use super::schedule::{Pace, Reads};
 use super::{Hindrance, Ledger, Schedule, Side, scope};
 
@@ -18,8 +19,12 @@ const MINUTE: i64 = 60_000;
 
 fn ledger(tables: &[&str]) -> Ledger {
     let mut ledger = Ledger::default();
-    ledger.list(tables.iter().map(|name| (*name).to_owned()), 0);
+    ledger.list(tables.iter().map(|name| sized(name, 0)).collect(), 0);
     ledger
+}
+
+fn sized(name: &str, rows: u64) -> ListedTable {
+    ListedTable { name: name.to_owned(), rows, gap: None }
 }
 
 fn range(keys: std::ops::Range<u32>, is_last: bool) -> RangeResult {
@@ -243,4 +248,101 @@ fn a_row_is_repaired_once_for_each_pass_and_an_extra_row_never() {
     scan(&mut ledger, "a", next, 61 * MINUTE);
     assert_eq!(due(&mut ledger).unwrap(), ["1"]);
     assert!(!ledger.table("a").has_only_rows_to_repair());
+}
+
+fn equal_rows(rows: u64, is_last: bool) -> RangeResult {
+    RangeResult { rows, ..range(0..0, is_last) }
+}
+
+fn paced() -> Schedule {
+    let mut schedule = Schedule::default();
+    schedule.pace = Some(PACE);
+    schedule
+}
+
+#[test]
+fn large_tables_get_ranges_in_proportion_to_their_rows() {
+    let small = (0..999).map(|number| sized(&format!("small{number}"), 100));
+    let mut ledger = Ledger::default();
+    ledger.list(small.chain([sized("x", 3_000_000), sized("y", 1_000_000)]).collect(), 0);
+
+    for now in 1..=100 {
+        let name = ledger.next_by_size(PACE, now).unwrap();
+        scan(&mut ledger, &name, equal_rows(10_000, false), now);
+    }
+    assert_eq!(["x", "y"].map(|name| ledger.table(name).compared()), [750_000, 250_000]);
+    assert_eq!(ledger.next(PACE, 101), Some(("small0".to_owned(), Work::Scan)));
+}
+
+#[test]
+fn coverage_and_the_expected_end_follow_the_rows() {
+    let mut schedule = paced();
+    let mut ledger = Ledger::default();
+    ledger.list(vec![sized("a", 400_000)], 0);
+    ledger.begin_round(PACE, 0);
+    scan(&mut ledger, "a", equal_rows(100_000, false), 0);
+    schedule.speed.note_visit(ledger.table("a"), 100_000, Duration::from_secs(1));
+    schedule.speed.note_cycle(Duration::from_secs(100));
+    ledger.note_step(&schedule, Duration::from_secs(99), 0, 0);
+    assert_eq!(ledger.coverage(), Some(0.25));
+    assert!(ledger.progress.expected_end.unwrap().abs_diff(5 * MINUTE) <= 1);
+
+    // The statistics were too low.
+    scan(&mut ledger, "a", equal_rows(700_000, false), 1);
+    assert!(ledger.coverage() < Some(1.0));
+    scan(&mut ledger, "a", equal_rows(0, true), 2);
+    ledger.note_step(&schedule, Duration::ZERO, 1, 2);
+    assert_eq!((ledger.coverage(), ledger.progress.expected_end), (Some(1.0), None));
+
+    ledger.begin_round(PACE, 61 * MINUTE);
+    scan(&mut ledger, "a", equal_rows(100_000, false), 61 * MINUTE);
+    assert_eq!(ledger.coverage(), Some(0.125));
+}
+
+#[test]
+fn only_progress_or_a_pause_by_a_person_postpones_a_stall() {
+    let schedule = paced();
+    let mut ledger = ledger(&["a"]);
+    let deadline = |ledger: &mut Ledger, state, minute: i64| {
+        ledger.note_step(&schedule, Duration::ZERO, minute * MINUTE, minute * MINUTE);
+        expect_progress(ledger, &schedule, state, &Settings::new(), minute * MINUTE);
+        ledger.progress.stalls_at.map(|at| at / MINUTE)
+    };
+    assert_eq!(deadline(&mut ledger, AuditedState::Running, 0), Some(30));
+    assert_eq!(deadline(&mut ledger, AuditedState::Delayed, 5), Some(30));
+
+    scan(&mut ledger, "a", equal_rows(1, false), 10 * MINUTE);
+    assert_eq!(deadline(&mut ledger, AuditedState::Running, 10), Some(40));
+
+    assert!((0..3).any(|_| ledger.table("a").fail("timeout", 20 * MINUTE)));
+    assert_eq!(deadline(&mut ledger, AuditedState::Running, 20), Some(40));
+    assert_eq!(ledger.coverage(), Some(0.0));
+    assert_eq!(deadline(&mut ledger, AuditedState::Suspended, 21), None);
+
+    scan(&mut ledger, "a", equal_rows(1, true), 100 * MINUTE);
+    assert_eq!(deadline(&mut ledger, AuditedState::Running, 100), Some(190));
+}
+
+#[test]
+fn a_table_that_is_not_copied_loses_its_match_until_a_new_pass() {
+    let mut ledger = ledger(&["a"]);
+    scan(&mut ledger, "a", equal_rows(1, true), 1);
+    ledger
+        .list(vec![ListedTable { gap: Some((Gap::Uncopied, "unpublished")), ..sized("a", 0) }], 2);
+    assert_eq!((ledger.overview().state, ledger.overview().uncopied), (Unchecked, 1));
+    assert_eq!(ledger.next(PACE, 99 * MINUTE), None);
+
+    ledger.list(vec![sized("a", 0)], 3);
+    assert_eq!((ledger.overview().state, ledger.overview().uncopied), (Unchecked, 0));
+    assert!(ledger.next(PACE, 3).is_some());
+}
+
+#[test]
+fn an_administrators_choice_of_tables_is_no_fault() {
+    let gap = |mode: &str, list: &str| {
+        let config = json!({ "publication.autocreate.mode": mode, "table.include.list": list });
+        scope::uncaptured_gap(&Connector::new("a", config), false)
+    };
+    assert_eq!(gap("disabled", ""), Gap::Exempt);
+    assert_eq!([gap("disabled", "s.t"), gap("filtered", ""), gap("", "")], [Gap::Uncopied; 3]);
 }

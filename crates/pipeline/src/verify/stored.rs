@@ -89,6 +89,8 @@ pub struct StoredPipeline {
     namespaces: BTreeSet<String>,
     /// The columns of each table's record key.
     record_keys: BTreeMap<String, BTreeSet<String>>,
+    /// The number of table descriptions, which changes with each migration.
+    pub(crate) table_versions: usize,
     /// Whether a comparison first waits until the target has caught up.
     waits: bool,
 }
@@ -141,6 +143,7 @@ impl StoredPipeline {
             repair_condition: form.and_then(|form| form.kind().repair_condition()),
             namespaces: namespaces.collect(),
             record_keys,
+            table_versions: feed.descriptions.len(),
             waits: true,
         })
     }

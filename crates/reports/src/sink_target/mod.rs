@@ -33,6 +33,7 @@ use highwater_kafka::Bootstrap;
 use highwater_worker::{ConnectorSummary, Feed, SinkInputs, Worker};
 
 use self::place::SinkKind;
+use crate::overview::audit::table_audits;
 use crate::response::{connector_not_found, http_error};
 use backlog::Backlog;
 use progress::Replication;
@@ -149,6 +150,13 @@ impl Targets {
         entry.replication = true;
         let replication = self.replication(sink, inputs, source, trail).await;
         entry.tables = tables::replicated(&kind, inputs, feed, replication.as_ref().ok());
+        if let Some(stored) = self.worker.audit(&sink.name) {
+            let mut audits = table_audits(&stored);
+            for table in &mut entry.tables {
+                table.audit = audits.remove(&table.table);
+            }
+        }
+
         match replication {
             Ok(Replication { position, unconfirmed, .. }) => {
                 entry.snapshot_requested = Some(position.captured.has_pending_signals);

@@ -5,8 +5,14 @@ use std::time::Instant;
 
 use highwater_connector::ConnectorError;
 use highwater_control::cluster::Cluster;
+use highwater_control::internal::ConnectorState;
 use highwater_control::kind::{Settings, setting};
-use highwater_pipeline::audit::{AuditServer as _, Ledger, Schedule, Side, is_worth_storing, step};
+use highwater_pipeline::audit::internal::{
+    AuditSessions, AuditedState, count_complaints, expect_progress, relist, step_with,
+};
+use highwater_pipeline::audit::{
+    AuditServer as _, Hindrance, Ledger, Schedule, Side, is_worth_storing,
+};
 use highwater_pipeline::internal::audited_extra_rows;
 use highwater_reports::{AUDIT_OVERVIEW, audit_overview};
 use highwater_worker::internal::note_extra_rows;
@@ -43,11 +49,19 @@ pub(super) struct Auditor {
     /// Whether `ledger` may differ from the stored one.
     is_changed: bool,
     schedule: Schedule,
+    sessions: AuditSessions,
     circumstances: Circumstances,
+    /// The number of the source's warnings and stale tables.
+    complaints: usize,
 }
 
 impl Auditor {
-    pub(super) fn new(operations: &Arc<Operations>, cluster: &Arc<Cluster>, sink: &str) -> Self {
+    pub(super) fn new(
+        operations: &Arc<Operations>,
+        cluster: &Arc<Cluster>,
+        sink: &str,
+        sessions: AuditSessions,
+    ) -> Self {
         Self {
             operations: Arc::clone(operations),
             cluster: Arc::clone(cluster),
@@ -57,7 +71,9 @@ impl Auditor {
             ledger: Ledger::default(),
             is_changed: false,
             schedule: Schedule::default(),
+            sessions,
             circumstances: Circumstances::default(),
+            complaints: 0,
         }
     }
 
@@ -78,6 +94,7 @@ impl Auditor {
         let settings = worker.given_settings(&self.sink).unwrap_or_default();
         let source = worker.writer_of(setting(&settings, "topics")).map(|(name, _)| name);
         if !worker.is_auditor(source.as_deref()) {
+            self.sessions.close();
             return Ok(());
         }
 
@@ -86,14 +103,24 @@ impl Auditor {
         let sink = self.sink.clone();
         let view =
             SinkView::new(LocalApi { caller, operator: &() }, &cluster, source.as_deref(), &sink);
+        let is_running = view.check_running().is_ok();
+        if is_running {
+            self.sessions.yield_to_shutdown().await;
+        } else {
+            self.sessions.close();
+        }
+
         // A step can wait for long, so changed settings void the stored result before it begins.
         self.store(&view).await?;
+
+        let now = Timestamp::now().as_millisecond();
         if self.stored.is_some()
-            && view.check_running().is_ok()
+            && is_running
             && self.schedule.allows_step(Instant::now())
-            && self.ledger.has_work(&self.schedule, Timestamp::now().as_millisecond())
+            && self.ledger.has_work(&self.schedule, now)
+            && self.sessions.takes_turn(&self.ledger, &self.schedule, now)
         {
-            step(&view, &mut self.ledger, &mut self.schedule).await;
+            step_with(&view, &mut self.ledger, &mut self.schedule, &mut self.sessions).await;
             self.is_changed = true;
             self.store(&view).await?;
         }
@@ -110,6 +137,7 @@ impl Auditor {
     fn refresh(&mut self, source: Option<&str>, sink_settings: Settings) {
         if !self.is_current() {
             self.load();
+            self.sessions.close();
         }
 
         let worker = &self.operations.worker;
@@ -124,6 +152,7 @@ impl Auditor {
         };
         if circumstances.settings != self.circumstances.settings {
             self.schedule = Schedule::default();
+            self.sessions.close();
         }
 
         for side in [Side::Source, Side::Sink] {
@@ -131,6 +160,8 @@ impl Auditor {
                 != self.circumstances.tasks_since[side as usize]
             {
                 self.schedule.note_restart(side);
+                // The task may have moved to another database server.
+                self.sessions.close();
             }
         }
 
@@ -138,6 +169,10 @@ impl Auditor {
         self.circumstances = circumstances;
         if let Some(source) = worker.summary(source) {
             self.is_changed |= self.ledger.note_doubts(&source.status);
+            let complaints = count_complaints(&source.status);
+            if std::mem::replace(&mut self.complaints, complaints) != complaints {
+                relist(&mut self.ledger);
+            }
         }
     }
 
@@ -146,8 +181,19 @@ impl Auditor {
         // The sink must know of extra rows before any status reports them.
         note_extra_rows(view.worker, view.sink, &audited_extra_rows(&self.ledger)).await?;
 
+        let delay = view.check_running().err();
+        let state = match delay {
+            None => AuditedState::Running,
+            Some(_) if is_suspended(view) => AuditedState::Suspended,
+            Some(_) => AuditedState::Delayed,
+        };
+        let settings = &self.circumstances.settings[Side::Sink as usize];
+        let now = Timestamp::now().as_millisecond();
+        self.is_changed |= expect_progress(&mut self.ledger, &self.schedule, state, settings, now);
+
         let mut overview = self.ledger.overview();
-        let hindrance = view.check_running().err().or_else(|| self.schedule.hindrance().cloned());
+        overview.inapplicable = matches!(self.schedule.hindrance(), Some(Hindrance::Obstacle(_)));
+        let hindrance = delay.or_else(|| self.schedule.hindrance().cloned());
         overview.paused = hindrance.map(|hindrance| view.reason(hindrance));
         let before = self.stored.as_ref().and_then(|it| audit_overview(it, Timestamp::now()));
         let is_due = before.as_ref().is_none_or(|before| {
@@ -183,4 +229,13 @@ impl Auditor {
         let ledger = self.stored.as_ref().and_then(|it| Ledger::deserialize(&it[LEDGER]).ok());
         self.ledger = ledger.unwrap_or_default();
     }
+}
+
+/// Returns true if a person has paused or stopped the sink or its source.
+fn is_suspended(view: &SinkView<'_>) -> bool {
+    let names = view.source.into_iter().chain([view.sink]);
+    names.filter_map(|name| view.worker.summary(name)).any(|summary| {
+        let state = &summary.status["connector"]["state"];
+        [ConnectorState::Paused, ConnectorState::Stopped].iter().any(|it| state == it.as_str())
+    })
 }

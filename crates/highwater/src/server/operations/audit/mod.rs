@@ -9,9 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_api::audit::AuditOverview;
 use highwater_control::cluster::Cluster;
 use highwater_kafka::Bootstrap;
 use highwater_pipeline::audit::ENABLED;
+use highwater_pipeline::audit::internal::AuditPool;
 use highwater_reports::audit_overview;
 use highwater_worker::Worker;
 use jiff::Timestamp;
@@ -27,6 +29,9 @@ const TICK: Duration = Duration::from_secs(1);
 
 const TABLES: &str = "highwater_audit_tables";
 const MATCHED_SINCE: &str = "highwater_audit_matched_since_time_seconds";
+const COVERAGE: &str = "highwater_audit_coverage_ratio";
+const EXPECTED_END: &str = "highwater_audit_expected_end_time_seconds";
+const STALLED: &str = "highwater_audit_stalled";
 
 pub(crate) fn describe_metrics() {
     describe_gauge!(
@@ -37,6 +42,19 @@ pub(crate) fn describe_metrics() {
         MATCHED_SINCE,
         Unit::Seconds,
         "Unix time since which every row of a sink's matched tables has been compared, by connector"
+    );
+    describe_gauge!(
+        COVERAGE,
+        "Estimated share of the rows that an audit's current pass has compared, by connector"
+    );
+    describe_gauge!(
+        EXPECTED_END,
+        Unit::Seconds,
+        "Unix time at which an audit's current pass is expected to end, by connector"
+    );
+    describe_gauge!(
+        STALLED,
+        "1 if an audit has stopped advancing although work is due, by connector"
     );
 }
 
@@ -84,17 +102,19 @@ impl Audits {
 async fn supervise(operations: Arc<Operations>, log: &Bootstrap) {
     let worker = &operations.worker;
     let cluster = Arc::new(Cluster::new(log));
+    let pool = AuditPool::default();
     let mut running = BTreeMap::<String, JoinHandle<()>>::new();
     loop {
         let wanted = BTreeSet::from_iter(worker.sinks_with(ENABLED));
         for (sink, task) in running.extract_if(.., |sink, _| !wanted.contains(sink)) {
             task.abort();
-            set_gauges(&sink, [f64::NAN; 3], f64::NAN);
+            set_gauges(&sink, None);
         }
 
         for sink in &wanted {
             running.entry(sink.clone()).or_insert_with(|| {
-                tokio::task::spawn_local(Auditor::new(&operations, &cluster, sink).run())
+                let auditor = Auditor::new(&operations, &cluster, sink, pool.join());
+                tokio::task::spawn_local(auditor.run())
             });
             measure(worker, sink);
         }
@@ -111,16 +131,24 @@ async fn supervise(operations: Arc<Operations>, log: &Bootstrap) {
 
 fn measure(worker: &Worker, sink: &str) {
     let audit = worker.audit(sink).and_then(|stored| audit_overview(&stored, Timestamp::now()));
-    let audit = audit.unwrap_or_default();
-    let since = audit.matched_since.and_then(|since| since.parse::<Timestamp>().ok());
-    let counts = [audit.matched, audit.different, audit.unchecked].map(|count| count as f64);
-    set_gauges(sink, counts, since.map_or(f64::NAN, |since| since.as_second() as f64));
+    set_gauges(sink, Some(&audit.unwrap_or_default()));
 }
 
 /// A series that is set to NaN is left out of the metrics.
-fn set_gauges(sink: &str, counts: [f64; 3], matched_since: f64) {
+fn set_gauges(sink: &str, audit: Option<&AuditOverview>) {
+    let counts = audit.map(|it| [it.matched, it.different, it.unchecked].map(|count| count as f64));
+    let counts = counts.unwrap_or([f64::NAN; 3]);
     for (state, count) in ["matched", "different", "unchecked"].into_iter().zip(counts) {
         gauge!(TABLES, "connector" => sink.to_owned(), "state" => state).set(count);
     }
-    gauge!(MATCHED_SINCE, "connector" => sink.to_owned()).set(matched_since);
+
+    let seconds = |time: &str| time.parse::<Timestamp>().ok().map(|time| time.as_second() as f64);
+    for (name, value) in [
+        (MATCHED_SINCE, audit.and_then(|it| seconds(it.matched_since.as_ref()?))),
+        (EXPECTED_END, audit.and_then(|it| seconds(it.expected_end.as_ref()?))),
+        (COVERAGE, audit.and_then(|it| it.coverage)),
+        (STALLED, audit.map(|it| f64::from(it.stalled))),
+    ] {
+        gauge!(name, "connector" => sink.to_owned()).set(value.unwrap_or(f64::NAN));
+    }
 }
