@@ -24,6 +24,7 @@ use highwater_control::server::Server;
 use highwater_control::server::configs::changed_keys;
 use highwater_control::text::{plain, safe, shell_word};
 use highwater_database::Address;
+use highwater_database::internal::SessionKeeper;
 use highwater_destination::selection::{EXCLUDED_TABLES, INCLUDED_TABLES};
 use highwater_verify::{Database, Engine, Listed};
 use serde_json::{Map, Value};
@@ -45,6 +46,8 @@ const KEEPS_CASE: &str = "quote.identifiers";
 
 pub(super) struct SqlTarget {
     endpoint: Endpoint,
+    /// Holds the session that watches the source's definitions.
+    keeper: SessionKeeper,
     /// `None` until it is chosen. The sink's schema settings depend on the choice.
     evolution: Option<Evolution>,
     /// The settings that a new sink needs for this database. `None` unless it has been examined,
@@ -73,6 +76,7 @@ impl SqlTarget {
     pub(super) fn new(endpoint: Endpoint) -> Self {
         Self {
             endpoint,
+            keeper: SessionKeeper::default(),
             evolution: None,
             needed_settings: None,
             may_bypass_links: false,
@@ -653,7 +657,7 @@ impl Target for SqlTarget {
         match &draft.source {
             Some(source) if is_full && source.engine == self.endpoint.engine => {
                 let config = with_present_names(api, &draft.name, &draft.source_config).await?;
-                schema::digest_source(source, &config).await.map(Some)
+                schema::digest_source(&self.keeper, source, &config).await.map(Some)
             }
             _ => Ok(None),
         }

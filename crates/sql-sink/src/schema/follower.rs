@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_connector::{ConnectorError, Retry, SinkContext};
+use highwater_database::internal::SessionKeeper;
 
 use super::changes::{Created, Effect};
 use super::foreign::Converter;
@@ -29,6 +30,9 @@ use crate::types::{Engine, TEXTUAL_TIME, is_finer_than_microseconds};
 
 /// The shortest time between two periodic checks of the source's catalog.
 const INTERVAL: Duration = Duration::from_secs(10);
+
+/// The longest time between two periodic checks through a source connector, which logs in for each.
+const MAX_QUIET_INTERVAL: Duration = Duration::from_mins(2);
 
 /// The longest time until statements that the target has rejected are retried.
 const MAX_RETRY_INTERVAL: Duration = Duration::from_hours(6);
@@ -69,7 +73,10 @@ pub(crate) struct Follower {
     /// The source's tables that have left the sink's selection. Their copies stay as they are.
     pub(crate) departed: Arc<BTreeSet<String>>,
     pub(crate) trail: Option<Trail>,
+    keeper: SessionKeeper,
     due: Instant,
+    /// The last time at which a check had something to apply.
+    changed_at: Instant,
     /// Whether a schema change has delayed the next periodic check.
     is_postponed: bool,
     /// The source's catalog as it was when its definitions were last applied to all target tables.
@@ -102,7 +109,9 @@ impl Default for Follower {
         Self {
             departed: Arc::default(),
             trail: None,
+            keeper: SessionKeeper::for_task(),
             due: Instant::now() + INTERVAL,
+            changed_at: Instant::now(),
             is_postponed: false,
             applied: None,
             retry_at: None,
@@ -214,6 +223,10 @@ impl Follower {
         if settings.schema_copy.level == Level::None || !self.may_log_in(settings).await {
             return false;
         }
+        if settings.schema_copy.source.is_none() {
+            self.due = self.due.min(Instant::now() + INTERVAL);
+        }
+
         // More statements of the migration may follow, but they must not starve the other tables.
         if !std::mem::replace(&mut self.is_postponed, true) {
             self.due = self.due.max(Instant::now() + INTERVAL);
@@ -238,7 +251,7 @@ impl Follower {
         }
 
         let mut names: Vec<_> = managed.iter().map(|table| table.source.clone()).collect();
-        let mut source = read_source(settings, self.trail.as_ref(), &names).await?;
+        let mut source = read_source(&self.keeper, settings, self.trail.as_ref(), &names).await?;
         let objects = names.iter().filter_map(|name| source.table(name)).flat_map(|it| &it.objects);
         let parents: BTreeSet<_> = objects.map(|object| object.parent.clone()).collect();
         for mapping in all.values().filter(|it| it.member.is_none() && !it.is_dropped) {
@@ -250,7 +263,7 @@ impl Follower {
         }
 
         if names.iter().any(|name| source.table(name).is_none()) {
-            source = read_source(settings, self.trail.as_ref(), &names).await?;
+            source = read_source(&self.keeper, settings, self.trail.as_ref(), &names).await?;
         }
 
         let scope = Scope {
@@ -327,7 +340,9 @@ impl Follower {
             return None;
         }
 
-        let read = read_source(settings, self.trail.as_ref(), std::slice::from_ref(name)).await;
+        let read =
+            read_source(&self.keeper, settings, self.trail.as_ref(), std::slice::from_ref(name))
+                .await;
         read.inspect_err(|error| self.note_failure(settings, error)).ok()
     }
 
@@ -362,7 +377,7 @@ impl Follower {
             return Ok(plain);
         }
 
-        let read = read_source(settings, None, std::slice::from_ref(name)).await;
+        let read = read_source(&self.keeper, settings, None, std::slice::from_ref(name)).await;
         let catalog = read.inspect_err(|error| self.note_failure(settings, error)).ok();
         let source = catalog.as_ref().and_then(|catalog| catalog.table(name));
         let Some(source) = source else { return Ok(plain) };
@@ -439,7 +454,7 @@ impl Follower {
         }
 
         let names: Vec<_> = managed.iter().map(|it| &it.source).chain(&prepared).cloned().collect();
-        let source = read_source(settings, self.trail.as_ref(), &names).await?;
+        let source = read_source(&self.keeper, settings, self.trail.as_ref(), &names).await?;
         // Only a full copy has the defaults and sequences for which a grant is needed.
         let is_full = settings.schema_copy.level == Level::Full;
         let is_affected = is_full && !source.unread.is_empty() || source.has_unread_constraints;
@@ -449,8 +464,13 @@ impl Follower {
         self.due = self.due.max(Instant::now() + started.elapsed() * PAUSE_FACTOR);
         let is_retry = self.retry_at.is_some_and(|at| at <= started);
         if occasion == Occasion::Periodic && !is_retry && self.applied.as_ref() == Some(&source) {
+            if settings.schema_copy.source.is_none() {
+                let quiet = MAX_QUIET_INTERVAL.min(self.changed_at.elapsed() / 2);
+                self.due = self.due.max(started + quiet);
+            }
             return Ok(());
         }
+        self.changed_at = started;
 
         let scope = Scope {
             tightens: occasion == Occasion::Periodic
@@ -521,15 +541,18 @@ fn add_generated(table: &mut NewTable, source: &Table, created: &mut Created) {
 }
 
 async fn read_source(
+    keeper: &SessionKeeper,
     settings: &Settings,
     trail: Option<&Trail>,
     names: &[TableName],
 ) -> Result<Catalog> {
     if let Some(address) = &settings.current_source().await {
-        let mut session = read_only(address, "source").await?;
-        let mut reader = Reader::Separate(&mut session);
+        let mut lease = keeper.lease(address, Box::pin(read_only(address, "source"))).await?;
+        let mut reader = Reader::Separate(&mut lease.session);
         let mut source = reader.empty_catalog().await?;
         reader.fill(&mut source, names).await?;
+        keeper.keep(lease).await;
+
         source.fold_names(settings.keeps_case, settings.engine());
         return Ok(source);
     }

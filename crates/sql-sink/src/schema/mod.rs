@@ -59,7 +59,7 @@ use crate::settings::{Level, Settings};
 use crate::types::Engine;
 
 /// The timeout for each catalog query.
-const CATALOG_TIMEOUT: Duration = Duration::from_mins(5);
+pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_mins(5);
 
 async fn read_only(address: &Address, role: &'static str) -> Result<ReadOnlySession> {
     ReadOnlySession::connect(address, role, CATALOG_TIMEOUT).await.map_err(unreadable_catalog)
