@@ -43,8 +43,12 @@ mod webhook;
 pub mod internal {
     pub use crate::audit::extra_rows::{audited_extra_rows, verified_extra_rows};
     pub use crate::execute::reservation::{interrupt_change, is_taken_over};
+    pub use crate::lifecycle::apply::is_last_applied;
     pub use crate::lifecycle::file::{held, report_file};
     pub use crate::lifecycle::hiding::{exposed_parts, hide_first};
+    pub use crate::lifecycle::teams::{
+        OwnedParts, PRIVATE_SETTINGS, export_for_team, hide_setting, parts_of_pipelines,
+    };
     pub use crate::model::platform::with_log_inspector;
     pub use crate::model::record::{file_progress, pipelines_of_file};
     pub use crate::plan::exclusions::PartName;

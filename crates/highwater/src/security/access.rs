@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use highwater_access::internal::{has_pipeline_grant, refresh_pipelines};
 use highwater_access::{
     Access, Authorization, Certificate, Operation, Principal, Session, SubjectRules,
 };
@@ -17,6 +18,7 @@ use highwater_worker::{Caller, ON_BEHALF_OF};
 use metrics::{counter, describe_counter};
 use tokio::sync::Semaphore;
 
+use super::pipeline_routes::PipelineRight;
 use super::roles::{self, RequiredAccess, Target};
 use super::tickets::Tickets;
 
@@ -155,6 +157,8 @@ pub(crate) struct AccessRequest {
     method: Method,
     path: String,
     asked: RequiredAccess,
+    /// The grant on a pipeline that is enough instead.
+    alternative: Option<PipelineRight>,
     pub(crate) authorization: Option<HeaderValue>,
     /// The console user's session, if the web console makes this request. It is trusted because it
     /// comes from the request's extensions, which a client cannot set.
@@ -186,6 +190,7 @@ impl AccessRequest {
             method: method.clone(),
             path: path.to_owned(),
             asked: roles::asked(method, path, upgrade),
+            alternative: if upgrade { None } else { PipelineRight::of(method, path) },
             authorization: only(request.headers(), &header::AUTHORIZATION),
             visitor: request.extensions().get().cloned(),
             behalf: only(request.headers(), &ON_BEHALF_OF),
@@ -222,17 +227,23 @@ impl HttpAccess {
         }
 
         let pass = self.who(&request).await?;
+        refresh_pipelines(&pass);
+
         let RequiredAccess::Right(operation, target) = &request.asked else {
             return Ok(Some(Admitted { pass, caller: None }));
         };
 
         let who = pass.principal().clone();
-        if !self.access.allow(&who, *operation, target.resource()) {
+        let alternative = request.alternative.as_ref();
+        if !pass.allows(*operation, target.resource())
+            && !alternative.is_some_and(|it| it.is_held_by(&pass))
+        {
             tracing::warn!(%who, %operation, target = target.text(), "request denied");
-            return Err(Denial::NotAllowed(format!(
-                "permission denied: {who} needs {operation} on {}",
-                target.text()
-            )));
+            let right = match alternative {
+                Some(right) if has_pipeline_grant(&pass) => right.text(),
+                _ => format!("{operation} on {}", target.text()),
+            };
+            return Err(Denial::NotAllowed(format!("permission denied: {who} needs {right}")));
         }
 
         if !request.method.is_safe() && self.access.everybody().is_none() {

@@ -6,6 +6,7 @@ pub(crate) mod http;
 pub(crate) mod kafka;
 pub(crate) mod listener_tls;
 pub(crate) mod origin_check;
+mod pipeline_routes;
 mod roles;
 pub(crate) mod tickets;
 pub(crate) mod user_store;

@@ -86,7 +86,9 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
         ["highwater", "v1", "connectors", name, "config", "plan"] => {
             (Operation::AlterConfigs, Target::Connector((*name).to_owned()))
         }
-        ["highwater", "v1", "connectors", name, "overview" | "tables" | "target"] if looks => {
+        ["highwater", "v1", "connectors", name, "activity" | "overview" | "tables" | "target"]
+            if looks =>
+        {
             (Operation::Describe, Target::Connector((*name).to_owned()))
         }
         ["services", "v2", "stream"] if *method == Method::POST => {
@@ -223,6 +225,7 @@ mod tests {
         ("GET", "/highwater/v1/overview", View),
         ("GET", "/highwater/v1/connectors/c/overview", View),
         ("GET", "/highwater/v1/connectors/c/tables", View),
+        ("GET", "/highwater/v1/connectors/c/activity", View),
         ("GET", "/highwater/v1/topics/t/records", Admin),
         ("GET", "/highwater/v1/topics/t/tables", Admin),
         ("GET", "/highwater/v1/topics/t/row-history", Admin),

@@ -7,6 +7,8 @@
 
 use axum::http::Method;
 use highwater_access::{Operation, Resource, Session, is_internal, sees_all_parts};
+use highwater_api::build;
+use highwater_api::problem::ErrorDetails;
 use serde_json::{Value, json};
 
 use super::roles::{ANY, segments};
@@ -22,6 +24,9 @@ pub(crate) enum Listing {
     Health,
     Doctor,
     Metrics,
+    Overview,
+    /// The state of `verify` for one sink.
+    Comparison,
 }
 
 /// Returns true if the user has `Describe` permission on the resource. Always true for an internal
@@ -35,12 +40,11 @@ impl Listing {
     /// Returns the kind of filtering that the response to this request needs. Returns `None` if
     /// permission for the request's path is enough to see the whole response.
     pub(crate) fn of(method: &Method, path: &str) -> Option<Self> {
-        if method != Method::GET {
-            return None;
-        }
-
         let segments = segments(path);
         Some(match Vec::from_iter(segments.iter().map(String::as_str)).as_slice() {
+            ["highwater", "v1", "connectors", _, "verify"] => Self::Comparison,
+            _ if method != Method::GET => return None,
+            ["highwater", "v1", "overview"] => Self::Overview,
             ["connectors"] => Self::Connectors,
             ["connectors", name] | ["connectors", name, "tasks"] => {
                 Self::Connector((*name).to_owned())
@@ -58,6 +62,8 @@ impl Listing {
     pub(crate) fn is_open_to(&self, pass: &Session) -> bool {
         let configures = |resource| pass.allows(Operation::DescribeConfigs, resource);
         match self {
+            Self::Overview => describes(pass, Resource::Cluster),
+            Self::Comparison => pass.allows(Operation::ClusterAction, Resource::Cluster),
             Self::Connector(name) => configures(Resource::Connector(name)),
             Self::Connectors => sees_all_parts(pass) && configures(Resource::Connector(ANY)),
             Self::StreamConfigurations => sees_all_parts(pass) && configures(Resource::Stream(ANY)),
@@ -95,6 +101,8 @@ impl Listing {
                 }
             }
             Self::Doctor => filter_findings(&mut document, pass),
+            Self::Overview => drop(document.get_mut("log").map(Value::take)),
+            Self::Comparison => hide_rows(&mut document),
             Self::Metrics => {}
         }
         Ok(document.to_string())
@@ -152,6 +160,29 @@ fn hide_stream_details(item: &mut Value, pass: &Session) {
         || pass.allows(Operation::DescribeConfigs, Resource::Stream(text(&item["name"])));
     if let Some(Value::Object(details)) = item.get_mut("details").filter(|_| !is_open) {
         details.retain(|key, _| ["$schema", "source", "qualityOfService"].contains(&key.as_str()));
+    }
+}
+
+/// Removes the keys from a comparison, and the messages in which a database can quote a row.
+fn hide_rows(comparison: &mut Value) {
+    let hide_cause = |failed: &mut Value| {
+        if let Some(error) = failed.get_mut("error").filter(|it| it.is_object()) {
+            let code = text(&error["code"]).to_owned();
+            let what = format!("it ended with {code}, whose message only administrators see");
+            let remedy = Some(format!("highwater explain {code}"));
+            *error = json!(build!(ErrorDetails { code, what, remedy }));
+        }
+    };
+
+    retain(comparison, "/warnings", |_| false);
+    let Some(Value::Array(tables)) = comparison.get_mut("tables") else {
+        return hide_cause(comparison);
+    };
+
+    // The error of a finished comparison only counts its tables.
+    for table in tables {
+        retain(table, "/keys", |_| false);
+        hide_cause(table);
     }
 }
 

@@ -81,6 +81,23 @@ fn changeable(context: Context<'_>, observed: &Observed, name: &str) -> Result<P
     Ok(pipeline.clone())
 }
 
+/// Identifies a file. It covers what a URL's reference resolves to, but no comments or layout.
+fn file_digest(Wanted { spec, source, destinations, .. }: &Wanted<'_>) -> String {
+    let urls: Vec<_> = destinations.iter().map(|it| json!([it.url, it.part.keys])).collect();
+    digest_of(&json!([spec.to_yaml(), source.keys, urls]))
+}
+
+/// Returns true if this is the file that was last applied to its pipeline. It contacts no database.
+pub fn is_last_applied(context: Context<'_>, spec: &PipelineSpec) -> Result<bool> {
+    let record = context.platform.records().get(spec.name()).map(Record::read);
+    let is_same =
+        |wanted: Wanted<'_>| record.as_ref().is_some_and(|it| it.digest == file_digest(&wanted));
+
+    // The file has either changed the pipeline or created it.
+    Ok(is_same(Wanted::of(context, spec, true)?)
+        || Wanted::of(context, spec, false).is_ok_and(is_same))
+}
+
 /// A file that has passed its checks.
 struct FileChange<'a> {
     context: Context<'a>,
@@ -130,13 +147,6 @@ impl<'a> FileChange<'a> {
         plan
     }
 
-    /// Identifies the file. It covers what a URL's reference resolves to, but no comments or layout.
-    fn digest(&self) -> String {
-        let Wanted { spec, source, destinations, .. } = self.wanted;
-        let urls: Vec<_> = destinations.iter().map(|it| json!([it.url, it.part.keys])).collect();
-        digest_of(&json!([spec.to_yaml(), source.keys, urls]))
-    }
-
     fn has_consent(&self, request: &FileRequest, plan: &PipelinePlan) -> bool {
         if request.yes || !plan.needs_consent || request.approve.as_ref() == Some(&plan.hash) {
             return true;
@@ -145,7 +155,7 @@ impl<'a> FileChange<'a> {
         // An interrupted change keeps its consent.
         let record = &self.pipeline.record;
         let is_approved = |step: &PlanStep| record.approved.iter().any(|it| covers(it, step));
-        record.digest == self.digest() && risky_steps(plan).iter().all(is_approved)
+        record.digest == file_digest(self.wanted) && risky_steps(plan).iter().all(is_approved)
     }
 
     /// Returns the record with which the change begins.
@@ -157,7 +167,7 @@ impl<'a> FileChange<'a> {
 
         // An edit repeats every stored setting, so a later file must not take them for its own.
         if !self.wanted.spec.is_edit {
-            record.digest = self.digest();
+            record.digest = file_digest(self.wanted);
             record.file = Some(path.to_owned()).filter(|it| !it.is_empty());
             record.held.clear();
             record.unapplied = None;

@@ -47,12 +47,13 @@ const USER_HELP: &str = "\
 Examples:
   highwater user add ann --users-file users.toml --grant 'read topic shop.*' --grant 'read group ann-*'
   highwater user add ops --users-file users.toml --role operate --password-file ops.password
+  highwater user add team --users-file users.toml --grant 'alter pipeline shop'
   highwater user add CN=svc,O=shop --users-file users.toml --no-password --grant 'write topic orders'
   highwater user change ann --users-file users.toml --revoke 'read topic shop.*'
   highwater user token ops --users-file users.toml --label ci --to-file ci.token
 A grant has the form 'OPERATION KIND NAME'.
   OPERATION  read, snapshot, write, create, delete, alter, describe, alter-configs, describe-configs or all
-  KIND       topic, group, transactional-id, connector, stream, table, column, or cluster (no NAME)
+  KIND       pipeline, topic, group, transactional-id, connector, stream, table, column, or cluster (no NAME)
   NAME       a resource name; a trailing * matches every name with that prefix";
 
 /// The arguments of `highwater user add`.

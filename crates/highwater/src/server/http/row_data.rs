@@ -7,17 +7,11 @@ use axum::response::{IntoResponse as _, Response};
 use highwater_access::{Operation, Resource, Session, sees_row_data};
 use highwater_cdc::skip::SKIP_ROWS;
 use highwater_connector::text::{ROW_DATA_HIDDEN, ROW_DATA_START, hide_row_data, show_row_data};
-use highwater_control::kind::origin;
+use highwater_pipeline::internal::{PRIVATE_SETTINGS, hide_setting};
 use highwater_reports::response::Verbatim;
 use serde_json::Value;
 
 const WEBHOOK_URL: &str = "http.url";
-
-/// A rule can quote values, and a URL's path or query is often the receiver's only secret.
-const PRIVATE_SETTINGS: [&str; 3] = [WEBHOOK_URL, "http.url.path", "http.rules"];
-
-/// It is not valid in any of those settings, so a configuration that has it cannot be stored.
-const HIDDEN: &str = "[hidden]";
 
 /// Hides the private settings in each configuration that the user may not change.
 fn hide_settings(document: &mut Value, pass: &Session) {
@@ -30,8 +24,7 @@ fn hide_settings(document: &mut Value, pass: &Session) {
             }
             for key in PRIVATE_SETTINGS {
                 if let Some(Value::String(text)) = config.get_mut(key) {
-                    let shown = origin(text).filter(|_| key == WEBHOOK_URL);
-                    *text = shown.map_or(HIDDEN.to_owned(), |origin| format!("{origin} {HIDDEN}"));
+                    hide_setting(key, text);
                 }
             }
         }

@@ -3,6 +3,8 @@
 //! Nobody is there to consent, so a change that reveals, stops or deletes is held. A file that
 //! vanishes changes nothing.
 
+mod follower;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,6 +27,7 @@ use highwater_worker::internal::{FileProblem, file_errors, file_problem};
 use serde_json::Value;
 use tokio::time::Instant;
 
+use self::follower::FollowerCheck;
 use super::caller::{Caller, LocalApi};
 use super::holds::{hide, holding_files};
 
@@ -99,6 +102,7 @@ async fn apply_files(caller: &Caller, interval: Duration) {
     let worker = &caller.operations.worker;
     let api = LocalApi { caller, operator: &() };
     let mut attempts = BTreeMap::<PathBuf, FileAttempt>::new();
+    let mut follower = FollowerCheck::default();
     let mut running = FuturesUnordered::new();
     // The pipeline of each running attempt, also after its file has changed or gone.
     let mut changing = BTreeMap::<(PathBuf, Instant), Option<String>>::new();
@@ -136,6 +140,7 @@ async fn apply_files(caller: &Caller, interval: Duration) {
         }
 
         findings.extend(attempts.values().filter_map(|it| it.end.as_ref()?.finding.clone()));
+        findings.extend(follower.findings(caller, &attempts).await);
         worker.report_pipeline_files(findings);
 
         tokio::select! {

@@ -9,12 +9,12 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use highwater_access::{Operation, Resource};
+use highwater_access::{Operation, Resource, sees_row_data};
 use highwater_api::lifecycle::{DeleteRequest, FileRequest, PipelinePlan};
 use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
-use highwater_pipeline::internal::with_log_inspector;
+use highwater_pipeline::internal::{export_for_team, with_log_inspector};
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
 use highwater_worker::ConnectorSummary;
 use serde::Serialize;
@@ -46,15 +46,23 @@ pub(super) fn routes() -> Router<Arc<Operations>> {
 }
 
 pub(super) async fn list(caller: Caller) -> Response {
-    respond(perform(caller, async |context| lifecycle::list(context).await).await)
+    respond(read(caller, async |context| lifecycle::list(context).await).await)
 }
 
 async fn show(caller: Caller, Path(name): Path<String>) -> Response {
-    respond(perform(caller, async move |context| lifecycle::show(context, &name).await).await)
+    respond(read(caller, async move |context| lifecycle::show(context, &name).await).await)
 }
 
 async fn export(caller: Caller, Path(name): Path<String>) -> Response {
-    respond(perform(caller, async move |context| lifecycle::export(context, &name).await).await)
+    let is_administrator = sees_row_data(&caller.session);
+    let work = async move |context: Context<'_>| {
+        if is_administrator {
+            lifecycle::export(context, &name).await
+        } else {
+            export_for_team(context, &name).await
+        }
+    };
+    respond(read(caller, work).await)
 }
 
 async fn pause(caller: Caller, Path(name): Path<String>) -> Response {
@@ -187,6 +195,14 @@ async fn respond_in(
         plan
     };
     respond(perform_and(pool, caller, work, finish).await)
+}
+
+/// Runs an operation that changes nothing and contacts no database.
+async fn read<T: Send + 'static>(
+    caller: Caller,
+    work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,
+) -> Result<T, CommandError> {
+    perform_and(Pool::Reads, caller, work, |answer, _, _| answer).await
 }
 
 async fn perform<T: Send + 'static>(

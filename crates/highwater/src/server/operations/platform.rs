@@ -14,7 +14,7 @@ use highwater_control::kind::Settings;
 use highwater_control::operator::Operator;
 use highwater_control::text::plain;
 use highwater_pipeline::lifecycle::{Context, Platform, StoredConnector};
-use highwater_worker::{ConnectorSummary, ResolvedSettings};
+use highwater_worker::{ConnectorSummary, ResolvedSettings, Worker};
 use serde_json::Value;
 
 use super::Operations;
@@ -52,31 +52,37 @@ impl<'a> LocalPlatform<'a> {
     fn shows(&self, connector: &str) -> bool {
         self.caller.session.allows(Operation::DescribeConfigs, Resource::Connector(connector))
     }
+}
 
-    fn connector(&self, summary: ConnectorSummary) -> Option<StoredConnector> {
-        let settings = self.caller.operations.worker.stored_settings(&summary.name)?;
-        let ConnectorSummary { name, status, class, dead_letter_topic, mut topics, .. } = summary;
-        topics.auxiliary.extend(dead_letter_topic);
-        Some(build!(StoredConnector {
-            name,
-            is_source: status["type"] == "source",
-            class: class.unwrap_or_default(),
-            config: settings.stored,
-            shown: settings.shown,
-            state: plain(&status["connector"]["state"]),
-            routing: topics.routing,
-            active_topics: topics.active,
-            auxiliary_topics: topics.auxiliary,
-            group: topics.group,
-        }))
-    }
+pub(super) fn stored_connector(
+    worker: &Worker,
+    summary: ConnectorSummary,
+) -> Option<StoredConnector> {
+    let settings = worker.stored_settings(&summary.name)?;
+    let ConnectorSummary { name, status, class, dead_letter_topic, mut topics, .. } = summary;
+    topics.auxiliary.extend(dead_letter_topic);
+    Some(build!(StoredConnector {
+        name,
+        is_source: status["type"] == "source",
+        class: class.unwrap_or_default(),
+        config: settings.stored,
+        shown: settings.shown,
+        state: plain(&status["connector"]["state"]),
+        routing: topics.routing,
+        active_topics: topics.active,
+        auxiliary_topics: topics.auxiliary,
+        group: topics.group,
+    }))
 }
 
 #[async_trait(?Send)]
 impl Platform for LocalPlatform<'_> {
     fn connectors(&self) -> Vec<StoredConnector> {
-        let all = self.caller.operations.worker.summaries().into_iter();
-        all.filter(|it| self.shows(&it.name)).filter_map(|it| self.connector(it)).collect()
+        let worker = &self.caller.operations.worker;
+        let all = worker.summaries().into_iter();
+        all.filter(|it| self.shows(&it.name))
+            .filter_map(|it| stored_connector(worker, it))
+            .collect()
     }
 
     fn records(&self) -> BTreeMap<String, Value> {

@@ -1,0 +1,64 @@
+//! The routes that a grant on a pipeline opens, beyond those of its connectors and streams. No I/O.
+
+use axum::http::Method;
+use highwater_access::internal::{has_pipeline_grant, is_pipeline_granted, operates_destination};
+use highwater_access::{Operation, Session};
+
+use super::roles::segments;
+
+/// The grant on a pipeline that replaces the right which a route otherwise needs.
+pub(super) enum PipelineRight {
+    /// A grant on any pipeline. The answer lists only what the user may describe.
+    Any,
+    On(Operation, String),
+    /// `alter` on the pipeline of this sink.
+    Verify(String),
+}
+
+impl PipelineRight {
+    pub(super) fn of(method: &Method, path: &str) -> Option<Self> {
+        let segments = segments(path);
+        let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+
+        match (method.as_str(), segments.as_slice()) {
+            ("GET", ["connectors"] | ["services", "v2", "stream"]) => Some(Self::Any),
+            (method, ["highwater", "v1", route @ ..]) => Self::of_own_route(method, route),
+            _ => None,
+        }
+    }
+
+    fn of_own_route(method: &str, route: &[&str]) -> Option<Self> {
+        Some(match (method, route) {
+            ("GET", ["overview" | "pipelines" | "streams"]) => Self::Any,
+            ("GET", ["pipelines", name, "status"]) => {
+                Self::On(Operation::Describe, (*name).to_owned())
+            }
+            ("GET", ["pipelines", name, "file"])
+            | ("POST", ["pipelines", name, "pause" | "resume"]) => {
+                Self::On(Operation::Alter, (*name).to_owned())
+            }
+            // A comparison waits for the sink with the last two, which change nothing and quote no row.
+            ("GET" | "POST" | "DELETE", ["connectors", sink, "verify"])
+            | ("GET", ["connectors", sink, "rebuild"])
+            | ("POST", ["connectors", sink, "offsets", "plan"]) => Self::Verify((*sink).to_owned()),
+            _ => return None,
+        })
+    }
+
+    pub(super) fn is_held_by(&self, pass: &Session) -> bool {
+        match self {
+            Self::Any => has_pipeline_grant(pass),
+            Self::On(operation, name) => is_pipeline_granted(pass, *operation, name),
+            Self::Verify(sink) => operates_destination(pass, sink),
+        }
+    }
+
+    /// Names the grant for a user who lacks it.
+    pub(super) fn text(&self) -> String {
+        match self {
+            Self::Any => "describe on a pipeline".to_owned(),
+            Self::On(operation, name) => format!("{operation} on pipeline {name}"),
+            Self::Verify(sink) => format!("alter on a pipeline that has the sink {sink}"),
+        }
+    }
+}
