@@ -45,6 +45,10 @@ class TwoServers(unittest.TestCase):
         never = {"slot.watch.interval.ms": "3600000", "trail.freshness.interval.ms": "0"}
         self.server.rest("PATCH", "/connectors/shop/config", never)
         await_barrier(self.server, "shop")
+        # Only the first three sinks of a pipeline share the server of its source.
+        for name in "file1", "file2", "file3":
+            config = {"connector.class": "FileStreamSink", "topics": "shop", "file": str(self.folder / name)}
+            self.server.rest("PUT", f"/connectors/{name}/config", config)
         self.add_sink("lake")
         self.assertNotEqual(self.task("lake")["worker_id"], self.task("shop")["worker_id"])
         self.pipeline.sql("ALTER TABLE t ALTER v TYPE text USING 'new'; INSERT INTO t VALUES (2, 'new');")
