@@ -93,9 +93,14 @@ pub fn is_last_applied(context: Context<'_>, spec: &PipelineSpec) -> Result<bool
     let is_same =
         |wanted: Wanted<'_>| record.as_ref().is_some_and(|it| it.digest == file_digest(&wanted));
 
+    let wanted = Wanted::of(context, spec, true).map_err(|mut error| {
+        error.what = context.platform.redact(&error.what);
+        error.remedy = context.platform.redact(&error.remedy);
+        error
+    })?;
+
     // The file has either changed the pipeline or created it.
-    Ok(is_same(Wanted::of(context, spec, true)?)
-        || Wanted::of(context, spec, false).is_ok_and(is_same))
+    Ok(is_same(wanted) || Wanted::of(context, spec, false).is_ok_and(is_same))
 }
 
 /// A file that has passed its checks.

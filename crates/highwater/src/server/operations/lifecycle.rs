@@ -14,7 +14,7 @@ use highwater_api::lifecycle::{DeleteRequest, FileRequest, PipelinePlan};
 use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
-use highwater_pipeline::internal::{export_for_team, with_log_inspector};
+use highwater_pipeline::internal::with_log_inspector;
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
 use highwater_worker::ConnectorSummary;
 use serde::Serialize;
@@ -59,7 +59,7 @@ async fn export(caller: Caller, Path(name): Path<String>) -> Response {
         if is_administrator {
             lifecycle::export(context, &name).await
         } else {
-            export_for_team(context, &name).await
+            highwater_pipeline::internal::export_for_team(context, &name).await
         }
     };
     respond(read(caller, work).await)

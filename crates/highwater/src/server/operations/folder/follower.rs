@@ -11,11 +11,10 @@ use highwater_control::server::url_flag;
 use highwater_control::text::shell_word;
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
 use highwater_pipeline::internal::{is_last_applied, pipelines_of_file};
-use highwater_pipeline::lifecycle::Context;
 use highwater_worker::internal::{FileProblem, files_of_leader, member_id, share_files};
 use tokio::time::Instant;
 
-use super::{Caller, FileAttempt, FollowedFile, pipeline_files, unapplied};
+use super::{Caller, FileAttempt, FollowedFile, LocalApi, pipeline_files, unapplied};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -71,16 +70,17 @@ impl FollowerCheck {
                 continue;
             }
 
-            let found = caller.with_context(&(), async |context| {
-                let error = require_applied(context, &shown, &file).err()?;
-                Some(FileProblem {
-                    file: shown.clone(),
-                    code: error.code,
-                    what: format!("on {server}: {}", context.platform.redact(&error.what)),
-                    remedy: context.platform.redact(&error.remedy),
-                })
-            });
-            let Some(problem) = found.await else { continue };
+            let Err(CommandError { code, what, remedy, .. }) =
+                require_applied(caller, &shown, &file).await
+            else {
+                continue;
+            };
+            let problem = FileProblem {
+                file: shown.clone(),
+                code,
+                what: format!("on {server}: {what}"),
+                remedy,
+            };
 
             for name in
                 pipelines_of_file(&worker.pipeline_records(), &shown).into_iter().chain(file.name)
@@ -100,15 +100,17 @@ fn fingerprint(file: &FollowedFile) -> String {
 }
 
 /// Does not log in to a database, because the attempts of several servers could lock an account.
-fn require_applied(
-    context: Context<'_>,
+async fn require_applied(
+    caller: &Caller,
     path: &str,
     file: &FollowedFile,
 ) -> Result<(), CommandError> {
     if let Some((what, remedy)) = &file.obstacle {
         return Err(CommandError::unchanged(Exit::Usage, MISTAKE, what).remedy(*remedy));
     }
-    if is_last_applied(context, &PipelineSpec::read(&file.text, path)?)? {
+
+    let spec = PipelineSpec::read(&file.text, path)?;
+    if caller.with_context(&(), async |context| is_last_applied(context, &spec)).await? {
         return Ok(());
     }
 
@@ -116,6 +118,6 @@ fn require_applied(
     Err(CommandError::unchanged(Exit::Refused, MISTAKE, what).remedy(format!(
         "give every server the same file; or, highwater pipeline apply {}{}",
         shell_word(path),
-        url_flag(context.api)
+        url_flag(&LocalApi { caller, operator: &() })
     )))
 }
