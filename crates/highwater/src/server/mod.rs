@@ -285,6 +285,7 @@ impl Server {
         let connect = connect.layer(axum::Extension(AllRoutes::default()));
         let unguarded = reports.merge(connect);
         let audits = Audits::start(operations_on(unguarded.clone()), &bootstrap)?;
+        operations::resolve_pipeline_grants(&users.access(), &operations, streams.clone());
         gate.open(ours.merge(operations.guard_streams(streams.router())).merge(unguarded));
         let client = OwnClient::new(operations, &users.access());
         Ok(Self {

@@ -3,12 +3,13 @@
 //! The connectors' configurations are the truth about a pipeline. Its record adds only the
 //! progress of a change, so that each step can be repeated after a crash.
 
-mod apply;
+pub(crate) mod apply;
 mod delete;
 mod edit;
 pub(crate) mod file;
 pub(crate) mod hiding;
 mod status;
+pub(crate) mod teams;
 #[cfg(test)]
 mod tests;
 

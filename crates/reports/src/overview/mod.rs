@@ -9,6 +9,7 @@ mod log_status;
 mod pipelines;
 mod rates;
 mod records;
+mod stream_clients;
 mod stream_lag;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -69,7 +70,9 @@ pub struct PipelineConditions(Arc<Overview>);
 impl PipelineConditions {
     /// Returns the pipelines that the user may describe. It makes no stream log in to a source.
     pub async fn pipelines(&self, pass: &Session) -> Vec<PipelineOverview> {
-        report(&self.0, None, self.0.streams.known_statuses(), pass).await.pipelines
+        let Overview { worker, streams, .. } = &*self.0;
+        let streams = stream_clients::of_all_servers(worker, streams.known_statuses());
+        report(&self.0, None, streams, pass).await.pipelines
     }
 }
 
@@ -109,6 +112,7 @@ async fn keep_sampling(overview: Weak<Overview>) {
         let of_sinks: HashSet<_> =
             connectors.iter().filter_map(|it| it.topics.group.clone()).collect();
         overview.sample(connectors);
+        stream_clients::share(&overview.worker, &overview.streams);
         if let Some(groups) = &overview.groups {
             groups.sample(&of_sinks).await;
         }
@@ -221,7 +225,7 @@ fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
 impl Overview {
     /// Returns the status of every stream, with the rate at which it sends records to its clients.
     fn stream_entries(&self) -> Vec<StreamStatus> {
-        let mut streams = self.streams.statuses();
+        let mut streams = stream_clients::of_all_servers(&self.worker, self.streams.statuses());
         let now = Instant::now();
         let mut rates = self.stream_rates.lock();
         rates.expire(now);

@@ -1,11 +1,13 @@
 //! The REST routes of the operations on pipelines. `caller` gives an operation the rights of the
 //! request's sender, and `platform` and `sink_view` the state that no route exposes. `folder` applies the followed
-//! pipeline files, `holds` enforces their exclusions, `audit` runs in the background, and the other modules are the routes.
+//! pipeline files, `holds` enforces their exclusions, `grants` finds the parts that a grant covers,
+//! `audit` runs in the background, and the other modules are the routes.
 
 pub(super) mod audit;
 mod caller;
 mod cutovers;
 mod folder;
+mod grants;
 mod holds;
 mod lifecycle;
 mod log_inspector;
@@ -38,9 +40,11 @@ use super::Registry;
 use crate::settings::Settings;
 
 pub(super) use folder::add_file_problems;
+pub(super) use grants::resolve_pipeline_grants;
 pub(crate) use lifecycle::TIME_LIMIT;
 
 const MAX_RUNNING: usize = 8;
+const MAX_READING: usize = 8;
 const MAX_APPLYING: usize = 128;
 /// The stack of a process's main thread, on which the commands run the same operations.
 const STACK_BYTES: usize = 8 << 20;
@@ -53,6 +57,8 @@ enum Pool {
     Checks,
     /// Files that are being applied. They can wait long, and must not keep a deletion from running.
     Files,
+    /// Requests for a status. They are brief, so they wait for their turn instead of failing.
+    Reads,
 }
 
 /// The parts of the server that operations use.
@@ -67,6 +73,7 @@ pub(super) struct Operations {
     worker: Worker,
     running: Arc<Semaphore>,
     applying: Arc<Semaphore>,
+    reading: Arc<Semaphore>,
     /// `None` until the server has read its pipeline files.
     held: watch::Sender<Option<HeldParts>>,
 }
@@ -90,6 +97,7 @@ impl Operations {
             worker: worker.clone(),
             running: Arc::new(Semaphore::new(MAX_RUNNING)),
             applying: Arc::new(Semaphore::new(MAX_APPLYING)),
+            reading: Arc::new(Semaphore::new(MAX_READING)),
             held: watch::Sender::new(None),
         }
     }
@@ -123,16 +131,25 @@ impl Operations {
         pool: Pool,
         work: impl AsyncFnOnce() -> T + Send + 'static,
     ) -> Result<T, CommandError> {
-        let (permits, load) = match pool {
-            Pool::Checks => (&self.running, format!("runs {MAX_RUNNING} checks or comparisons")),
-            Pool::Files => (&self.applying, format!("applies {MAX_APPLYING} pipeline files")),
-        };
         let busy = |what: String| {
             CommandError::unchanged(Exit::Failed, BUSY, what)
                 .remedy("retry when another one has finished")
         };
-        let permit = Arc::clone(permits).try_acquire_owned();
-        let permit = permit.map_err(|_| busy(format!("the server already {load}")))?;
+        let take = |permits: &Arc<Semaphore>, load: String| {
+            let permit = Arc::clone(permits).try_acquire_owned();
+            permit.map_err(|_| busy(format!("the server already {load}")))
+        };
+        let permit = match pool {
+            Pool::Checks => {
+                take(&self.running, format!("runs {MAX_RUNNING} checks or comparisons"))?
+            }
+            Pool::Files => take(&self.applying, format!("applies {MAX_APPLYING} pipeline files"))?,
+            Pool::Reads => {
+                let permit = Arc::clone(&self.reading).acquire_owned().await;
+                permit.map_err(|error| not_done(error.to_string()))?
+            }
+        };
+
         let runtime = Handle::current();
         let (sender, receiver) = oneshot::channel();
         let thread =
