@@ -42,7 +42,8 @@ async fn query_term_dropped_by_the_instance_is_detected() {
     )
     .await;
     for column in ["priority", "sys_id", "sys_updated_on"] {
-        let switches = json!({"unranged_columns": [format!("incident.{column}")]});
+        let switches =
+            json!({"drops_denied_terms": true, "unranged_columns": [format!("incident.{column}")]});
         stops(switches, "t.query=priority<3", "SNOW_QUERY_IGNORED").await;
     }
 }

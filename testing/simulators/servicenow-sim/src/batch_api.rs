@@ -17,7 +17,7 @@ impl Instance {
                 unserviced.push(&item["id"]);
                 continue;
             }
-            let Reply { status, headers, body } = self.route(&inner(item).ok_or_else(invalid)?);
+            let Reply { status, headers, body, .. } = self.route(&inner(item).ok_or_else(invalid)?);
             let header = |(name, value)| json!({ "name": name, "value": value });
             serviced.push(json!({
                 "id": item["id"],

@@ -58,6 +58,10 @@ impl<'a> Layout<'a> {
         Self { instance, table, asked, columns: columns.collect(), display, has_links }
     }
 
+    pub(crate) const fn width(&self) -> usize {
+        self.columns.len()
+    }
+
     /// Renders a row as JSON.
     pub(crate) fn text(&self, row: &Row) -> String {
         serde_json::to_string(&Shown(self, row)).unwrap_or_default().replace(HALF_PAIR, r"\ud83d")
@@ -107,7 +111,11 @@ impl Serialize for Shown<'_> {
         let (Self(layout, row), mut map) = (self, serializer.serialize_map(None)?);
         for (name, kind) in layout.columns.iter().filter(|(name, _)| !layout.is_hidden(name, row)) {
             let raw = layout.instance.value(layout.table, row, name);
-            if layout.display.is_empty() && !layout.has_links {
+            if *kind == Kind::Currency {
+                let rate = layout.instance.switches.currency_rate.unwrap_or(1.0);
+                let amount = raw.parse().unwrap_or(0.0) * rate;
+                map.serialize_entry(name, &layout.rich(*kind, &amount.to_string()))?;
+            } else if layout.display.is_empty() && !layout.has_links {
                 map.serialize_entry(name, raw)?;
             } else {
                 map.serialize_entry(name, &layout.rich(*kind, raw))?;

@@ -55,6 +55,8 @@ struct Define {
     internal_type: Option<String>,
     /// The value that existing rows get, without a new timestamp.
     default: Option<String>,
+    #[serde(default)]
+    inactive: bool,
 }
 
 impl Instance {
@@ -67,7 +69,7 @@ impl Instance {
         self.commit(Version { table, id, row });
     }
 
-    fn define(&mut self, Define { table, field, internal_type, default }: Define) {
+    fn define(&mut self, Define { table, field, internal_type, default, inactive }: Define) {
         for entry in self.rows("sys_dictionary") {
             if cell(&entry, "name") == table && cell(&entry, "element") == field {
                 let id = cell(&entry, "sys_id").to_owned();
@@ -76,15 +78,19 @@ impl Instance {
         }
         for its in self.tables.values_mut() {
             if its.name == table || its.parent == Some(&*table) {
-                match internal_type {
+                match internal_type.as_deref() {
+                    _ if inactive => its.columns.remove(&field),
+                    Some("currency" | "price") => its.columns.insert(field.clone(), Kind::Currency),
+                    Some("journal" | "journal_input") => {
+                        its.columns.insert(field.clone(), Kind::Journal)
+                    }
                     Some(_) => its.columns.insert(field.clone(), Kind::Text),
                     None => its.columns.remove(&field),
                 };
             }
         }
         if let Some(kind) = &internal_type {
-            let cells = [("name", &*table), ("element", &field), ("internal_type", kind)];
-            self.insert("sys_dictionary", row(cells));
+            self.list_field(&table, &field, kind, !inactive);
         }
         let Some(default) = default else { return };
         for old in self.rows(&table) {

@@ -46,6 +46,10 @@ pub struct Entry {
     pub status: u16,
     /// Uncompressed size of the response body, in bytes.
     pub bytes: usize,
+    /// Number of listed rows.
+    pub rows: usize,
+    /// Number of fields of each listed row.
+    pub fields: usize,
 }
 
 /// A guard that counts a request as in flight while its client waits.
@@ -97,7 +101,13 @@ impl Simulator {
         let delay =
             if let Some(Fault::Slow(ms) | Fault::CutAndDoneLater(ms)) = fault { ms } else { 0 };
         tokio::time::sleep(Duration::from_millis(latency + delay)).await;
-        self.instance().suffer(&asked, fault)
+        let reply = self.instance().suffer(&asked, fault)?;
+
+        let checks = self.instance().switches.value_us * (reply.rows * reply.fields) as u64;
+        if checks > 0 {
+            tokio::time::sleep(Duration::from_micros(checks)).await;
+        }
+        Ok(reply)
     }
 }
 
@@ -110,7 +120,17 @@ impl Instance {
         let fault = self.fault(asked, &line);
         let body = String::from_utf8_lossy(asked.request.body()).into_owned();
         let (at_ms, in_flight) = (self.now_ms(), self.in_flight);
-        self.journal.push(Entry { at_ms, line, body, in_flight, fault, status: 0, bytes: 0 });
+        self.journal.push(Entry {
+            at_ms,
+            line,
+            body,
+            in_flight,
+            fault,
+            status: 0,
+            bytes: 0,
+            rows: 0,
+            fields: 0,
+        });
         (self.journal.len() - 1, fault)
     }
 
@@ -147,6 +167,8 @@ impl Instance {
     fn dismiss(&mut self, number: usize, reply: Reply) -> Reply {
         if let Some(entry) = self.journal.get_mut(number) {
             (entry.status, entry.bytes) = (reply.status, reply.body.len());
+            entry.rows = reply.rows;
+            entry.fields = reply.fields;
         }
         let skew = self.switches.skew_ms.abs();
         let now = self.now_ms() + self.dice.random_range(-skew..=skew);

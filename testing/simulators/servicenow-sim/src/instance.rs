@@ -18,6 +18,9 @@ use crate::table::{self, Kind, Row, Table, VIEW, cell, row};
 /// The initial clock value, 2026-01-01, in Unix milliseconds.
 const EPOCH_MS: i64 = 1_767_225_600_000;
 
+/// The name and ID of the property that lists the system tables whose deletes are recorded.
+const AUDITED_TABLES: &str = "glide.ui.audit_deleted_tables";
+
 /// One committed version of a row.
 #[derive(Clone, Debug)]
 pub struct Version {
@@ -70,6 +73,12 @@ impl Instance {
             clock: (Instant::now(), EPOCH_MS),
         };
         table::shipped().iter().for_each(|table| instance.describe(table));
+        for (table, field) in table::INACTIVE {
+            instance.list_field(table, field, "string", false);
+        }
+
+        let audited = row([("name", AUDITED_TABLES), ("value", "sys_user,sys_user_group")]);
+        instance.write("sys_properties", AUDITED_TABLES, audited, 0);
         instance.history.clear();
         instance
     }
@@ -79,13 +88,36 @@ impl Instance {
     fn describe(&mut self, Table { name, parent, columns, .. }: &Table) {
         let parent = parent.unwrap_or_default();
         self.write("sys_db_object", name, row([("name", &**name), ("super_class", parent)]), 0);
+        self.write(
+            "sys_dictionary",
+            name,
+            row([("name", &**name), ("internal_type", "collection")]),
+            0,
+        );
         for (column, kind) in columns {
             if self.tables.get(parent).is_none_or(|parent| !parent.columns.contains_key(column)) {
-                let kind = kind.internal_type();
-                let cells = [("name", &**name), ("element", column), ("internal_type", kind)];
-                self.insert("sys_dictionary", row(cells));
+                self.list_field(name, column, kind.internal_type(), true);
             }
         }
+    }
+
+    pub(crate) fn list_field(&mut self, table: &str, field: &str, kind: &str, is_active: bool) {
+        let active = is_active.to_string();
+        let cells =
+            [("name", table), ("element", field), ("internal_type", kind), ("active", &active)];
+        self.insert("sys_dictionary", row(cells));
+    }
+
+    fn records_deletes(&self, table: &str) -> bool {
+        let lists = |holder: &str, id: &str, field: &str, item: &str| {
+            let row = self.tables.get(holder).and_then(|holder| holder.rows.get(id));
+            row.is_some_and(|row| {
+                cell(row, field).split(',').any(|it| it.trim_end_matches("=true") == item)
+            })
+        };
+        !lists("sys_dictionary", table, "attributes", "no_audit_delete")
+            && (!table.starts_with("sys_")
+                || lists("sys_properties", AUDITED_TABLES, "value", table))
     }
 
     /// Returns the instance's current time, in Unix milliseconds.
@@ -146,11 +178,13 @@ impl Instance {
         !entries.is_empty()
     }
 
-    /// Deletes a row, and records the delete in `sys_audit_delete`.
+    /// Deletes a row, and records the delete in `sys_audit_delete` if the table is audited.
     pub fn delete(&mut self, table: &str, id: &str) {
         self.commit_where(|_, version| version.table == table && version.id == id);
         self.commit(Version { table: table.into(), id: id.into(), row: None });
-        self.insert("sys_audit_delete", row([("tablename", table), ("documentkey", id)]));
+        if self.records_deletes(table) {
+            self.insert("sys_audit_delete", row([("tablename", table), ("documentkey", id)]));
+        }
     }
 
     pub(crate) fn commit_what_is_due(&mut self) {

@@ -20,6 +20,11 @@ impl Instance {
         if asked.parameter("sysparm_offset").starts_with('-') {
             return Reply::failure(400, "Invalid offset", "A negative offset is not supported");
         }
+        if !self.switches.drops_denied_terms && Query::parse(self, table, &filter(asked)).is_denied
+        {
+            return Reply::failure(403, "Insufficient rights to query records", "");
+        }
+
         let offset = asked.parameter("sysparm_offset").parse().unwrap_or(0_usize);
         let limit = asked.parameter("sysparm_limit").parse().unwrap_or(DEFAULT_LIMIT);
         let limit = limit.min(self.switches.page_cap.unwrap_or(limit)).max(1);
@@ -44,6 +49,8 @@ impl Instance {
             return Reply::not_found();
         }
         let mut reply = Reply::result(200, &format!("[{}]", shown.join(",")));
+        reply.rows = shown.len();
+        reply.fields = layout.width();
         if counts && !self.switches.strips_count {
             reply = reply.with("x-total-count", found.len());
         }

@@ -14,6 +14,7 @@ const CLIENT: (&str, &str) = ("client-id", "client-sesame");
 const API_KEY: &str = "key-sesame";
 const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 const REFRESH_TOKEN: &str = "refresh-sesame";
+const MAX_URL: usize = 8_192;
 const LIFETIME_MS: i64 = 1_800_000;
 
 /// The currently valid access token.
@@ -26,6 +27,10 @@ pub(crate) struct Grant {
 impl Instance {
     /// Authenticates a request and routes it.
     pub(crate) fn execute(&mut self, asked: &ParsedRequest) -> Reply {
+        if asked.request.uri().to_string().len() > MAX_URL {
+            return Reply::html(414, "Request-URI Too Large");
+        }
+
         let now = self.now_ms();
         self.grant.take_if(|grant| now >= grant.issued_ms + LIFETIME_MS);
         if asked.path() == "/oauth_token.do" {
@@ -34,6 +39,7 @@ impl Instance {
         let is_known = match asked.header("authorization").split_once(' ') {
             Some(("Basic", given)) => {
                 self.log_in(given == BASE64_STANDARD.encode([USER, PASSWORD].join(":")))
+                    && !self.switches.restricts_basic_auth
             }
             Some(("Bearer", given)) => self.grant.as_ref().is_some_and(|it| it.token == given),
             // "Configure API key - Token-based authentication"

@@ -52,11 +52,14 @@ pub(crate) struct Query<'a> {
     table: &'a Table,
     branches: Vec<Vec<Group>>,
     pub(crate) order: Vec<Sort>,
+    /// Whether the user lacks the permission for a term.
+    pub(crate) is_denied: bool,
 }
 
 impl<'a> Query<'a> {
     pub(crate) fn parse(instance: &'a Instance, table: &'a Table, text: &str) -> Self {
-        let mut query = Self { instance, table, branches: Vec::new(), order: Vec::new() };
+        let mut query =
+            Self { instance, table, branches: Vec::new(), order: Vec::new(), is_denied: false };
         let mut is_valid = true;
         for branch in text.replace("^^", "\0").split("^NQ") {
             let mut groups: Vec<Group> = Vec::new();
@@ -81,6 +84,8 @@ impl<'a> Query<'a> {
             let (kind, descending) = (self.instance.kind(self.table, &column)?, column != sort);
             if self.may_range(&column) {
                 self.order.push(Sort { column, kind, descending });
+            } else {
+                self.is_denied = true;
             }
             return Some(());
         }
@@ -89,8 +94,16 @@ impl<'a> Query<'a> {
             groups.push(Group::new());
         }
         let condition = self.condition(alternative.unwrap_or(term))?;
-        if MATCHING.contains(&condition.operator) || self.may_range(&condition.column) {
+        let is_allowed = if MATCHING.contains(&condition.operator) {
+            let name = format!("{}.{}", self.table.name, condition.column);
+            !self.instance.switches.unmatched_columns.contains(&name)
+        } else {
+            self.may_range(&condition.column)
+        };
+        if is_allowed {
             groups.last_mut()?.push(condition);
+        } else {
+            self.is_denied = true;
         }
         Some(())
     }

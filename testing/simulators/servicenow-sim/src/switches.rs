@@ -19,9 +19,18 @@ pub struct Switches {
     pub max_lengths: BTreeMap<String, usize>,
     /// Columns whose new values are silently dropped.
     pub read_only_columns: BTreeSet<String>,
-    /// Columns whose range conditions and sorting are silently dropped (no `query_range`
-    /// permission).
+    /// Columns without the `query_range` permission. Range conditions and sorting get 403.
     pub unranged_columns: BTreeSet<String>,
+    /// Columns without the `query_match` permission. Conditions such as `=` get 403.
+    pub unmatched_columns: BTreeSet<String>,
+    /// Whether a term without its permission is silently dropped instead, as older releases do.
+    pub drops_denied_terms: bool,
+    /// Whether a correct Basic password gets 401, because the user lacks `snc_basic_auth_api_access`.
+    pub restricts_basic_auth: bool,
+    /// The factor that converts amounts into the currency of the user's locale.
+    pub currency_rate: Option<f64>,
+    /// The time of the access check for each listed value, in microseconds. A real one takes about 50.
+    pub value_us: u64,
     /// Tables that answer 403.
     pub forbidden_tables: BTreeSet<String>,
     /// By table, an encoded query of the writes that a business rule aborts with 403.

@@ -22,6 +22,9 @@ pub(crate) enum Kind {
     Boolean,
     Integer,
     Moment,
+    Password,
+    /// An amount. It is read in the user's currency, without a code, and as 0 if it is empty.
+    Currency,
     /// A journal column. Writing appends to `sys_journal_field`, and reading returns an empty
     /// value.
     Journal,
@@ -36,6 +39,8 @@ impl Kind {
             Self::Boolean => "boolean",
             Self::Integer => "integer",
             Self::Moment => "glide_date_time",
+            Self::Password => "password",
+            Self::Currency => "currency",
             Self::Journal => "journal_input",
             Self::Reference(_) => "reference",
         }
@@ -102,9 +107,20 @@ pub(crate) fn view(incidents: &Table, agreements: &Table) -> Table {
     view
 }
 
+/// The fields that a new instance lists in its dictionary with `active=false`. Rows lack them.
+pub(crate) const INACTIVE: [(&str, &str); 7] = [
+    ("task", "variables"),
+    ("task", "wf_activity"),
+    ("task", "rejection_goto"),
+    ("change_request", "cab_date"),
+    ("sys_user", "edu_status"),
+    ("sys_user", "last_login_device"),
+    ("sys_user", "last_password"),
+];
+
 /// Returns the tables of a new instance.
 pub(crate) fn shipped() -> Vec<Table> {
-    use Kind::{Boolean, Integer, Journal, Moment, Reference, Text};
+    use Kind::{Boolean, Integer, Journal, Moment, Password, Reference, Text};
     let log = Table::default().with(Text, "sys_id sys_created_by").with(Moment, "sys_created_on");
     let plain = log.clone().with(Moment, "sys_updated_on").with(Text, "sys_updated_by");
     let plain = plain.with(Integer, "sys_mod_count");
@@ -124,12 +140,20 @@ pub(crate) fn shipped() -> Vec<Table> {
     tables.extend([
         task,
         plain.named("task_sla").with(Reference("incident"), "task").with(Text, "stage"),
-        plain.named("sys_user").with(Text, "name user_name time_zone"),
+        plain
+            .named("sys_user")
+            .with(Text, "name user_name time_zone")
+            .with(Password, "user_password"),
+        plain.named("sys_choice").with(Text, "name element value"),
+        plain.named("sys_properties").with(Text, "name value"),
         plain
             .named("sys_db_object")
             .with(Text, "name")
             .with(Reference("sys_db_object"), "super_class"),
-        plain.named("sys_dictionary").with(Text, "name element internal_type"),
+        plain
+            .named("sys_dictionary")
+            .with(Text, "name element internal_type attributes")
+            .with(Boolean, "active"),
         log.named("sys_audit_delete").with(Text, "tablename documentkey"),
         log.named("sys_journal_field").with(Text, "name element element_id value"),
         plain.named("u_incident_import").with(Text, "u_correlation_id u_short_description u_state"),

@@ -58,11 +58,14 @@ pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: String,
+    /// The number of listed rows, and of the fields of each.
+    pub(crate) rows: usize,
+    pub(crate) fields: usize,
 }
 
 impl Reply {
     pub(crate) fn empty(status: u16) -> Self {
-        Self { status, headers: Vec::new(), body: String::new() }
+        Self { status, headers: Vec::new(), body: String::new(), rows: 0, fields: 0 }
     }
 
     pub(crate) fn json(status: u16, body: impl ToString) -> Self {
