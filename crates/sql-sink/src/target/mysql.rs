@@ -27,6 +27,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_hours(24);
 /// The maximum size in bytes of a request that has several statements.
 const MAX_REQUEST: usize = 4 << 20;
 
+const ROW_TOO_LARGE: u16 = 1118;
+
 const COM_QUERY: u8 = 3;
 const COM_SET_OPTION: u8 = 27;
 
@@ -153,9 +155,32 @@ impl MySql {
                     "raise the limit: SET GLOBAL max_allowed_packet = 1073741824".to_owned();
                 return Err(bad_record(what).with_remedy(remedy));
             }
-            self.execute(&sql, &mut counts).await.map_err(classified)?;
+            let outcome = self.execute(&sql, &mut counts).await;
+            match (outcome, texts.get(counts.len()..)) {
+                (Err(ClientError::Server(ROW_TOO_LARGE, _)), Some([last]))
+                    if is_table_ddl(last) =>
+                {
+                    self.define_wide_table(last, &mut counts).await?;
+                }
+                (outcome, _) => outcome.map_err(classified)?,
+            }
         }
         Ok(counts)
+    }
+
+    /// Runs DDL that InnoDB has rejected because the largest possible row exceeds half a page, as it
+    /// does from 197 text columns on. A row that really is too large is still an error.
+    async fn define_wide_table(&mut self, sql: &str, counts: &mut Vec<u64>) -> Result<()> {
+        let relaxed = self.connection.optional("SET innodb_strict_mode = OFF").await;
+        if relaxed.map_err(classified)?.is_none() {
+            let what = "a table with so many columns needs innodb_strict_mode=OFF, which the sink's user may \
+                        set after GRANT SESSION_VARIABLES_ADMIN ON *.*";
+            return Err(statement_error(what.to_owned()));
+        }
+
+        let outcome = self.execute(sql, counts).await;
+        let restored = self.connection.execute("SET innodb_strict_mode = DEFAULT").await;
+        outcome.and(restored).map(drop).map_err(classified)
     }
 
     /// Sends one request, and appends the row count of each of its statements to `counts`.
@@ -211,6 +236,10 @@ async fn allow_several_statements(connection: &mut Connection) -> Result<bool> {
         Err(ClientError::Server(..)) => Ok(false),
         Err(error) => Err(classified(error)),
     }
+}
+
+fn is_table_ddl(sql: &str) -> bool {
+    sql.starts_with("CREATE TABLE") || sql.starts_with("ALTER TABLE")
 }
 
 /// Joins statements into requests of at most `limit` bytes. A longer statement is sent alone.
