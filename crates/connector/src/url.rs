@@ -193,6 +193,12 @@ pub trait SourceKind {
         self.is_queryable().then_some("TRUE")
     }
 
+    /// Returns the condition that selects the rows with these keys, of which there are at most 100.
+    /// Returns `None` if a repair must use SQL, or read the whole table.
+    fn key_condition(&self, _keys: &[Vec<String>]) -> Option<String> {
+        None
+    }
+
     /// Classifies the error code of a finding.
     fn cause_of(&self, _code: &str) -> Option<FindingCause> {
         None

@@ -1,6 +1,6 @@
 //! Reads a table's columns, including inherited ones, from `sys_db_object` and `sys_dictionary`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::answer::Answer;
 use crate::call::Call;
@@ -21,6 +21,10 @@ pub(crate) struct Definition {
     pub(crate) columns: BTreeMap<String, String>,
     /// The reason why `columns` may be incomplete, such as a hidden parent table.
     pub(crate) gap: Option<String>,
+    /// The columns with `active=false`, which rows lack although no access rule hides them.
+    pub(crate) inactive: BTreeSet<String>,
+    /// The table and the tables that it extends.
+    pub(crate) lineage: Vec<String>,
 }
 
 pub(crate) async fn definition(client: &Client, table: &str) -> Result<Definition, Error> {
@@ -28,6 +32,7 @@ pub(crate) async fn definition(client: &Client, table: &str) -> Result<Definitio
     let mut definition = Definition::default();
     let read = async {
         let tables = definition.read_lineage(client, table).await?;
+        definition.lineage.clone_from(&tables);
         if tables.is_empty() { Ok(()) } else { definition.read_columns(client, &tables).await }
     };
     match read.await {
@@ -41,6 +46,23 @@ pub(crate) async fn definition(client: &Client, table: &str) -> Result<Definitio
 }
 
 impl Definition {
+    /// Returns the columns that a row has unless access rules hide them.
+    pub(crate) fn active(&self) -> impl Iterator<Item = &String> {
+        self.columns.keys().filter(|name| !self.inactive.contains(*name))
+    }
+
+    /// Returns the active columns that have one of these types.
+    pub(crate) fn of_types(&self, types: &[&str]) -> BTreeSet<String> {
+        let has_type =
+            |name: &&String| self.columns.get(*name).is_some_and(|it| types.contains(&it.as_str()));
+        self.active().filter(has_type).cloned().collect()
+    }
+
+    /// Returns true if the user sees every column with its type.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.gap.is_none() && !self.columns.values().any(String::is_empty)
+    }
+
     /// Returns the table and the tables that it extends, as far as they are visible.
     async fn read_lineage(&mut self, client: &Client, table: &str) -> Result<Vec<String>, Error> {
         let mut tables = Vec::new();
@@ -67,12 +89,15 @@ impl Definition {
         for offset in (0..MOST_COLUMNS).step_by(PAGE) {
             let call = Call::list("sys_dictionary", &format!("{query}^ORDERBYsys_id"), PAGE)
                 .with("sysparm_offset", offset)
-                .with("sysparm_fields", "element,internal_type");
+                .with("sysparm_fields", "element,internal_type,active");
             let (rows, count) = client.rows(&call).await?;
             for row in &rows {
                 let Some(name) = row.text("element").filter(|it| !it.is_empty()) else { continue };
                 let kind = row.text("internal_type").unwrap_or_default();
                 self.columns.insert(name.to_owned(), kind.to_owned());
+                if row.text("active") == Some("false") {
+                    self.inactive.insert(name.to_owned());
+                }
                 visible += 1;
             }
             total = count;

@@ -89,7 +89,17 @@ impl Error {
         let remedy = match self {
             Self::Configuration(_) => "correct the configuration",
             Self::Unavailable(_) => highwater_connector::BY_ITSELF,
-            Self::Login(_) => "correct snow.auth.* or snow.oauth.*, or unlock the user",
+            Self::Login(_) => {
+                "correct snow.auth.* or snow.oauth.*, or unlock the user; if the password is right, grant the \
+                 user the role snc_basic_auth_api_access, or mark it as web service access only"
+            }
+            Self::Refused(Refusal { status: 403, .. }) => {
+                "grant the user a role with access to the table, and query_range and query_match on sys_id, \
+                 the timestamp and each field in a query"
+            }
+            Self::Refused(Refusal { status: 414, .. }) => {
+                "shorten the query or the list of fields, because a URL may have about 8,192 bytes"
+            }
             Self::Refused(_) => {
                 "check the table name, and grant the user a role with access to the table"
             }

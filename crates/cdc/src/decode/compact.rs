@@ -61,6 +61,7 @@ fn read_source<'a>(input: &mut JsonScanner<'a>) -> Option<Source<'a>> {
     })?;
     let borrowed = |member: Option<Option<&'a str>>| member.flatten().map(Cow::Borrowed);
     Some(Source {
+        journal: None,
         name: borrowed(name),
         db: borrowed(db),
         schema: borrowed(schema),

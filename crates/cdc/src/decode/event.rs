@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 
 use super::compact;
 use super::image::Name;
+use super::journal::JournalField;
 use crate::schema::SchemaChange;
 
 /// The name of the header that holds a tombstone's qualified table name. It is set on tombstones
@@ -81,7 +82,7 @@ pub struct Envelope<'a> {
     #[serde(borrow, default)]
     pub after: Option<&'a RawValue>,
     #[serde(borrow)]
-    source: Source<'a>,
+    pub(super) source: Source<'a>,
     /// The statement of a DDL event.
     #[serde(borrow, default)]
     pub ddl: Option<&'a RawValue>,
@@ -119,6 +120,9 @@ pub(super) struct Source<'a> {
     pub(super) ts_us: Option<i64>,
     #[serde(default)]
     pub(super) ts_ms: Option<i64>,
+    /// The record's header [`JournalField::HEADER`].
+    #[serde(skip)]
+    pub(super) journal: Option<&'a [u8]>,
 }
 
 impl Source<'_> {
@@ -198,7 +202,8 @@ impl<'a> ChangeEvent<'a> {
                 .map_err(|error| fault(format!("header hw.states: {error}")))?,
             None => ColumnStates::default(),
         };
-        let (operation, envelope) = content(key, value, &hw).map_err(fault)?;
+        let (operation, mut envelope) = content(key, value, &hw).map_err(fault)?;
+        envelope.source.journal = header(headers, JournalField::HEADER);
         let other_key = match operation {
             Operation::Delete => header(headers, NEW_KEY_HEADER),
             Operation::Insert => header(headers, OLD_KEY_HEADER),

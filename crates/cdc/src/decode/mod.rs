@@ -11,6 +11,7 @@ mod compact;
 mod dedup;
 mod event;
 mod image;
+mod journal;
 mod overlap;
 
 pub use dedup::{DedupState, LaneMark};
@@ -20,3 +21,9 @@ pub use event::{
 };
 pub use image::Image;
 pub use overlap::Overlap;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::journal::JournalField;
+}

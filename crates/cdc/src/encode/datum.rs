@@ -69,6 +69,17 @@ impl Datum<'_> {
     }
 }
 
+impl Mask {
+    /// Masks one text, for a source whose masks differ from row to row.
+    #[doc(hidden)]
+    pub fn of_text(&self, text: &str) -> Option<String> {
+        match masked(self, Datum::Text(text.into())) {
+            Datum::Text(text) => Some(text.into_owned()),
+            _ => None,
+        }
+    }
+}
+
 fn masked<'a>(mask: &'a Mask, datum: Datum<'a>) -> Datum<'a> {
     match (mask, datum) {
         (Mask::Constant(text), _) => Datum::Text(text.into()),

@@ -16,6 +16,7 @@ use super::condition::{Condition, Conditions, Match, RowValues};
 use super::fields::{Fields, MAX_LIST_ITEMS, list, parse_attribute};
 use super::lineage::{Aliases, DescribedTable, Lineage};
 use super::pattern::fits;
+use crate::decode::internal::JournalField;
 use crate::decode::{ChangeEvent, Image, Operation};
 use crate::schema::SchemaAction;
 
@@ -241,12 +242,30 @@ impl Rules {
         tables.iter().filter_map(warning).collect()
     }
 
+    /// Returns false if the rules leave out the table to which a journal entry belongs.
+    fn select_field(&self, field: &JournalField) -> bool {
+        let names = |filter: &Filter| {
+            field.tables.iter().any(|table| filter.names(Some(table), None) == Match::Yes)
+        };
+        let filters = |action| {
+            self.0.iter().filter(move |rule| rule.action == action).map(|rule| &rule.filter)
+        };
+        let takes_all =
+            |it: &&Filter| !it.tests_columns() && it.has_type(Operation::Insert) == Match::Yes;
+        filters(Action::Include).map(names).max() != Some(false)
+            && !filters(Action::Exclude).filter(takes_all).any(names)
+    }
+
     /// Returns true if the filter rules let a record through. `aliases` contains the other names of
     /// the record's table and columns, such as names before a rename.
     pub fn show(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> bool {
         if self.is_empty() {
             return true;
         }
+        if JournalField::of(change).is_some_and(|field| !self.select_field(&field)) {
+            return false;
+        }
+
         let best = |action| {
             let of_ddl = ddl_aliases(change, aliases, action);
             let rules = self.0.iter().filter(|rule| rule.action == action);

@@ -13,6 +13,7 @@ mod selector;
 mod tests;
 
 use highwater_cdc::columns::ColumnRules;
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::{NameFilter, Patterns};
 use highwater_connector::Importance::Medium;
 use highwater_connector::KeyType::List;
@@ -97,6 +98,10 @@ impl Selection {
     /// Returns true if a column is excluded under one of these qualified names of its table.
     pub fn excludes_column(&self, tables: &[String], column: &str) -> bool {
         spellings(tables).iter().any(|table| self.columns.matches(&format!("{table}.{column}")))
+    }
+
+    fn selects_field(&self, field: &JournalField) -> bool {
+        field.passes(&self.tables, &self.columns)
     }
 
     /// Decides about a table with these qualified names, which include those of its parents.

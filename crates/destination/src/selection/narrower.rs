@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_cdc::apply::is_source_envelope;
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::remedy::internal::DISCARDS;
@@ -29,11 +30,13 @@ pub(crate) struct Narrowed {
     pub(crate) record: Option<SinkRecord>,
     /// The record's table and kind, if it has a described table.
     subject: Option<(Arc<Verdict>, Operation)>,
+    /// The field of a journal entry that is left out, although its own table is selected.
+    withheld: Option<JournalField>,
 }
 
 impl Narrowed {
     const fn whole(is_selected: bool) -> Self {
-        Self { is_selected, record: None, subject: None }
+        Self { is_selected, record: None, subject: None, withheld: None }
     }
 
     pub(crate) fn is_omitted_truncate(&self) -> bool {
@@ -189,6 +192,14 @@ impl Narrower {
 
         self.review();
         let mut narrowed = Narrowed::whole(self.selector.lock().admits(&verdict));
+        if narrowed.is_selected
+            && let Some(field) = JournalField::of(&event)
+            && !self.selector.lock().selection().selects_field(&field)
+        {
+            narrowed.is_selected = false;
+            narrowed.withheld = Some(field);
+        }
+
         if narrowed.is_selected {
             self.check(&verdict, &event)?;
             // The former name of a table that was left out may belong to a table of the target's own.
@@ -239,7 +250,10 @@ impl Narrower {
             self.copies.insert(verdict.id().to_owned());
         }
         let old = self.omissions.get(verdict.id());
-        let new = Omission::after(old, verdict, *operation, narrowed.is_selected)?;
+        let new = match &narrowed.withheld {
+            Some(field) => Omission::without_field(old, verdict, field)?,
+            None => Omission::after(old, verdict, *operation, narrowed.is_selected)?,
+        };
         new.clone().store_in(&mut self.omissions);
         Some(Box::new(new))
     }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::decode::Operation;
+use highwater_cdc::decode::internal::JournalField;
 use serde::{Deserialize, Serialize};
 
 use super::selector::Verdict;
@@ -22,7 +23,7 @@ pub(crate) struct Omission {
     /// The table's name at the sink's position.
     name: String,
     pub(super) lacks_rows: bool,
-    /// The ids of the columns whose values were removed.
+    /// The ids of the columns whose values were removed, and the texts of withheld journal fields.
     pub(super) columns: BTreeSet<String>,
     /// While a snapshot runs, the columns whose values were removed since it began.
     snapshot: Option<BTreeSet<String>>,
@@ -50,6 +51,23 @@ impl Omission {
         } else {
             all.insert(self.id.clone(), self);
         }
+    }
+
+    /// Returns the journal's omission after an entry was left out, or `None` if it stays the same.
+    pub(super) fn without_field(
+        old: Option<&Self>,
+        verdict: &Verdict,
+        field: &JournalField,
+    ) -> Option<Self> {
+        let mut new = old.cloned().unwrap_or_default();
+        verdict.id().clone_into(&mut new.id);
+        new.name.clone_from(&verdict.table.table);
+
+        new.columns.insert(field.to_string());
+        if let Some(snapshot) = &mut new.snapshot {
+            snapshot.insert(field.to_string());
+        }
+        (old != Some(&new)).then_some(new)
     }
 
     /// Returns a table's omission after one of its records, or `None` if it stays the same.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::columns::{ColumnName, SourceTable};
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::rules::Lineage;
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
 use highwater_connector::{
@@ -344,7 +345,11 @@ impl Selector {
             omission.columns.contains(column.id.as_ref().unwrap_or(&column.name))
                 && !is_withheld(&column.name)
         };
-        (omission.lacks_rows || verdict.table.columns.iter().any(is_revealed))
+        let mut fields = omission.columns.iter().filter_map(|text| JournalField::parse(text));
+        let lacks_entries = verdict.table.table == JournalField::TABLE
+            && fields.any(|field| self.selection.selects_field(&field));
+
+        (omission.lacks_rows || lacks_entries || verdict.table.columns.iter().any(is_revealed))
             .then_some(verdict.table.table.as_str())
     }
 

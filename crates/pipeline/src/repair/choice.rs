@@ -5,10 +5,14 @@ use std::collections::BTreeSet;
 use highwater_api::build;
 use highwater_api::repair::{RepairMethod, TableRepair};
 use highwater_cdc::repair::Repair;
+use highwater_connector::SourceKind;
 use highwater_control::units::grouped;
 use highwater_verify::{DifferenceKind, SourceKey, TableReport};
 
 type Key = Vec<String>;
+
+/// The most keys that [`SourceKind::key_condition`] takes.
+const CONDITION_KEYS: usize = 100;
 
 /// The keys of all rows of a table that differ.
 #[derive(Default)]
@@ -83,6 +87,26 @@ pub(super) struct RowReads {
 }
 
 impl RowReads {
+    /// Addresses the rows of a source without SQL. Returns `None` if it has no conditions for keys.
+    pub(super) fn of_kind(
+        kind: &dyn SourceKind,
+        mut listed: ListedRows,
+        may_remove: bool,
+    ) -> Option<Self> {
+        // Nothing shows that the source lacks an unsettled row, so it is only read.
+        listed.wrong.append(&mut listed.unsettled);
+        listed.settle(may_remove);
+
+        let removal = |keys: &[Key]| Some((kind.key_condition(keys)?, keys.to_vec()));
+        let read = |keys| kind.key_condition(keys);
+        Some(Self {
+            removals: listed.extra.chunks(CONDITION_KEYS).map(removal).collect::<Option<_>>()?,
+            reads: listed.wrong.chunks(CONDITION_KEYS).map(read).collect::<Option<_>>()?,
+            read_rows: listed.wrong.len(),
+            columns: listed.columns,
+        })
+    }
+
     /// Returns `None` if a key cannot be written in a condition or in a removal.
     pub(super) fn of(key: &SourceKey, listed: ListedRows) -> Option<Self> {
         let removal = |(condition, keys): (String, &[Key])| {

@@ -2,10 +2,12 @@
 //!
 //! `choice` decides what is read of each table. [`plan`] asks the source and the `target`, and
 //! [`run`] sends the requests. Only a later comparison shows whether a repair has succeeded.
+//! `recheck` limits that comparison to the repaired keys.
 //! `rebuild` is for a table that is stopped, or whose settings have changed.
 
 mod choice;
 mod rebuild;
+mod recheck;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -35,6 +37,7 @@ use crate::waiting::halted;
 #[doc(hidden)]
 pub mod internal {
     pub use super::rebuild::check_rebuild;
+    pub use super::recheck::{is_by_key, recheck_repaired};
 }
 
 /// The error code for a repair that the pipeline's state or settings do not allow.
@@ -91,7 +94,6 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
     // A MySQL session can read every captured database.
     let mut source = match seen.pipeline.addresses(&seen.settings[0])?.first() {
         Some(address) => Some(Database::connect(address, "source", STATEMENT_TIMEOUT).await?),
-        // Without SQL, single rows cannot be addressed, and each table is read whole.
         None if seen.pipeline.reads_rows() => None,
         None => return Ok(Plan::default()),
     };
@@ -128,11 +130,17 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
         };
         if circumstances.obstacle.is_none()
             && circumstances.has_key
-            && let Some(source) = &mut source
             && let Some(mut listed) = ListedRows::of(report)
         {
-            listed.settle(circumstances.kept.is_none());
-            circumstances.rows = row_reads(source, &seen, &names, report, listed).await?;
+            let may_remove = circumstances.kept.is_none();
+            if let Some(source) = &mut source {
+                listed.settle(may_remove);
+                circumstances.rows = row_reads(source, &seen, &names, report, listed).await?;
+            } else if let Some(form) = seen.pipeline.form
+                && seen.has_source_values
+            {
+                circumstances.rows = RowReads::of_kind(form.kind(), listed, may_remove);
+            }
         }
 
         let choice = choose(report, circumstances);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use highwater_api::topics;
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::internal::ListedTables;
 use highwater_connector::rows::ReadContext;
 use highwater_connector::{Config, RECOVERY_POLICY, SourceConnector, TableDescription, UrlForm};
@@ -17,10 +18,11 @@ use highwater_control::selection::narrow_comparison;
 use highwater_control::server::{Server, decode, fetch, own_path};
 use highwater_control::text::{printable, safe};
 use highwater_verify::{Cause, Error, RowSource};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Verification, ignore_hidden_columns, only_pipeline, unknown};
 use crate::membership::{feeding, writes_to};
+use crate::model::selection::list_keys;
 use crate::source::plan::TABLES;
 use crate::source::plan::table_lists;
 use crate::waiting::wait_for_pipeline;
@@ -34,6 +36,14 @@ pub(crate) struct RowLogin<'a> {
     pub(crate) connector: &'a dyn SourceConnector,
     pub(crate) settings: &'a Settings,
     pub(crate) descriptions: &'a [TableDescription],
+    /// The lists that decide which journal entries the copy has; see [`prefixed_lists`].
+    pub(crate) lists: &'a Settings,
+}
+
+/// Returns a connector's lists of tables and columns, under one of the prefixes of [`JournalField`].
+pub(super) fn prefixed_lists(prefix: &str, config: &Value) -> Settings {
+    let list = |key| Some((format!("{prefix}{key}"), config.get(key)?.as_str()?.to_owned()));
+    list_keys(None).into_iter().filter_map(list).filter(|(_, list)| !list.contains("${")).collect()
 }
 
 impl RowLogin<'_> {
@@ -48,7 +58,11 @@ impl RowLogin<'_> {
         }
 
         settings.retain(|name, _| definition.keys().iter().any(|key| key.covers(name)));
-        let config = definition.parse(&settings, &[]).map_err(|all| invalid(listed(&all)))?;
+        let mut config = definition.parse(&settings, &[]).map_err(|all| invalid(listed(&all)))?;
+        for (key, list) in self.lists {
+            config = config.with(key, list);
+        }
+
         let reader =
             self.connector.row_reader(&config, ReadContext::new(self.descriptions, timeout));
         let reader = reader.map_err(|error| invalid(error.what))?;
@@ -67,6 +81,7 @@ struct UrlSource<'a> {
     /// The other settings.
     selection: Settings,
     descriptions: Vec<TableDescription>,
+    lists: Settings,
 }
 
 impl<'a> UrlSource<'a> {
@@ -89,7 +104,15 @@ impl<'a> UrlSource<'a> {
         selection.insert(form.key("topic.prefix").to_owned(), "verify".to_owned());
         let database = parsed.database;
         let connection = parsed.connection;
-        Ok(Self { form, connector, database, connection, selection, descriptions: Vec::new() })
+        Ok(Self {
+            form,
+            connector,
+            database,
+            connection,
+            selection,
+            descriptions: Vec::new(),
+            lists: Settings::new(),
+        })
     }
 
     /// Adopts the stored connector's choice of tables, columns and values.
@@ -130,7 +153,8 @@ impl<'a> UrlSource<'a> {
             settings.extend(self.connection.clone());
             let connector = self.connector;
             let descriptions = &self.descriptions[..];
-            let login = RowLogin { connector, settings: &settings, descriptions };
+            let login =
+                RowLogin { connector, settings: &settings, descriptions, lists: &self.lists };
             let key = self.form.key("database.password");
             // Some connectors reject a missing password before they try to log in.
             let is_login = |error: &Error| {
@@ -204,6 +228,8 @@ pub(super) async fn verify<S: Server>(
         let mut candidates = feeding(&connectors, url.form, &url.connection, &*target);
         candidates.retain(|candidate| verifier.may_be_writer(&candidate.sink));
         if let Some(found) = only_pipeline(candidates, options.connector.as_deref()) {
+            url.lists = prefixed_lists(JournalField::COPY_PREFIX, &found.sink.config);
+            url.lists.extend(prefixed_lists(JournalField::SOURCE_PREFIX, &found.source.config));
             match url.adopt(&api, &found.source).await {
                 Err(error) if options.connector.is_some() => return Err(error),
                 adopted => known = adopted.ok().map(|()| (api, found)),

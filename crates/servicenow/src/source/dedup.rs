@@ -38,6 +38,12 @@ impl Dedup {
         self.0.entry(second).or_default().insert(version)
     }
 
+    pub(super) fn remove(&mut self, second: Second, version: u128) {
+        if let Some(versions) = self.0.get_mut(&second) {
+            versions.remove(&version);
+        }
+    }
+
     pub(super) fn forget_before(&mut self, second: Second) {
         self.0 = self.0.split_off(&second);
     }

@@ -384,6 +384,11 @@ impl Reader {
         is_narrowed || shrinks
     }
 
+    /// Lets a later poll return this row again.
+    pub(super) fn forget(&mut self, row: &PositionedRow) {
+        self.dedup.remove(row.cursor.second, row.version);
+    }
+
     fn forget_before(&mut self, second: Second) {
         self.dedup.forget_before(second);
         let keys = self.dedup.len();

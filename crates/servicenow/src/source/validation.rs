@@ -42,8 +42,11 @@ impl TableValidator<'_> {
     /// Returns a sample of the table's rows, without applying the configured query. Retries with a
     /// single row if the response is too large or too slow.
     pub(super) async fn sample(self) -> Result<Vec<Row>, Error> {
+        self.sample_of(SAMPLE).await
+    }
+
+    pub(super) async fn sample_of(self, mut limit: usize) -> Result<Vec<Row>, Error> {
         let mut backoff = self.client.connection.retries.begin();
-        let mut limit = SAMPLE;
         loop {
             let call = self.table.list("", limit).with("sysparm_no_count", true);
             match self.client.ask(&call).await.and_then(Answer::rows) {
@@ -197,7 +200,7 @@ impl TableValidator<'_> {
             return Vec::new();
         }
         let all = dictionary::definition(self.client, &self.table.name).await.unwrap_or_default();
-        all.columns.into_keys().filter(|column| lacks(sample, column)).collect()
+        all.active().filter(|column| lacks(sample, column)).cloned().collect()
     }
 }
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use highwater_access::Sight;
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, DedupState};
 use highwater_cdc::rules::{Aliases, Rules};
 use highwater_kafka::{KafkaError, ReadRecord, TopicDescription};
@@ -156,7 +157,7 @@ impl StreamContext {
     }
 
     pub(crate) fn aliases_of(&self, change: &ChangeEvent<'_>) -> Option<Arc<Aliases>> {
-        self.aliases.as_ref()?.of(change)
+        JournalField::aliases(change, self.aliases.as_ref()?.of(change))
     }
 
     /// Returns the record's table version if its former table and column names are not loaded yet.

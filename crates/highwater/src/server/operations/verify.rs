@@ -27,6 +27,7 @@ use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::operator::{Event, Operator, Progress};
 use highwater_pipeline::audit::AuditServer as _;
 use highwater_pipeline::internal::verified_extra_rows;
+use highwater_pipeline::repair::internal::{is_by_key, recheck_repaired};
 use highwater_pipeline::repair::{self, Plan};
 use highwater_pipeline::verify::{Findings, StoredPipeline};
 use highwater_reports::response::http_error;
@@ -219,11 +220,13 @@ fn refusal(CommandError { exit, code, what, remedy, .. }: CommandError) -> Respo
     http_error(status, &code, &what, &remedy)
 }
 
+/// Compares the copy. `repaired` is an earlier comparison whose differences were repaired by key.
 async fn compare(
     caller: &Caller,
     job: &Job,
     pipeline: &StoredPipeline,
     is_as_is: bool,
+    repaired: Option<&Job>,
 ) -> Result<FinishedComparison, CommandError> {
     let Operations { worker, host, .. } = &*caller.operations;
     let failed = |error: ConnectorError| {
@@ -236,12 +239,24 @@ async fn compare(
     let recheck = job.recheck_seconds.map(Duration::from_secs);
     let api = LocalApi { caller, operator: job };
     let settings = [&source.resolved, &sink.resolved];
-    let (result, findings) =
-        pipeline.find_differences(&api, host, settings, recheck, &redact).await?;
+
+    let earlier = repaired.and_then(|job| job.status.lock().findings.clone());
+    let rechecked = match earlier {
+        Some(earlier) => Box::pin(recheck_repaired(pipeline, &api, host, settings, &earlier)).await,
+        None => None,
+    };
+    let ((result, findings), at_ms) = match rechecked.zip(repaired) {
+        // The result supersedes the earlier comparison, but nothing that the audit has found since.
+        Some((found, earlier)) => (found, earlier.started_at.as_millisecond() + 1),
+        None => {
+            let found = pipeline.find_differences(&api, host, settings, recheck, &redact).await?;
+            (found, job.started_at.as_millisecond())
+        }
+    };
 
     // A copy that is compared as it is may only lack the source's latest deletes.
     if !is_as_is {
-        let extra_rows = verified_extra_rows(&findings, job.started_at.as_millisecond());
+        let extra_rows = verified_extra_rows(&findings, at_ms);
         note_extra_rows(worker, pipeline.names().sink, &extra_rows).await.map_err(failed)?;
     }
 
@@ -313,7 +328,7 @@ async fn start_repair(
         return Err(refusal(repair::refused(what, COMPARE_FIRST.to_owned())));
     }
     let options = build!(VerifyRequest { recheck_seconds: job.recheck_seconds });
-    launch(caller, &jobs, &name, options, Some(plan)).await.map_err(refusal)
+    launch(caller, &jobs, &name, options, Some((job, plan))).await.map_err(refusal)
 }
 
 async fn show(
@@ -339,13 +354,13 @@ async fn start(
     launch(caller, &jobs, &name, options(&body).map_err(refusal)?, None).await.map_err(refusal)
 }
 
-/// Starts a comparison, after the repair `plan` if there is one.
+/// Starts a comparison, after the repair `plan` of an earlier one if there is one.
 async fn launch(
     caller: Caller,
     jobs: &Jobs,
     name: &str,
     VerifyRequest { recheck_seconds, as_is, .. }: VerifyRequest,
-    plan: Option<Plan>,
+    plan: Option<(Arc<Job>, Plan)>,
 ) -> Result<Response, CommandError> {
     let operations = Arc::clone(&caller.operations);
     let inputs = inputs(&operations.worker, name).await?;
@@ -362,12 +377,14 @@ async fn launch(
     let ending = Arc::clone(&job);
     let work = async move || {
         let steps = async {
-            if let Some(plan) = plan {
+            let mut repaired = None;
+            if let Some((earlier, plan)) = plan {
+                repaired = is_by_key(&plan).then_some(earlier);
                 let api = LocalApi { caller: &caller, operator: &*running };
                 let sink = pipeline.names().sink;
                 with_view(api, sink, async |view| repair::run(view, plan).await).await?;
             }
-            compare(&caller, &running, &pipeline, as_is).await
+            compare(&caller, &running, &pipeline, as_is, repaired.as_deref()).await
         };
         tokio::select! {
             biased;

@@ -7,8 +7,11 @@ use highwater_connector::definitions::{self, Definitions, Detail};
 use highwater_connector::{ConnectorError, Dialect, ErrorKind};
 
 use super::fields::{self, Field, ID};
+use super::journal;
 use super::scan::Scan;
-use super::settings::{SCHEMA, Settings, TABLES, qualified};
+use super::settings::{
+    OMITTED_TYPES, REQUESTED_FIELDS, SCHEMA, Settings, TABLES, TEXT_FIELDS, qualified,
+};
 use crate::call::Call;
 use crate::client::Client;
 use crate::dictionary::{self, Definition};
@@ -30,7 +33,7 @@ pub(super) const CLASS: &str = "sys_class_name";
 const MOST_TABLES: usize = 100;
 
 /// Maximum number of table names in one query, which must fit into a URL.
-const NAMES_AT_ONCE: usize = 50;
+pub(super) const NAMES_AT_ONCE: usize = 50;
 
 /// Maximum number of tables that extend one table.
 const MOST_CLASSES: usize = 5_000;
@@ -108,7 +111,7 @@ pub(super) async fn listing(
         if detail >= Detail::Columns {
             let observed = Observed::read(&client, settings, &name).await;
             let observed = observed.map_err(|error| settings.failure(&name, &error))?;
-            table.columns = observed.fields(&[], settings).iter().map(column).collect();
+            table.columns = observed.all_fields(&[], settings).iter().map(column).collect();
             table.key = vec![ID.to_owned()];
         }
         (table.name, table.is_captured) = (definitions::Name::new(None, SCHEMA, name), true);
@@ -126,6 +129,8 @@ pub(super) struct Observed {
     pub(super) sample: Vec<Row>,
     /// The names of the fields in the sample.
     pub(super) shown: BTreeSet<String>,
+    /// The fields that were left out earlier because of their type.
+    pub(super) once_omitted: BTreeSet<String>,
 }
 
 impl Observed {
@@ -134,17 +139,45 @@ impl Observed {
         settings: &Settings,
         name: &str,
     ) -> Result<Self, Error> {
+        Self::read_again(client, settings, name, &[]).await
+    }
+
+    /// Reads a table whose fields may be `known`. One whole row then suffices, unless it is hidden.
+    pub(super) async fn read_again(
+        client: &Client,
+        settings: &Settings,
+        name: &str,
+        known: &[Field],
+    ) -> Result<Self, Error> {
         let mut table = settings.table(name)?;
-        let sample = TableValidator { client, table: &table }.sample().await?;
-        let shown: BTreeSet<_> = sample.iter().flat_map(|row| row.0.keys().cloned()).collect();
-        if !shown.is_empty() && !shown.contains(ID) {
-            return Err(Error::ColumnHidden(ID.to_owned()));
+        let validator = TableValidator { client, table: &table };
+        let mut sample = if known.is_empty() { Vec::new() } else { validator.sample_of(1).await? };
+        let is_short = !sample.is_empty();
+        if !is_short {
+            sample = validator.sample().await?;
         }
 
         let dictionary = match dictionary::definition(client, name).await {
             Err(Error::Dictionary { why, .. }) => Err(why),
             other => Ok(other?),
         };
+        let mut shown = names_in(&sample);
+        if is_short {
+            // An access rule may hide a field in that row alone.
+            let listed = dictionary.iter().flat_map(Definition::active);
+            let expected = listed.chain(known.iter().map(|field| &field.name));
+            let lacking: BTreeSet<_> =
+                expected.filter(|it| !shown.contains(*it)).cloned().collect();
+            for names in Vec::from_iter(lacking).chunks(NAMES_AT_ONCE) {
+                let mut narrow = table.cursors_only();
+                narrow.columns.extend_from_slice(names);
+                shown.extend(names_in(&TableValidator { client, table: &narrow }.sample().await?));
+            }
+        }
+        if !shown.is_empty() && !shown.contains(ID) {
+            return Err(Error::ColumnHidden(ID.to_owned()));
+        }
+
         let has = |field: &str| {
             shown.contains(field) || dictionary.iter().any(|it| it.columns.contains_key(field))
         };
@@ -152,13 +185,60 @@ impl Observed {
         if has(CREATED) && !has(UPDATED) {
             CREATED.clone_into(&mut table.time_column);
         }
-        Ok(Self { table, dictionary, sample, shown })
+        Ok(Self { table, dictionary, sample, shown, once_omitted: BTreeSet::new() })
     }
 
+    /// Returns true if a field is left out because of its type.
+    pub(super) fn omits(&self, field: &str, settings: &Settings) -> bool {
+        let types = settings.list(OMITTED_TYPES);
+        let declared = self.dictionary.as_ref().ok().and_then(|it| it.columns.get(field));
+        let has_type = match declared.filter(|kind| !kind.is_empty()) {
+            Some(kind) => types.contains(&kind.as_str()),
+            None if self.once_omitted.contains(field) => !types.is_empty(),
+            // Without the dictionary, only the name shows that `user_password` is a password.
+            None => types.contains(&"password") && field.ends_with("password"),
+        };
+        has_type && field != ID && !settings.lists(REQUESTED_FIELDS, &self.table.name, field)
+    }
+
+    /// Returns the inactive fields that rows lack.
+    pub(super) fn inactive(&self) -> BTreeSet<String> {
+        self.dictionary.as_ref().map(|it| &it.inactive - &self.shown).unwrap_or_default()
+    }
+
+    /// Returns the fields to request. The list is empty for all, which also reveals new fields.
+    pub(super) fn needed(&self, settings: &Settings) -> Vec<String> {
+        let Some(definition) = self.dictionary.as_ref().ok().filter(|it| it.gap.is_none()) else {
+            return Vec::new();
+        };
+        let all: BTreeSet<_> = definition.active().chain(&self.shown).collect();
+        let is_needed = |field: &str| {
+            [ID, UPDATED, CREATED, CLASS].contains(&field)
+                || self.table.name == journal::TABLE
+                || !(self.omits(field, settings)
+                    || settings.ruled(&self.table.name, field).is_excluded)
+        };
+
+        let needed: Vec<_> = all.iter().copied().filter(|it| is_needed(it)).cloned().collect();
+        if needed.len() < all.len() { needed } else { Vec::new() }
+    }
+
+    /// Returns the fields that records have, unless a rule excludes them.
     pub(super) fn fields(&self, known: &[Field], settings: &Settings) -> Vec<Field> {
-        let is_text = |field: &str| settings.is_text(&self.table.name, field);
+        let mut fields = self.all_fields(known, settings);
+        fields.retain(|field| !self.omits(&field.name, settings));
+        fields
+    }
+
+    /// Returns the fields that a setting can name.
+    pub(super) fn all_fields(&self, known: &[Field], settings: &Settings) -> Vec<Field> {
+        let is_text = |field: &str| settings.lists(TEXT_FIELDS, &self.table.name, field);
         fields::merged(known, self.dictionary.as_ref().ok(), &self.shown, is_text)
     }
+}
+
+pub(super) fn names_in(rows: &[Row]) -> BTreeSet<String> {
+    rows.iter().flat_map(|row| row.0.keys().cloned()).collect()
 }
 
 /// A table and the tables that extend it.

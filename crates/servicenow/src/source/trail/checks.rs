@@ -2,13 +2,17 @@
 
 use futures_util::future::join_all;
 use highwater_cdc::source::Name as _;
+use highwater_connector::definitions::NOT_CAPTURED;
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, Finding, Severity};
 
 use super::catalog::{self, CLASS, Hierarchy, Observed, UPDATED};
+use super::deletes::DeleteRules;
 use super::fields::Field;
-use super::settings::{Settings, TEXT_FIELDS, qualified};
+use super::journal;
+use super::settings::{JOURNAL_TABLES, REQUESTED_FIELDS, Settings, TEXT_FIELDS, qualified};
 use crate::client::Client;
+use crate::dictionary::Definition;
 use crate::error::Error;
 use crate::source::validation::TableValidator;
 
@@ -24,8 +28,18 @@ pub(super) const fn is_general(error: &Error) -> bool {
     matches!(error, Error::Unavailable(_) | Error::Login(_))
 }
 
-pub(super) fn of_definition(observed: &Observed) -> Vec<Finding> {
+/// Returns the fields that would be delivered if access rules did not hide them.
+pub(super) fn hidden_fields<'a>(observed: &'a Observed, settings: &Settings) -> Vec<&'a String> {
     let Observed { table, dictionary, shown, .. } = observed;
+    let listed = dictionary.iter().flat_map(Definition::active);
+    let hidden = listed.filter(|it| !shown.is_empty() && !shown.contains(*it));
+    hidden
+        .filter(|it| !observed.omits(it, settings) && !settings.ruled(&table.name, it).is_excluded)
+        .collect()
+}
+
+pub(super) fn of_definition(observed: &Observed, settings: &Settings) -> Vec<Finding> {
+    let Observed { table, dictionary, .. } = observed;
     let name = &table.name;
     let untyped = match dictionary {
         Err(why) => Some(format!("all new fields of {name} are text: {why}")),
@@ -43,8 +57,7 @@ pub(super) fn of_definition(observed: &Observed) -> Vec<Finding> {
             "grant the user read access to sys_db_object and sys_dictionary before the first start",
         )
     });
-    let listed = dictionary.iter().flat_map(|it| it.columns.keys());
-    let hidden: Vec<_> = listed.filter(|it| !shown.is_empty() && !shown.contains(*it)).collect();
+    let hidden = hidden_fields(observed, settings);
     let hidden = hidden.first().map(|first| missing_field(name, first, hidden.len() - 1));
     let is_proven = dictionary.as_ref().is_ok_and(|it| it.gap.is_none());
     let inserts_only = (table.time_column != UPDATED && !is_proven).then(|| {
@@ -86,7 +99,7 @@ pub(super) fn no_deletes(tables: &str, why: &str) -> Finding {
         "SOURCE_DELETES",
         format!("deletes are not captured for {tables}: {why}"),
         "deleted rows remain in copies until they are repaired",
-        "grant the user read and query_range access to sys_audit_delete",
+        "grant the user read, query_match and query_range access to sys_audit_delete",
     )
 }
 
@@ -111,31 +124,111 @@ pub(super) const HIDDEN_DELETES: &str = "access rules hide rows of sys_audit_del
 /// The result of one table's checks.
 struct Checked {
     findings: Vec<Finding>,
-    fields: Vec<String>,
-    /// The reason that deletes cannot be read.
-    no_deletes: Option<String>,
+    observed: Observed,
+    /// The reason that some deletes may be missed.
+    missed_deletes: Option<Finding>,
 }
 
 async fn check(client: &Client, settings: &Settings, name: &str) -> Result<Checked, Error> {
     let observed = Observed::read(client, settings, name).await?;
     let validator = TableValidator { client, table: &observed.table };
     validator.probe(&observed.sample).await?;
-    let mut findings = of_definition(&observed);
-    findings.extend(hidden_rows(name, validator.hidden_rows().await));
-    let fields = observed.fields(&[], settings);
-    let mut no_deletes = None;
-    let audit = catalog::deletes(&observed.table, &[name.to_owned()].into());
-    if let Some(table) = audit.as_ref().filter(|_| !settings.shared.skipped.delete) {
-        findings.extend(unknown_classes(name, &catalog::classes(client, name).await?, &fields));
+
+    let mut findings = of_definition(&observed, settings);
+    // Hidden entries of other tables do not matter, and the snapshot counts the selected ones.
+    if name != journal::TABLE || settings.has_whole_journal() || observed.sample.is_empty() {
+        findings.extend(hidden_rows(name, validator.hidden_rows().await));
+    }
+
+    let missed_deletes = if settings.shared.skipped.delete {
+        None
+    } else {
+        check_deletes(client, settings, &observed).await?
+    };
+    Ok(Checked { findings, observed, missed_deletes })
+}
+
+async fn check_deletes(
+    client: &Client,
+    settings: &Settings,
+    observed: &Observed,
+) -> Result<Option<Finding>, Error> {
+    let name = &observed.table.name;
+    if let Some(table) = &catalog::deletes(&observed.table, &[name.clone()].into()) {
         let validator = TableValidator { client, table };
-        no_deletes = match async { validator.probe(&validator.sample().await?).await }.await {
+        let unreadable = match async { validator.probe(&validator.sample().await?).await }.await {
             Ok(_) => (validator.hidden_rows().await > 0).then(|| HIDDEN_DELETES.to_owned()),
             Err(error) if is_general(&error) => return Err(error),
             Err(error) => Some(Error::Deletes(Box::new(error)).to_string()),
         };
+        if let Some(why) = unreadable {
+            return Ok(Some(no_deletes(name, &why)));
+        }
     }
-    let fields = fields.into_iter().map(|field| field.name).collect();
-    Ok(Checked { findings, fields, no_deletes })
+
+    let hierarchy = catalog::classes(client, name).await?;
+    let lineage = observed.dictionary.as_ref().map_or(&[][..], |it| &it.lineage);
+    let related: Vec<_> = hierarchy.classes.iter().chain(lineage).cloned().collect();
+    let unrecorded =
+        DeleteRules::read(client, &related).await?.finding(name, &hierarchy.classes, lineage);
+    let unknown = unknown_classes(name, &hierarchy, &observed.fields(&[], settings));
+    Ok(unrecorded.into_iter().chain(unknown).min_by_key(|it| it.severity == Severity::Note))
+}
+
+/// Names the fields whose values a copy does not get as the instance shows them.
+fn left_out(tables: &[Observed], settings: &Settings) -> Vec<Finding> {
+    let mut journals = Vec::new();
+    let mut omitted = Vec::new();
+    let mut amounts = Vec::new();
+    for observed in tables {
+        let table = &observed.table.name;
+        for Field { name, .. } in observed.all_fields(&[], settings) {
+            let declared = observed.dictionary.as_ref().ok().and_then(|it| it.columns.get(&name));
+            let list = match declared.map_or("", String::as_str) {
+                _ if settings.ruled(table, &name).is_excluded => continue,
+                _ if observed.omits(&name, settings) => &mut omitted,
+                "currency" | "price" => &mut amounts,
+                "" if journal::STOCK_FIELDS.contains(&name.as_str()) => &mut journals,
+                kind if journal::TYPES.contains(&kind) => &mut journals,
+                _ => continue,
+            };
+            list.push(format!("{table}.{name}"));
+        }
+    }
+
+    let mut findings = Vec::new();
+    let mut note = |what: String, reason: &str, remedy: String| {
+        findings.push(Finding::new(Severity::Note, NOT_CAPTURED, what, reason, remedy));
+    };
+    let has_journal = tables.iter().any(|it| it.table.name == journal::TABLE);
+    if !has_journal && !journals.is_empty() {
+        note(
+            format!("the entries of {} are not copied", journals.join(", ")),
+            "journal fields are empty in their own table",
+            format!("to copy them, add {} to the tables", journal::TABLE),
+        );
+    } else if has_journal && journals.is_empty() && !settings.has_whole_journal() {
+        note(
+            format!("the rows of {} are not copied", journal::TABLE),
+            "no captured table has a selected journal field",
+            format!("add the tables of the entries, or set {JOURNAL_TABLES}=all"),
+        );
+    }
+    if !omitted.is_empty() {
+        note(
+            format!("the values of {} are not copied", omitted.join(", ")),
+            "passwords and other omitted types are left out",
+            format!("to copy one, add it to {REQUESTED_FIELDS}"),
+        );
+    }
+    if !amounts.is_empty() {
+        note(
+            format!("the currency codes of {} are not copied", amounts.join(", ")),
+            "the instance converts amounts into the currency of the user's locale",
+            "keep that locale unchanged".to_owned(),
+        );
+    }
+    findings
 }
 
 pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, ConnectorError> {
@@ -145,15 +238,18 @@ pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, Connect
     let mut findings = Vec::new();
     let mut fields = Vec::new();
     let mut has_deletes = Vec::new();
+    let mut tables = Vec::new();
     for (name, result) in names.iter().zip(results) {
         match result {
             Err(error) if is_general(&error) => return Err(settings.failure(name, &error)),
             Err(error) => findings.push(Finding::from_error(&settings.failure(name, &error))),
             Ok(checked) => {
                 findings.extend(checked.findings);
-                fields.extend(checked.fields.into_iter().map(|field| (name, field)));
-                match checked.no_deletes {
-                    Some(why) => findings.push(no_deletes(name, &why)),
+                let own = checked.observed.all_fields(&[], settings).into_iter().map(|it| it.name);
+                fields.extend(own.chain(checked.observed.inactive()).map(|field| (name, field)));
+                tables.push(checked.observed);
+                match checked.missed_deletes {
+                    Some(finding) => findings.push(finding),
                     None => has_deletes.push(&**name),
                 }
             }
@@ -170,10 +266,11 @@ pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, Connect
         ),
         false => note(
             format!("deletes are captured from sys_audit_delete for {}", has_deletes.join(", ")),
-            "the instance records none for the table cleaner, and for tables with no_audit_delete",
+            "the instance records none for the table cleaner, or for scripts that turn off the workflow",
             "highwater verify finds rows that were deleted without a record",
         ),
     }));
+    findings.extend(left_out(&tables, settings));
     findings.extend(unmatched(settings, &fields));
     Ok(findings)
 }
@@ -190,9 +287,11 @@ fn unmatched(settings: &Settings, fields: &[(&String, String)]) -> Vec<Finding> 
     let is_unknown = |item: &&str| {
         fields.iter().all(|(table, field)| item != field && *item != format!("{table}.{field}"))
     };
-    let texts = settings.text_fields().into_iter().filter(is_unknown).map(|item| {
-        let what = format!("{item} in {TEXT_FIELDS} matches no captured field");
-        warning("CONFIG_INVALID", what, "it has no effect", "write it as table.field")
+    let lists = [TEXT_FIELDS, REQUESTED_FIELDS].into_iter().flat_map(|key| {
+        settings.list(key).into_iter().filter(is_unknown).map(move |item| {
+            let what = format!("{item} in {key} matches no captured field");
+            warning("CONFIG_INVALID", what, "it has no effect", "write it as table.field")
+        })
     });
-    rules.chain(texts).collect()
+    rules.chain(lists).collect()
 }

@@ -163,7 +163,7 @@ pub(super) fn merged(
     let kept = known.iter().filter(|old| !is_deleted(&old.name));
     let mut fields: Vec<_> = kept.map(|old| field(&old.name, Some(old.kind))).collect();
     let listed = dictionary.filter(|_| shown.is_empty()).into_iter();
-    let listed = listed.flat_map(|it| it.columns.keys()).filter(|name| is_name(name));
+    let listed = listed.flat_map(Definition::active).filter(|name| is_name(name));
     for name in std::iter::once(ID).chain(shown.iter().chain(listed).map(String::as_str)) {
         if fields.iter().all(|known| known.name != name) {
             fields.push(field(name, None));
@@ -193,6 +193,8 @@ pub(super) struct Image<'a> {
     pub(super) row: &'a Row,
     /// The cell of a field that the row lacks.
     pub(super) missing: Cell<'static>,
+    /// The inactive fields, without which a row is complete.
+    pub(super) inactive: &'a BTreeSet<String>,
 }
 
 impl highwater_cdc::Row for Image<'_> {
@@ -200,7 +202,13 @@ impl highwater_cdc::Row for Image<'_> {
 
     fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, ValueError> {
         let Some(field) = self.fields.get(index) else { return Ok(Cell::Absent) };
-        let Some(cell) = self.row.0.get(&field.name) else { return Ok(self.missing) };
+        let Some(cell) = self.row.0.get(&field.name) else {
+            return Ok(if self.inactive.contains(&field.name) {
+                Cell::Absent
+            } else {
+                self.missing
+            });
+        };
         Ok(match field.value(cell)? {
             None => Cell::Null,
             Some(Cow::Borrowed(text)) => Cell::Text(text),
@@ -258,7 +266,8 @@ mod tests {
     fn next(known: &[Field], dictionary: &str, has_gap: bool, shown: &str) -> Vec<Field> {
         let columns = dictionary.split(' ').filter_map(|it| it.split_once(':'));
         let columns = columns.map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect();
-        let definition = Definition { columns, gap: has_gap.then(String::new) };
+        let definition =
+            Definition { columns, gap: has_gap.then(String::new), ..Definition::default() };
         let shown = shown.split_whitespace().map(str::to_owned).collect();
         merged(known, Some(&definition), &shown, |name| name == "forced")
     }

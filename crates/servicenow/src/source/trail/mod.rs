@@ -4,10 +4,16 @@
 //! the changes, deletes and future rows of each table, and `snapshot` reads whole tables with a
 //! `scan`. Only one request runs at a time, and rows are written in the order in which they were
 //! fetched, so no record follows a newer version of its row.
+//!
+//! A poll lists only IDs and versions, and `fetch` reads each new version by its key. `journal`
+//! chooses the work notes and comments, and `deletes` finds out which deletes the instance records.
 
 mod catalog;
 mod checks;
+mod deletes;
+mod fetch;
 mod fields;
+mod journal;
 mod offset;
 mod output;
 mod poll;

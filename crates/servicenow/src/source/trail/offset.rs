@@ -118,6 +118,12 @@ pub(crate) struct TableState {
     pub(super) classes: BTreeSet<String>,
     /// The position of deletes when the table's hierarchy was last read.
     classes_known_until: Option<i64>,
+    /// The fields that are left out because of their type, which the dictionary may hide later.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) omitted: BTreeSet<String>,
+    /// For the journal table, the digests of the kinds of entries that are delivered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) journal_scope: Option<BTreeSet<String>>,
 }
 
 impl TableState {
@@ -142,6 +148,17 @@ impl TableState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_state_of_release_0_4_opens_and_is_stored_unchanged() {
+        let stored = concat!(
+            r#"{"fields":[{"name":"sys_id","type":"text"}],"dropped":[],"#,
+            r#""changes":{"second":7,"is_settled":true},"deletes":{"second":7,"is_settled":false},"#,
+            r#""future":{},"address":"h:443","time_column":"sys_created_on","classes":[],"classes_known_until":7}"#
+        );
+        let state: TableState = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_string(&state).unwrap(), stored);
+    }
 
     #[test]
     fn a_new_class_rewinds_deletes_to_the_last_successful_lookup() {

@@ -3,21 +3,24 @@
 use std::fmt;
 use std::sync::Arc;
 
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::schema::Dialect;
 use highwater_cdc::source::{CatalogTable, Context, Described, Job, NoRow, SourceRow};
 use highwater_cdc::task::now_us;
-use highwater_cdc::{Cell, FieldWriter, Op, Origin, SourceFields};
+use highwater_cdc::{FieldWriter, Op, Origin, SourceFields};
 use highwater_connector::{Finding, TableIdentity};
 use tokio::time::Instant;
 
-use super::catalog::{Observed, UPDATED};
+use super::catalog::{Observed, UPDATED, names_in};
 use super::checks;
-use super::fields::{self, Field, Image};
+use super::fields::{self, Field, ID};
+use super::journal::{self, ChosenRow, Journal};
 use super::offset::TableState;
 use super::poll::Polled;
 use super::settings::SCHEMA;
 use super::task::{Result, Trail};
 use crate::clock::Second;
+use crate::counters;
 use crate::keys::MAX_RESPONSE_BYTES;
 use crate::row::Row;
 
@@ -52,6 +55,13 @@ pub(super) fn warn(
     }
 }
 
+/// Returns the delivered, active fields that some of the rows lack.
+fn lacking(polled: &Polled, rows: &[Row]) -> Result<Vec<String>> {
+    let columns = polled.schema()?.columns().iter().filter(|column| !column.is_excluded);
+    let active = columns.map(|column| &column.name).filter(|it| !polled.inactive.contains(*it));
+    Ok(active.filter(|it| rows.iter().any(|row| !row.0.contains_key(*it))).cloned().collect())
+}
+
 impl Trail {
     /// Returns a position after that of every earlier record.
     pub(super) fn next_position(&mut self) -> String {
@@ -82,10 +92,12 @@ impl Trail {
     pub(super) fn write_row(
         &mut self,
         polled: &Polled,
-        row: &Row,
+        chosen: &ChosenRow,
         time: Option<Second>,
     ) -> Result<()> {
-        let after = Image { fields: &polled.fields, row, missing: Cell::Unavailable };
+        let row = &chosen.row;
+        let after = polled.image(row);
+        let from = self.context.output.records.len();
         let skipped = self.context.shared().skipped;
         let is_new = row.text(crate::source::table::MOD_COUNT) == Some("0")
             || polled.table.time_column != UPDATED;
@@ -95,7 +107,30 @@ impl Trail {
                 self.write(polled, Op::Update { before: None, after, key_changed: false }, time)
             }
             _ => Ok(()),
+        }?;
+
+        self.name_field(chosen, from);
+        Ok(())
+    }
+
+    /// Names the field of a journal entry in its records, which begin at the index `from`.
+    pub(super) fn name_field(&mut self, chosen: &ChosenRow, from: usize) {
+        let Some(field) = &chosen.field else { return };
+        for record in &mut self.context.output.records[from..] {
+            record.headers.push((JournalField::HEADER, field.to_string().into()));
         }
+    }
+
+    /// Returns the rows that may be delivered.
+    pub(super) async fn choose(
+        &mut self,
+        polled: &Polled,
+        rows: Vec<Row>,
+    ) -> Result<Vec<ChosenRow>> {
+        let settings = Arc::clone(&self.context.settings);
+        let client = Arc::clone(&self.client);
+        let choice = journal::choose(polled.journal.as_ref(), &client, &settings, rows);
+        self.request(&polled.name.table, choice).await
     }
 
     /// Writes the gap record of a row that was skipped (rule R5).
@@ -111,16 +146,20 @@ impl Trail {
     pub(super) async fn admit(&mut self, polled: &mut Polled, rows: &[Row]) -> Result<()> {
         let fits = |row: &Row| {
             let cells = polled.fields.iter().filter_map(|it| Some((it, row.0.get(&it.name)?)));
-            cells.filter(|(field, cell)| field.value(cell).is_ok()).count() == row.0.len()
+            let omitted = polled.omitted.iter().filter(|name| row.0.contains_key(*name)).count();
+            cells.filter(|(field, cell)| field.value(cell).is_ok()).count() + omitted == row.0.len()
         };
-        if polled.schema.is_none() || !rows.iter().all(fits) {
+        // A field that rows begin to lack may have become inactive.
+        let is_known = lacking(polled, rows)?.iter().all(|name| polled.lacking.contains(name));
+        if !is_known || !rows.iter().all(fits) {
             self.refresh(polled, rows).await?;
         }
         self.note_classes(polled, rows);
-        let columns = polled.schema()?.columns().iter().filter(|column| !column.is_excluded);
-        let mut lacking = columns.filter(|it| rows.iter().any(|row| !row.0.contains_key(&it.name)));
-        if let Some(column) = lacking.next() {
-            let finding = checks::missing_field(&polled.name.table, &column.name, lacking.count());
+
+        let lacking = lacking(polled, rows)?;
+        polled.lacking.extend(lacking.iter().cloned());
+        if let [first, others @ ..] = &lacking[..] {
+            let finding = checks::missing_field(&polled.name.table, first, others.len());
             warn(&mut self.context, MISSING_FIELD, &polled.name.table, [finding]);
         }
         Ok(())
@@ -131,9 +170,19 @@ impl Trail {
         let settings = Arc::clone(&self.context.settings);
         let client = Arc::clone(&self.client);
         let table = polled.name.table.clone();
-        let mut observed = self.request(&table, Observed::read(&client, &settings, &table)).await?;
-        observed.shown.extend(rows.iter().flat_map(|row| row.0.keys().cloned()));
-        warn(&mut self.context, "definition", &table, checks::of_definition(&observed));
+        let read = Observed::read_again(&client, &settings, &table, &polled.fields);
+        let mut observed = self.request(&table, read).await?;
+        observed.shown.extend(names_in(rows));
+        observed.once_omitted.clone_from(&polled.omitted);
+        warn(&mut self.context, "definition", &table, checks::of_definition(&observed, &settings));
+        let hidden = checks::hidden_fields(&observed, &settings).len();
+        client.counters.by("alias", &table).set(counters::HIDDEN_COLUMNS, hidden);
+
+        self.note_unread_fields(polled, &observed);
+        if table == journal::TABLE {
+            self.refresh_journal(polled).await?;
+        }
+
         polled.definition_due = Instant::now() + settings.dictionary_interval;
         // A table without rows may not show which timestamps it has.
         if observed.table.time_column != polled.table.time_column && !observed.sample.is_empty() {
@@ -151,16 +200,63 @@ impl Trail {
         self.describe(polled)
     }
 
+    fn note_unread_fields(&mut self, polled: &mut Polled, observed: &Observed) {
+        let settings = &self.context.settings;
+        polled.table.columns = observed.needed(settings);
+        polled.omitted.extend(observed.all_fields(&[], settings).into_iter().map(|it| it.name));
+        polled.omitted.retain(|field| observed.omits(field, settings));
+        self.context.state.change_table(&polled.name, |it| it.omitted.clone_from(&polled.omitted));
+
+        // Rows that were written while a field was inactive lack its value.
+        let before = std::mem::replace(&mut polled.inactive, observed.inactive());
+        let mut others = polled.fields.clone();
+        others.retain(|it| !(before.contains(&it.name) && observed.shown.contains(&it.name)));
+        let condition = fields::outdated_rows(&others, &polled.fields);
+        self.read_again(polled, condition, "a field is active again");
+    }
+
+    async fn refresh_journal(&mut self, polled: &mut Polled) -> Result<()> {
+        let settings = Arc::clone(&self.context.settings);
+        let client = Arc::clone(&self.client);
+        let captured = self.context.state.tables().keys().map(|it| it.table.clone()).collect();
+        let journal = self.request(journal::TABLE, Journal::read(&client, &captured)).await?;
+        let query = journal.query(&settings);
+        polled.table.query = query.map_err(|error| settings.failure(journal::TABLE, &error))?;
+
+        let scope = journal.scope(&settings);
+        let state = self.context.state.tables().get(&polled.name);
+        if state.and_then(|it| it.journal_scope.as_ref()).is_some_and(|old| !scope.is_subset(old)) {
+            self.read_again(
+                polled,
+                Some(format!("{ID}ISNOTEMPTY")),
+                "more of its entries are selected",
+            );
+        }
+
+        self.context.state.change_table(&polled.name, |state| state.journal_scope = Some(scope));
+        polled.journal = Some(journal);
+        Ok(())
+    }
+
+    /// Queues a read of the rows that meet the condition, if there is one. It removes no rows.
+    fn read_again(&mut self, polled: &Polled, condition: Option<String>, reason: &str) {
+        if condition.is_some() && self.context.shared().snapshot.reads_data() {
+            let reason = Some(reason.to_owned());
+            self.context.jobs.queue(&polled.name, Job { condition, reason, ..Job::default() });
+        }
+    }
+
     fn change_time_column(&mut self, polled: &mut Polled, column: &str) {
         polled.poll_by(&self.client, column);
         let store = |state: &mut TableState| state.time_column = Some(column.to_owned());
         self.context.state.change_table(&polled.name, store);
-        if column == UPDATED && self.context.shared().snapshot.reads_data() {
-            // The condition is the one for a new field, so that both cause only one job. Such a job
-            // removes no rows.
-            let condition = Some(format!("{UPDATED}ISNOTEMPTY"));
-            let reason = Some("its updates were not captured".to_owned());
-            self.context.jobs.queue(&polled.name, Job { condition, reason, ..Job::default() });
+        if column == UPDATED {
+            // The condition is the one for a new field, so that both cause only one job.
+            self.read_again(
+                polled,
+                Some(format!("{UPDATED}ISNOTEMPTY")),
+                "its updates were not captured",
+            );
         }
     }
 
@@ -173,11 +269,11 @@ impl Trail {
             state.fields.clone_from(&polled.fields);
         });
         self.context.warnings.clear(MISSING_FIELD, &polled.name.table);
-        let condition = fields::outdated_rows(&old, &polled.fields);
-        if condition.is_some() && self.context.shared().snapshot.reads_data() {
-            let reason = Some("its fields have changed".to_owned());
-            self.context.jobs.queue(&polled.name, Job { condition, reason, ..Job::default() });
-        }
+        self.read_again(
+            polled,
+            fields::outdated_rows(&old, &polled.fields),
+            "its fields have changed",
+        );
     }
 
     fn describe(&mut self, polled: &mut Polled) -> Result<()> {

@@ -9,24 +9,25 @@ use highwater_cdc::source::QualifiedName;
 use highwater_cdc::{Cell, Op};
 use tokio::time::Instant;
 
-use super::catalog::{self, CLASS, DELETED_CLASS};
+use super::catalog::{self, CLASS, DELETED_CLASS, UPDATED};
 use super::checks;
 use super::fields::{Field, ID, Image};
+use super::journal::{self, Journal};
 use super::offset::TableState;
 use super::output::warn;
-use super::scan::{Scan, with_ids};
+use super::scan::Scan;
 use super::settings::DIALECT;
 use super::task::{Result, Trail};
 use super::versions::{Version, Versions};
 use crate::client::Client;
 use crate::clock::Second;
 use crate::error::Error;
-use crate::query::{BaseQuery, is_literal, is_name};
+use crate::query::{BaseQuery, is_name};
 use crate::row::Row;
-use crate::source::feeds::{IDS_AT_ONCE, deleted_id, still_deleted};
+use crate::source::feeds::{deleted_id, still_deleted};
 use crate::source::page::PositionedRow;
 use crate::source::reader::Reader;
-use crate::source::table::Table;
+use crate::source::table::{MOD_COUNT, Table};
 use crate::source::window::Cursor;
 
 /// The pause after a scan for future rows, in poll intervals for each of its pages.
@@ -93,6 +94,13 @@ pub(super) struct Polled {
     pub(super) name: QualifiedName,
     pub(super) table: Table,
     pub(super) fields: Vec<Field>,
+    pub(super) inactive: BTreeSet<String>,
+    /// The fields that are left out because of their type.
+    pub(super) omitted: BTreeSet<String>,
+    /// The fields that rows have lacked, for which the dictionary was already asked.
+    pub(super) lacking: BTreeSet<String>,
+    /// The tables of the entries, if this is the journal table.
+    pub(super) journal: Option<Journal>,
     /// The schema of the table's records, once this task has described it.
     pub(super) schema: Option<TableSchema>,
     pub(super) versions: Versions,
@@ -125,9 +133,13 @@ impl Polled {
         Self {
             name,
             fields: state.fields.clone(),
+            inactive: BTreeSet::new(),
+            omitted: state.omitted.clone(),
+            lacking: BTreeSet::new(),
+            journal: None,
             schema: None,
             versions: Versions(state.future.clone()),
-            changes: Feed::new(client, table.clone(), state.changes.second),
+            changes: Feed::new(client, table.cursors_only(), state.changes.second),
             deletes: None,
             classes: state.classes.clone(),
             gaps: BTreeSet::new(),
@@ -147,10 +159,37 @@ impl Polled {
         self.schema.as_ref().ok_or_else(|| DIALECT.transient("the table is not described"))
     }
 
+    pub(super) fn image<'a>(&'a self, row: &'a Row) -> Image<'a> {
+        Image { fields: &self.fields, row, missing: Cell::Unavailable, inactive: &self.inactive }
+    }
+
+    /// Returns true if a narrow listing tells a row's versions apart. Without a count, only the values
+    /// distinguish two updates of one second.
+    pub(super) fn has_versions(&self) -> bool {
+        self.table.time_column != UPDATED
+            || self.fields.iter().any(|field| field.name == MOD_COUNT)
+                && !self.lacking.contains(MOD_COUNT)
+    }
+
+    /// Returns the settings with which changes are listed.
+    fn listing(&self) -> Table {
+        let mut table = self.table.cursors_only();
+        if !self.has_versions() {
+            table.columns.clear();
+        } else if self.journal.is_some() {
+            table.columns.extend(journal::PLACE.map(str::to_owned));
+        }
+        table
+    }
+
+    pub(super) fn list_again(&mut self, row: &PositionedRow) {
+        self.changes.reader.forget(row);
+    }
+
     /// Continues the poll of changes with another timestamp field.
     pub(super) fn poll_by(&mut self, client: &Arc<Client>, column: &str) {
         column.clone_into(&mut self.table.time_column);
-        self.changes = Feed::new(client, self.table.clone(), self.read_until.0);
+        self.changes = Feed::new(client, self.table.cursors_only(), self.read_until.0);
         self.versions.0.clear();
         self.future_due = Instant::now();
     }
@@ -215,7 +254,8 @@ impl Trail {
         // The poll of changes that follows covers the time up to a barrier.
         let from = polled.barrier.unwrap_or(now.plus(1));
         let mut table = polled.table.cursors_only();
-        table.query = self.query(&format!("{}>{from}", table.time_column))?;
+        table.query =
+            table.query.intersection(&self.query(&format!("{}>{from}", table.time_column))?);
         let scan = Scan::new(table, None);
         let found = BTreeSet::new();
         Ok(Stage::Future(Box::new(FutureScan { scan, from, found, pages: 0 })))
@@ -280,29 +320,19 @@ impl Trail {
             let version = Version::of(&row, &polled.table.time_column);
             // An instance that ignores the condition returns all rows, and the next stage stops.
             let time = row.text(&polled.table.time_column).and_then(Second::parse);
-            if time > Some(search.from) {
-                let is_new = !polled.versions.has(&id, version.as_ref()) && is_literal(&id);
-                changed.extend(is_new.then(|| id.clone()));
+            if let Some(second) = time.filter(|time| *time > search.from) {
+                if !polled.versions.has(&id, version.as_ref()) {
+                    changed.push(Cursor { second, id: id.clone() });
+                }
                 search.found.insert(id);
             }
         }
 
-        for ids in changed.chunks(IDS_AT_ONCE) {
-            let mut table = polled.table.clone();
-            table.query = self.query(&with_ids(ids))?;
-            let mut scan = Scan::new(table, None).with_gaps();
-            while !scan.is_complete() {
-                let rows = self.request(&name, scan.next_page(&client)).await?;
-                self.admit(polled, &rows).await?;
-                for row in &rows {
-                    self.write_row(polled, row, None)?;
-                    polled.remember(row);
-                }
-                if let Some(row) = scan.skipped.take() {
-                    self.write_gap(polled)?;
-                    polled.remember(&row);
-                }
-            }
+        let rows: Vec<_> = self.fetch(polled, &changed).await?.into_values().flatten().collect();
+        self.admit(polled, &rows).await?;
+        rows.iter().for_each(|row| polled.remember(row));
+        for chosen in self.choose(polled, rows).await? {
+            self.write_row(polled, &chosen, None)?;
         }
 
         search.pages += 1;
@@ -318,6 +348,7 @@ impl Trail {
 
     async fn read_changed(&mut self, polled: &mut Polled) -> Result<Stage> {
         let name = polled.name.table.clone();
+        polled.changes.reader.table = Arc::new(polled.listing());
         let page = match self.request(&name, polled.changes.step()).await? {
             Step::Rows(page) => page,
             Step::End(horizon) => {
@@ -332,9 +363,7 @@ impl Trail {
                 return Ok(Stage::Deletes);
             }
         };
-        let rows: Vec<_> = page.iter().map(PositionedRow::row).collect();
         let skipped = std::mem::take(&mut polled.changes.reader.skipped_versions);
-        self.admit(polled, &rows).await?;
         if polled.gaps.len() > REMEMBERED_GAPS {
             polled.gaps.clear();
         }
@@ -345,14 +374,9 @@ impl Trail {
             }
         }
 
-        for (PositionedRow { cursor, .. }, row) in page.iter().zip(&rows) {
-            let version = Version::of(row, &polled.table.time_column);
-            if !polled.versions.take(&cursor.id, version.as_ref()) {
-                self.write_row(polled, row, Some(cursor.second))?;
-            }
-        }
-
-        if let Some(second) = page.last().map(|last| last.cursor.second) {
+        let last = page.last().map(|last| last.cursor.second);
+        self.write_listed(polled, page).await?;
+        if let Some(second) = last {
             polled.read_until = polled.read_until.max(second);
             self.context.state.change_table(&polled.name, |it| it.changes.pass_row(second.0));
         }
@@ -394,7 +418,7 @@ impl Trail {
             let id = deleted_id(&audit);
             polled.versions.0.remove(&id);
             let row = &Row([(ID.to_owned(), id.into())].into_iter().collect());
-            let before = Image { fields: &polled.fields, row, missing: Cell::Absent };
+            let before = Image { missing: Cell::Absent, ..polled.image(row) };
             self.write(polled, Op::Delete(before), Some(audit.cursor.second))?;
         }
 

@@ -1,9 +1,10 @@
 //! Reads rows for `highwater verify` and the audit, with the snapshot's own queries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use highwater_cdc::filter::{NameFilter, Patterns};
 use highwater_cdc::schema::ColumnSchema;
 use highwater_cdc::source::Name as _;
 use highwater_connector::rows::{
@@ -14,19 +15,25 @@ use highwater_connector::{ConnectorError, Dialect, TableDescription};
 
 use super::catalog::{self, Observed};
 use super::fields::{Field, FieldType, ID};
+use super::journal::{self, ChosenRow, Journal};
 use super::scan::{Scan, with_ids};
 use super::settings::{SCHEMA, Settings, qualified};
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{Error, invalid};
 use crate::query::{BaseQuery, is_literal};
 use crate::row::Row;
 use crate::source::feeds::IDS_AT_ONCE;
 
 pub(super) struct Comparison {
     settings: Settings,
+    /// The settings with all the connector's tables, although only some may be compared.
+    connector: Settings,
     client: Arc<Client>,
     /// The fields of each table, at first as the connector has last described them.
     fields: BTreeMap<String, Vec<Field>>,
+    journal: Option<Journal>,
+    /// The tables and the excluded columns of the copy.
+    copy_lists: (NameFilter, Patterns),
 }
 
 fn read_error(error: &ConnectorError) -> ReadError {
@@ -66,7 +73,14 @@ impl Comparison {
             });
             (table.clone(), fields.collect())
         });
-        Ok(Self { client: settings.comparing_client()?, fields: fields.collect(), settings })
+        Ok(Self {
+            client: settings.comparing_client()?,
+            fields: fields.collect(),
+            journal: None,
+            connector: settings.of_connector()?,
+            copy_lists: settings.copy_lists().map_err(invalid)?,
+            settings,
+        })
     }
 
     fn column(&self, table: &str, field: &Field) -> ReadColumn {
@@ -85,21 +99,49 @@ impl Comparison {
         ReadColumn::new(&*field.name, kind)
     }
 
+    fn journal_of(&self, table: &str) -> Option<&Journal> {
+        if table == journal::TABLE { self.journal.as_ref() } else { None }
+    }
+
+    /// Passes those rows of the next page to `take` that the copy receives.
+    async fn page(&self, scan: &mut Scan, take: &mut dyn FnMut(&Row)) -> Result<(), Error> {
+        let rows = scan.next_page(&self.client).await?;
+        let journal = self.journal_of(&scan.table.name);
+        let (tables, columns) = &self.copy_lists;
+
+        for ChosenRow { row, field } in
+            journal::choose(journal, &self.client, &self.connector, rows).await?
+        {
+            if field.is_none_or(|field| field.passes(tables, columns)) {
+                take(&row);
+            }
+        }
+        Ok(())
+    }
+
     /// Passes the chosen rows to `take`, and returns the ID after which the next page begins.
     async fn rows(
         &self,
         name: &str,
+        columns: &[&str],
         choice: RowChoice<'_>,
         take: &mut dyn FnMut(&Row),
     ) -> Result<Option<String>, Error> {
         let mut table = self.settings.table(name)?;
+        let mut needed: BTreeSet<_> = columns.iter().copied().chain([ID]).collect();
+        if let Some(journal) = self.journal_of(name) {
+            needed.extend(journal::PLACE);
+            table.query = journal.query(&self.settings)?;
+        }
+        table.columns = needed.into_iter().map(str::to_owned).collect();
+
         let keys = match choice {
             RowChoice::Keys(keys) => keys,
             RowChoice::Page { after, rows } => {
                 table.batch_size = table.batch_size.min(rows.max(1));
                 let mut scan = Scan::new(table, after.first().map(String::as_str));
                 while !scan.is_complete() && scan.last_id().as_ref() == after.first() {
-                    scan.next_page(&self.client).await?.iter().for_each(&mut *take);
+                    self.page(&mut scan, take).await?;
                 }
                 return Ok(scan.last_id().filter(|_| !scan.is_complete()));
             }
@@ -109,7 +151,7 @@ impl Comparison {
             table.query = BaseQuery::parse(&with_ids(ids)).map_err(Error::QueryIgnored)?;
             let mut scan = Scan::new(table.clone(), None);
             while !scan.is_complete() {
-                scan.next_page(&self.client).await?.iter().for_each(&mut *take);
+                self.page(&mut scan, take).await?;
             }
         }
         Ok(None)
@@ -133,11 +175,22 @@ impl RowReader for Comparison {
     }
 
     async fn layout(&mut self, table: &ReadTable) -> Result<ReadLayout, ReadError> {
-        let observed = Observed::read(&self.client, &self.settings, &table.table).await;
+        let failed = |error| read_error(&self.settings.failure(&table.table, &error));
+        if table.table == journal::TABLE {
+            let captured = catalog::selected(&self.client, &self.connector).await;
+            let captured = captured.map_err(|error| read_error(&error))?;
+            let journal = Journal::read(&self.client, &captured).await;
+            self.journal = Some(journal.map_err(failed)?);
+        }
+
+        let known = self.fields.get(&table.name).map_or(&[][..], Vec::as_slice);
         let observed =
-            observed.map_err(|it| read_error(&self.settings.failure(&table.table, &it)))?;
-        let known = self.fields.remove(&table.name).unwrap_or_default();
-        let fields = observed.fields(&known, &self.settings);
+            Observed::read_again(&self.client, &self.settings, &table.table, known).await;
+        let observed = observed.map_err(failed)?;
+        let inactive = observed.inactive();
+        let mut fields = observed.fields(known, &self.settings);
+        fields.retain(|field| !inactive.contains(&field.name));
+
         let columns = fields.iter().map(|field| self.column(&table.table, field)).collect();
         self.fields.insert(table.name.clone(), fields);
         Ok(ReadLayout::new(columns, vec![ID.to_owned()]))
@@ -154,7 +207,7 @@ impl RowReader for Comparison {
         let named = |name: &&str| known.iter().find(|field| field.name == **name);
         let fields: Vec<_> = columns.iter().map(named).collect();
         let mut take = |row: &Row| take(fields.iter().map(|field| value(*field, row)).collect());
-        match self.rows(&table.table, rows, &mut take).await {
+        match self.rows(&table.table, columns, rows, &mut take).await {
             Ok(last) => Ok(last.map(|id| vec![id])),
             Err(error) => Err(read_error(&self.settings.failure(&table.table, &error))),
         }

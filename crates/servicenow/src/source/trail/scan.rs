@@ -18,8 +18,11 @@ use crate::source::window::{Cursor, RowBoundary, Window};
 /// The timestamp that all rows are given, so that a [`Sweep`] orders and splits by the ID alone.
 const ANY_TIME: Second = Second(0);
 
+/// Maximum length of a request's path and query. The instance rejects a URL of about 8,192 bytes.
+const MAX_TARGET: usize = 7_800;
+
 pub(super) struct Scan {
-    table: Table,
+    pub(super) table: Table,
     sweep: Sweep,
     outcome: PageOutcome,
     limit: usize,
@@ -125,6 +128,12 @@ impl Scan {
             let counts = self.counts;
             let call = self.table.list(&format!("{query}^ORDERBY{ID}"), limit);
             let call = call.with("sysparm_no_count", !counts);
+            if call.target.len() > MAX_TARGET && !self.table.columns.is_empty() {
+                // The list of fields only spares the instance work.
+                self.table.columns.clear();
+                continue;
+            }
+
             let answer = page::list(client, &self.table, &call, counts.then_some(&query)).await;
             match answer.and_then(|answer| answer.rows()) {
                 Ok((rows, count)) => {
@@ -180,6 +189,12 @@ impl Scan {
         }
         Ok(row)
     }
+}
+
+/// Returns true if [`with_ids`] can select this ID, and a hundred such IDs fit into a URL.
+pub(super) fn is_listable(id: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    is_literal(id) && id.len() <= 64 && id.bytes().all(is_plain)
 }
 
 /// Returns the query for the rows with these IDs.

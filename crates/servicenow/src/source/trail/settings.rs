@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::{NameFilter, Patterns};
+use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_cdc::settings::RECORD_LIMIT;
 use highwater_cdc::source::{self, Dialect, QualifiedName, SourceSettings};
 use highwater_connector::Importance::{High, Low, Medium};
@@ -44,6 +46,13 @@ config_keys! {
     "topic.routing": Choice(&["trail"]), Some("trail"), Low;
     /// Fields that are text whatever their type in the dictionary, as `FIELD` or `TABLE.FIELD`.
     "snow.text.fields" as TEXT_FIELDS: List, Some(""), Medium;
+    /// The dictionary's types whose fields are left out. A new pipeline sets `password,password2`.
+    "snow.omitted.field.types" as OMITTED_TYPES: List, Some(""), Medium;
+    /// Fields that are delivered although their type is omitted, as `FIELD` or `TABLE.FIELD`.
+    "snow.requested.fields" as REQUESTED_FIELDS: List, Some(""), Medium;
+    /// The tables whose entries are delivered if `sys_journal_field` is selected. A new pipeline sets
+    /// `captured`. Exclusions and masks apply with either value.
+    "snow.journal.tables" as JOURNAL_TABLES: Choice(&["all", "captured"]), Some("all"), Low;
     /// Interval at which each table's definition is read again. A row with an unknown field and a
     /// barrier also cause that.
     "snow.dictionary.interval.ms" as DICTIONARY_INTERVAL: between(1_000, DAY), Some("300000"), Low;
@@ -132,13 +141,17 @@ fn completed(config: &Config) -> Result<Config, Problem> {
     Ok(config.clone().or(defaults).with(URL, &url))
 }
 
+fn compiled(config: &Config, key: &str) -> Result<Patterns, Problem> {
+    Patterns::new(&patterns(config.text(key)), false).map_err(|error| {
+        Problem::new(key, format!("contains an invalid regular expression: {error}"))
+    })
+}
+
 fn filter(config: &Config) -> Result<NameFilter, Problem> {
-    let list = |key| {
-        Patterns::new(&patterns(config.text(key)), false).map_err(|error| {
-            Problem::new(key, format!("contains an invalid regular expression: {error}"))
-        })
-    };
-    Ok(NameFilter { include: list(TABLES)?, exclude: list(EXCLUDED_TABLES)? })
+    Ok(NameFilter {
+        include: compiled(config, TABLES)?,
+        exclude: compiled(config, EXCLUDED_TABLES)?,
+    })
 }
 
 /// Returns the first invalid setting that belongs to one key.
@@ -202,14 +215,36 @@ impl Settings {
         format!("{}:{}", self.config.text(HOST).trim().to_ascii_lowercase(), self.config.int(PORT))
     }
 
-    pub(super) fn is_text(&self, table: &str, field: &str) -> bool {
+    /// Returns true if the list of fields in `key` has this one.
+    pub(super) fn lists(&self, key: &str, table: &str, field: &str) -> bool {
         let names = |item: &&str| *item == field || item.split_once('.') == Some((table, field));
-        self.config.list(TEXT_FIELDS).iter().any(names)
+        self.list(key).iter().any(names)
     }
 
-    /// Returns the entries of `snow.text.fields`.
-    pub(super) fn text_fields(&self) -> Vec<&str> {
-        self.config.list(TEXT_FIELDS)
+    pub(super) fn list(&self, key: &str) -> Vec<&str> {
+        self.config.list(key)
+    }
+
+    pub(super) fn has_whole_journal(&self) -> bool {
+        self.config.text(JOURNAL_TABLES) == "all"
+    }
+
+    /// Returns a text field with the exclusion or mask that the configuration gives it.
+    pub(super) fn ruled(&self, table: &str, field: &str) -> ColumnSchema {
+        let mut column = ColumnSchema::new(field, LogicalType::Text, true);
+        self.shared.options.columns.apply(&format!("{SCHEMA}.{table}"), &mut column, None);
+        column
+    }
+
+    /// Returns the settings with the stored connector's lists, which `highwater verify --tables` replaces.
+    pub(super) fn of_connector(&self) -> Result<Self, ConnectorError> {
+        Self::read(&self.config.below(JournalField::SOURCE_PREFIX).or(self.config.clone()))
+    }
+
+    /// Returns the tables and the excluded columns of the copy that a row reader is compared with.
+    pub(super) fn copy_lists(&self) -> Result<(NameFilter, Patterns), Problem> {
+        let copy = self.config.below(JournalField::COPY_PREFIX);
+        Ok((filter(&copy)?, compiled(&copy, "column.exclude.list")?))
     }
 
     pub(super) fn failure(&self, table: &str, error: &Error) -> ConnectorError {

@@ -6,16 +6,15 @@ use highwater_cdc::internal::{ReadReason, attach_hidden_rows};
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_cdc::source::{self, Ending, Job, NoRow, SourceRow, Stamp, TableRead};
-use highwater_cdc::{Cell, Op, SnapshotMark};
+use highwater_cdc::{Op, SnapshotMark};
 use serde::{Deserialize, Serialize};
 
 use super::checks;
-use super::fields::Image;
+use super::journal::ChosenRow;
 use super::output::{MISSING_FIELD, TableApi, warn};
 use super::poll::Polled;
 use super::scan::Scan;
 use super::task::{Result, Trail};
-use crate::row::Row;
 
 /// The stored progress of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -52,17 +51,22 @@ pub(super) struct Running {
 
 impl Trail {
     pub(super) async fn read_snapshot(&mut self, polled: &mut Polled) -> Result<()> {
+        if polled.schema.is_none() {
+            self.refresh(polled, &[]).await?;
+        }
+
         let Some(job) = self.context.jobs.job(&polled.name).cloned() else { return Ok(()) };
         let client = Arc::clone(&self.client);
         let name = polled.name.table.clone();
         let mut scan = match self.running.take().filter(|it| it.table == name && it.job == job) {
             Some(running) => running.scan,
-            None => {
-                let mut table = polled.table.clone();
-                table.query = self.query(job.condition.as_deref().unwrap_or_default())?;
-                Scan::new(table, job.cursor.last_id.as_deref()).with_gaps()
-            }
+            None => Scan::new(polled.table.clone(), job.cursor.last_id.as_deref()).with_gaps(),
         };
+        // The definition can change between two pages.
+        let condition = self.query(job.condition.as_deref().unwrap_or_default())?;
+        scan.table.query = polled.table.query.intersection(&condition);
+        scan.table.columns.clone_from(&polled.table.columns);
+
         let rows = match self.watch(scan.next_page(&client)).await {
             Ok(rows) => rows,
             Err(error) if job.is_optional() && !checks::is_general(&error) => {
@@ -82,6 +86,7 @@ impl Trail {
             return Ok(());
         }
 
+        let rows = self.choose(polled, rows).await?;
         let has_gap = job.cursor.has_gap || self.context.settings.follows_loss();
         if has_gap && job.is_first && job.cursor.began.is_none() {
             let what = &format!("a snapshot replaces the changes of {name} that were not read");
@@ -120,7 +125,7 @@ impl Trail {
         &mut self,
         polled: &mut Polled,
         job: &mut Job<Progress>,
-        rows: &[Row],
+        rows: &[ChosenRow],
         is_last: bool,
     ) -> Result<()> {
         let stamp = &mut Stamp::new(self.next_position());
@@ -151,15 +156,16 @@ impl Trail {
 
         let is_final = self.context.jobs.waiting_count() == 1;
         let last = if is_final { SnapshotMark::Last } else { SnapshotMark::LastOfTable };
-        for (number, row) in (1..).zip(rows) {
+        for (number, chosen) in (1..).zip(rows) {
             job.rows += 1;
             let last = (is_last && number == rows.len()).then_some(last);
             let mark = self.context.jobs.row_mark(job, job.rows, last);
-            let image = Image { fields: &polled.fields, row, missing: Cell::Unavailable };
-            self.write_read(polled, Op::Read(image), stamp, mark)?;
+            let from = self.context.output.records.len();
+            self.write_read(polled, Op::Read(polled.image(&chosen.row)), stamp, mark)?;
+            self.name_field(chosen, from);
             // After any other snapshot, consumers of changes still expect the row's change.
             if job.is_first {
-                polled.remember(row);
+                polled.remember(&chosen.row);
             }
         }
 

@@ -238,7 +238,7 @@ impl Trail {
         let client = Arc::clone(&self.client);
         let mut observed = self.request(table, Observed::read(&client, &settings, table)).await?;
         observed.table.skips_bad_rows |= self.context.store.tolerates_errors();
-        warn(&mut self.context, "definition", table, checks::of_definition(&observed));
+        warn(&mut self.context, "definition", table, checks::of_definition(&observed, &settings));
         let name = qualified(table);
         let mode = settings.shared.snapshot;
         let known = self.context.state.tables().get(&name).cloned();

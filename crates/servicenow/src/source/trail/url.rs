@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use highwater_connector::{FindingCause, SourceKind, UrlForm, UrlSettings, wildcard_pattern};
 use highwater_database::DatabaseUrl;
 
-use super::settings::{HOST, INSTANCE, PORT, SCHEMA, TABLES, TLS};
+use super::scan::{is_listable, with_ids};
+use super::settings::{HOST, INSTANCE, JOURNAL_TABLES, OMITTED_TYPES, PORT, SCHEMA, TABLES, TLS};
 use crate::keys::{PASSWORD, USERNAME};
 
 const PASSWORD_VARIABLE: &str = "SERVICENOW_PASSWORD";
@@ -46,6 +47,11 @@ impl SourceKind for Url {
 
     fn needs_table_names(&self) -> bool {
         true
+    }
+
+    fn key_condition(&self, keys: &[Vec<String>]) -> Option<String> {
+        let ids = keys.concat();
+        ids.iter().all(|id| is_listable(id)).then(|| with_ids(&ids))
     }
 
     fn repair_condition(&self) -> Option<&'static str> {
@@ -140,6 +146,11 @@ impl UrlForm for Url {
             schema + &wildcard_pattern(&table)
         };
         [(TABLES.to_owned(), tables.iter().map(pattern).collect::<Vec<_>>().join(","))].into()
+    }
+
+    fn defaults(&self, _connector: &str) -> BTreeMap<String, String> {
+        let defaults = [(OMITTED_TYPES, "password,password2"), (JOURNAL_TABLES, "captured")];
+        defaults.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
     }
 
     fn retention_note(&self) -> &'static str {

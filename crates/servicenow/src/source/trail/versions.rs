@@ -1,5 +1,5 @@
 //! Remembers the rows that were delivered before the poll of changes has reached their timestamp:
-//! future rows, and the newest rows of a snapshot. No I/O.
+//! future rows, the newest rows of a snapshot, and rows that changed again before their fetch. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +22,11 @@ pub(super) struct Version {
 }
 
 impl Version {
+    /// Returns true if the counts prove that this version is older than `other`.
+    pub(super) fn precedes(&self, other: &Self) -> bool {
+        self.count.is_some() && self.count < other.count
+    }
+
     pub(super) fn of(row: &Row, time_column: &str) -> Option<Self> {
         let second = Second::parse(row.text(time_column)?)?.0;
         Some(Self { second, count: row.text(MOD_COUNT).and_then(|it| it.parse().ok()) })

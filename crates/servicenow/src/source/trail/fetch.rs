@@ -1,0 +1,119 @@
+//! Fetches and writes the rows whose new versions a listing has shown.
+//!
+//! A fetched row can be newer than its listing, so its timestamp never moves the cursor.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::fields::ID;
+use super::poll::Polled;
+use super::scan::{Scan, is_listable, with_ids};
+use super::task::{Result, Trail};
+use super::versions::Version;
+use crate::clock::Second;
+use crate::row::Row;
+use crate::source::feeds::IDS_AT_ONCE;
+use crate::source::page::PositionedRow;
+use crate::source::window::Cursor;
+
+/// Returns queries that together select these rows, and possibly others.
+fn queries(listed: &[Cursor], time_column: &str) -> Vec<String> {
+    let (plain, odd): (Vec<_>, Vec<_>) = listed.iter().partition(|it| is_listable(&it.id));
+    let ids: Vec<_> = plain.iter().map(|it| it.id.clone()).collect();
+    let seconds: BTreeSet<_> =
+        odd.iter().map(|it| format!("{time_column}={}", it.second)).collect();
+    ids.chunks(IDS_AT_ONCE).map(with_ids).chain(seconds).collect()
+}
+
+impl Trail {
+    /// Returns the listed rows that still exist, by ID. A row that was skipped with a gap is `None`.
+    pub(super) async fn fetch(
+        &mut self,
+        polled: &mut Polled,
+        listed: &[Cursor],
+    ) -> Result<BTreeMap<String, Option<Row>>> {
+        let client = Arc::clone(&self.client);
+        let name = polled.name.table.clone();
+        let wanted: BTreeSet<_> = listed.iter().map(|it| it.id.as_str()).collect();
+        let wanted_id =
+            |row: &Row| row.text(ID).filter(|id| wanted.contains(id)).map(str::to_owned);
+
+        let mut found = BTreeMap::new();
+        for query in queries(listed, &polled.table.time_column) {
+            let mut table = polled.table.clone();
+            table.query = self.query(&query)?;
+            let mut scan = Scan::new(table, None).with_gaps();
+            while !scan.is_complete() {
+                let rows = self.request(&name, scan.next_page(&client)).await?;
+                found
+                    .extend(rows.into_iter().filter_map(|row| Some((wanted_id(&row)?, Some(row)))));
+                if let Some(row) = scan.skipped.take()
+                    && let Some(id) = wanted_id(&row)
+                {
+                    self.write_gap(polled)?;
+                    polled.remember(&row);
+                    found.insert(id, None);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Writes the versions of a listed page that are not delivered yet, in the listing's order.
+    pub(super) async fn write_listed(
+        &mut self,
+        polled: &mut Polled,
+        mut page: Vec<PositionedRow>,
+    ) -> Result<()> {
+        let column = polled.table.time_column.clone();
+        let version = |row: &Row| Version::of(row, &column);
+        page.retain(|it| !polled.versions.take(&it.cursor.id, version(&it.row()).as_ref()));
+
+        let mut rows: Vec<_> = page.iter().map(PositionedRow::row).collect();
+        if polled.has_versions() {
+            let chosen = self.choose(polled, std::mem::take(&mut rows)).await?;
+            let ids: BTreeSet<_> = chosen.iter().filter_map(|it| it.row.text(ID)).collect();
+            page.retain(|it| ids.contains(it.cursor.id.as_str()));
+
+            let cursors: Vec<_> = page.iter().map(|it| it.cursor.clone()).collect();
+            let mut found = self.fetch(polled, &cursors).await?;
+            for listed in &page {
+                let expected = version(&listed.row());
+                let is_stale = |row: &Row| {
+                    version(row).zip(expected.as_ref()).is_some_and(|(own, it)| own.precedes(it))
+                };
+                match found.remove(&listed.cursor.id) {
+                    Some(Some(row)) if !is_stale(&row) => {
+                        if version(&row) != expected {
+                            polled.remember(&row);
+                        }
+                        rows.push(row);
+                    }
+                    Some(None) => {}
+                    // The row is gone, or a read replica lags. The next listing tells which.
+                    _ => polled.list_again(listed),
+                }
+            }
+        }
+
+        let now = self.now()?;
+        self.admit(polled, &rows).await?;
+        for chosen in self.choose(polled, rows).await? {
+            let time = chosen.row.text(&column).and_then(Second::parse);
+            self.write_row(polled, &chosen, time.map(|time| time.min(now)))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_that_a_list_cannot_express_is_found_by_its_timestamp() {
+        let listed =
+            ["a", "NULL", "b", "c,d"].map(|id| Cursor { second: Second(1), id: id.into() });
+        assert_eq!(queries(&listed, "t"), ["sys_idINa,b", "t=1970-01-01 00:00:01"]);
+    }
+}
