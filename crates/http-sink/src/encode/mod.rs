@@ -20,6 +20,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns};
 use highwater_connector::text::row_data;
@@ -152,6 +153,7 @@ impl Encoder {
                 .map_err(EncodeError::Log)?,
             None => None,
         };
+        let aliases = JournalField::aliases(&change, aliases);
         let aliases = aliases.as_deref();
         self.note_undecided(&change, aliases);
         self.note_migrations(&original.from.topic, &change, aliases);

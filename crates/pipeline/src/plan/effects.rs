@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use highwater_api::build;
 use highwater_api::lifecycle::{Effect, PipelinePlan, PlanState, PlanStep};
+use highwater_cdc::decode::internal::JournalField;
 use highwater_connector::{name_pattern, patterns};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{SchemaLevel, Settings, origin, setting};
@@ -41,7 +42,10 @@ pub(crate) const VALUE_FILTERS: [&str; 10] = [
 ];
 
 /// The starts of the settings that filter, but whose change needs no second read.
-pub(crate) const TABLE_FILTERS: [&str; 8] = [
+pub(crate) const TABLE_FILTERS: [&str; 11] = [
+    "snow.omitted.",
+    "snow.requested.",
+    "snow.journal.",
     "schema.include.",
     "schema.exclude.",
     "database.exclude.",
@@ -292,6 +296,19 @@ impl Planner<'_> {
         self.read(part, roots(&all, &catalog.tables), patterns);
     }
 
+    /// Reads ServiceNow's journal again if a destination has it, because it holds the work notes and
+    /// comments of the tables and fields that the destination gains.
+    fn read_journal(&mut self, part: &str, lists: &Lists) -> Result<(), CommandError> {
+        let Some(catalog) = self.catalog else { return Ok(()) };
+        let kept = &(&self.before & &self.after) & &lists.choose(&catalog.tables)?;
+
+        let journal = JournalField::TABLE;
+        if kept.iter().any(|table| table.to_string() == journal) {
+            self.read(part, vec![journal.to_owned()], vec![name_pattern(journal)]);
+        }
+        Ok(())
+    }
+
     fn read_all(&mut self, part: &str) {
         self.read(part, vec!["all tables".to_owned()], vec![ALL.to_owned()]);
     }
@@ -372,6 +389,10 @@ impl Planner<'_> {
         // A stream's clients start again, and choose their own beginning.
         let needs_rows = kind != Kind::Stream && keeps_rows(destination);
         if needs_rows {
+            if !moves.gained.is_empty() || !missing_from(&after.columns, &before.columns).is_empty()
+            {
+                self.read_journal(part, &after)?;
+            }
             self.read(part, moves.gained, moves.patterns);
         }
 

@@ -9,6 +9,7 @@ use highwater_api::build;
 use highwater_api::problem::ErrorObject;
 use highwater_api::repair::RebuildStatus;
 use highwater_api::verify::{FinishedComparison, TableRemedy, VerifyState};
+use highwater_cdc::decode::internal::JournalField;
 use highwater_connector::{TableDescription, UrlForm, name_parts};
 use highwater_control::connector::{Connector, Connectors, Pipeline, is_history};
 use highwater_control::endpoint::source_address;
@@ -28,7 +29,7 @@ use highwater_verify::{
 use serde_json::json;
 
 use super::advice::{Advice, advice};
-use super::rows::RowLogin;
+use super::rows::{RowLogin, prefixed_lists};
 use super::verdict::{self, CUT_OVER, DIFFERENT};
 use super::{ignore_hidden_columns, report};
 use crate::waiting::wait_for_pipeline;
@@ -50,6 +51,12 @@ pub struct Findings {
     pub(crate) comparison: Comparison,
     /// All tables of the source.
     pub(crate) all: Vec<Listed>,
+}
+
+impl Findings {
+    pub(crate) fn result(&self, pipeline: &Pipeline) -> FinishedComparison {
+        result(&self.comparison, pipeline, &self.all)
+    }
 }
 
 /// The source whose trail a sink reads.
@@ -85,6 +92,9 @@ pub struct StoredPipeline {
     access: Access,
     /// A condition that every row meets, if the source can read a table again for one sink.
     pub(crate) repair_condition: Option<&'static str>,
+    pub(crate) form: Option<&'static dyn UrlForm>,
+    /// The sink's lists of tables and columns, for the source's row reader.
+    lists: Settings,
     /// The first parts of the captured tables' names.
     namespaces: BTreeSet<String>,
     /// The columns of each table's record key.
@@ -141,6 +151,8 @@ impl StoredPipeline {
             kind,
             access,
             repair_condition: form.and_then(|form| form.kind().repair_condition()),
+            form,
+            lists: prefixed_lists(JournalField::COPY_PREFIX, &sink.config),
             namespaces: namespaces.collect(),
             record_keys,
             table_versions: feed.descriptions.len(),
@@ -243,7 +255,10 @@ impl StoredPipeline {
     ) -> Result<Option<RowSource>, Error> {
         let Access::Rows { kinds, class, descriptions } = &self.access else { return Ok(None) };
         let Some(connector) = kinds.source_of_class(class) else { return Ok(None) };
-        RowLogin { connector, settings, descriptions }.open(timeout).await.map(Some)
+        RowLogin { connector, settings, descriptions, lists: &self.lists }
+            .open(timeout)
+            .await
+            .map(Some)
     }
 
     /// Returns the tables of `all` that the sink copies, and adds the columns that it does not copy
@@ -277,7 +292,7 @@ impl StoredPipeline {
         Ok(())
     }
 
-    async fn catch_up(&self, api: &dyn Server) -> Result<(), CommandError> {
+    pub(crate) async fn catch_up(&self, api: &dyn Server) -> Result<(), CommandError> {
         let waiting = wait_for_pipeline(api, &self.source, |sink| sink.name == self.sink);
         tokio::time::timeout(CATCH_UP_TIMEOUT, waiting).await.map_err(|_| {
             let minutes = CATCH_UP_TIMEOUT.as_secs() / 60;
@@ -318,6 +333,8 @@ impl StoredPipeline {
                     .extend(reason.map(|it| format!("{name}: the whole table, because {it}")));
                 reason.is_none()
             });
+            options.base.max_keys =
+                (MAX_KEYS / tables.len().max(1)).clamp(options.base.max_keys, MAX_TABLE_KEYS);
             let mut side = SourceRows::new(rows, &tables, options);
             side.has_default_recheck = recheck.is_none();
             whole = verifier.compare_rows(api.operator(), side, Some(&pipeline.sink)).await?;
