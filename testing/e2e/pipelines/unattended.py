@@ -6,6 +6,7 @@ from typing import Any
 
 from testing.e2e.pipelines.shop import PASSWORD, ShopTest
 from testing.support import processes
+from testing.support.health import assert_views_agree
 from testing.support.waiting import wait_until
 
 
@@ -44,7 +45,7 @@ class UnattendedTest(ShopTest):
     def is_degraded(self, reason: str) -> None:
         for command in "pipeline show shop", "status", "doctor":
             self.says(command, reason)
-        self.says("status", "degraded")
+        assert_views_agree([self.server], "shop", "degraded")
 
     def order(self, number: int) -> None:
         self.sql(f"INSERT INTO orders VALUES ({number}, 'order {number}')")

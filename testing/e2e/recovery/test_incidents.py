@@ -7,6 +7,7 @@ import re
 import tempfile
 import unittest
 
+from testing.support.health import assert_views_agree
 from testing.support.postgres_source import Cluster
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
@@ -58,7 +59,9 @@ class Incidents(unittest.TestCase):
             task = (self.server.rest("GET", f"/connectors/{connector}/status")["tasks"] or [{}])[0]
             return task.get("state") == "FAILED" and task["highwater"]["error"]["code"]
 
-        return wait_until(f"{connector} fails", code)
+        found = wait_until(f"{connector} fails", code)
+        assert_views_agree([self.server], "shop", "broken")
+        return found
 
     def confirm(self):
         """Waits until the slot is past everything that was written so far."""
@@ -76,6 +79,7 @@ class Incidents(unittest.TestCase):
         plan = self.run_command("highwater offsets set shop --to snapshot --dry-run")
         self.run_command(re.findall(r"^ *apply +(highwater .*)", plan, re.MULTILINE)[0])
         self.replicate()
+        assert_views_agree([self.server], "shop", "running")
 
     def test_a_rolled_back_disk_stops_the_source_and_a_restart_does_not(self):
         self.replicate()
@@ -135,3 +139,4 @@ class Incidents(unittest.TestCase):
         self.run_command("highwater connector patch shop snapshot.mode=no_data")
         self.write("CREATE TABLE plans (id int PRIMARY KEY); INSERT INTO plans VALUES (1)")
         self.assertIn("public.plans", self.replicate(exit_code=1))
+        assert_views_agree([self.server], "shop", "degraded")

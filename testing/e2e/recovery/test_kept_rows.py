@@ -5,6 +5,7 @@
 
 from testing.e2e.pipelines.shop import ShopTest
 from testing.e2e.verify.audited import await_audit
+from testing.support.health import assert_views_agree
 from testing.support.mysql import Database
 from testing.support.waiting import wait_until
 
@@ -53,7 +54,7 @@ class Case(ShopTest):
         self.sql("ALTER TABLE orders ALTER note TYPE varchar(20) USING upper(note)")
 
     def assert_repair_asks(self, extra):
-        self.assertIn("degraded", self.highwater("status"))
+        assert_views_agree([self.server], "shop", "degraded")
         self.assertIn("highwater pipeline repair shop", self.fact("warnings"))
         self.assertIn(f"{extra} extra", self.highwater(*REPAIR, code=3))
         self.highwater(*REPAIR, "--yes")

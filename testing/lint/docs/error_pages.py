@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from testing.lint.docs.file_lines import file_section
 from testing.support.paths import REPOSITORY
 
 DOCS = REPOSITORY / "docs"
@@ -148,6 +149,7 @@ def render_page(entry: Entry) -> str:
         f"**Retry.** {entry.retry}" if entry.retry else "",
         "## What to do",
         entry.action,
+        file_section(entry.action),
     )
 
 

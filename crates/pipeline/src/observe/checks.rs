@@ -147,14 +147,7 @@ impl Checks<'_> {
     }
 
     pub(crate) fn located(&self, part: &WantedPart, error: CommandError) -> CommandError {
-        let error = self.wanted.spec.locate(part.line_of(&error), error);
-        // A refusal of `overwrite: true` is already in the terms of a file.
-        if error.code != REJECTED || error.is_about("overwrite") {
-            return error;
-        }
-        let members = ". In a pipeline file, --overwrite is overwrite: true, --tables is tables:, and --sink-set is settings:";
-        let remedy = remedy![error.details.remedy.clone(), members];
-        error.remedy(remedy)
+        self.wanted.spec.locate(part.line_of(&error), error)
     }
 
     pub(crate) fn resolve(&self, settings: &Settings) -> Result<Settings> {

@@ -1,5 +1,5 @@
 //! The state of the whole server and of one connector, for `highwater status` and the console.
-//! Uses `full_log`.
+//! Uses `file_terms` and `full_log`.
 
 mod assessment;
 pub(crate) mod audit;
@@ -40,6 +40,7 @@ use serde_json::Value;
 
 use super::sink_target::has_incomplete_copy;
 use crate::EmbeddedLog;
+use crate::file_terms::FileTerms;
 use crate::response::connector_not_found;
 use assessment::ConnectorAssessment;
 use consumer_groups::ConsumerGroups;
@@ -48,6 +49,7 @@ use log_status::LogStatus;
 pub use pipelines::pipeline_names;
 use pipelines::{Connector, Parts, Stream};
 use rates::Rates;
+pub use records::file_terms;
 
 /// The parts of the server that the overview reports on.
 struct Overview {
@@ -152,7 +154,9 @@ async fn report(
     let declared = records::declared(&overview.worker, &summaries, &streams, pass);
 
     summaries.retain(|it| is_shown(Resource::Connector(&it.name)));
-    let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
+    let files: Vec<_> = declared.iter().filter_map(|(name, it)| it.terms(name)).collect();
+    let mut connectors: Vec<_> =
+        summaries.iter().map(|it| overview.entry(it, &files, now)).collect();
     streams.retain(|it| is_shown(Resource::Stream(&it.name)));
     stream_lag::mark_behind(&overview.cluster, &mut streams).await;
     let mut groups = overview.groups.as_ref().map(ConsumerGroups::latest).unwrap_or_default();
@@ -197,9 +201,14 @@ async fn report(
     })
 }
 
-async fn connector(State(overview): State<Arc<Overview>>, Path(name): Path<String>) -> Response {
+async fn connector(
+    State(overview): State<Arc<Overview>>,
+    Path(name): Path<String>,
+    pass: Option<Extension<Session>>,
+) -> Response {
     let Some(summary) = overview.worker.summary(&name) else { return connector_not_found(&name) };
-    let mut entry = overview.entry(&summary, Timestamp::now());
+    let files = pass.map(|pass| file_terms(&overview.worker, &pass)).unwrap_or_default();
+    let mut entry = overview.entry(&summary, &files, Timestamp::now());
     let histories = overview.histories.lock();
     let history = histories.get(&name);
     entry.samples = Some(history.map(History::points).unwrap_or_default());
@@ -258,7 +267,12 @@ impl Overview {
     }
 
     /// Returns a connector's entry in the overview.
-    fn entry(&self, connector: &ConnectorSummary, now: Timestamp) -> ConnectorOverview {
+    fn entry(
+        &self,
+        connector: &ConnectorSummary,
+        files: &[FileTerms],
+        now: Timestamp,
+    ) -> ConnectorOverview {
         let sample = sample_of(connector, now);
         let trend = self.histories.lock().get(&connector.name).map(|it| it.trend(&sample));
         let verdict = assessment::decide(connector, trend.unwrap_or_default(), now);
@@ -324,6 +338,7 @@ impl Overview {
             dead_letters: dead_letters.as_str().map(str::to_owned),
             dead_letter_topic: connector.dead_letter_topic.clone()
         });
+        files.iter().for_each(|file| file.reword(&mut entry));
         entry.needs_attention =
             pipelines::connector_concerns(&entry).iter().any(|it| it.needs_attention);
         entry

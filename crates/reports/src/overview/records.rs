@@ -8,12 +8,13 @@ use highwater_worker::internal::{FileProblem, file_problem, pipeline_file_findin
 use highwater_worker::{ConnectorSummary, Worker};
 
 use super::pipelines::DeclaredPipeline;
+use crate::file_terms::FileTerms;
 
 /// The beginning of the names of the records that are about cut-overs, and not about pipelines.
 const CUTOVER_PREFIX: &str = "=cutover:";
 
 /// Returns the record of each pipeline, by name.
-pub(super) fn stored(worker: &Worker) -> BTreeMap<String, DeclaredPipeline> {
+fn stored(worker: &Worker) -> BTreeMap<String, DeclaredPipeline> {
     let records = worker.pipeline_records().into_iter();
     let records = records.filter(|(name, _)| !name.starts_with(CUTOVER_PREFIX));
     records.map(|(name, record)| (name, DeclaredPipeline::read(&record))).collect()
@@ -39,7 +40,14 @@ pub(super) fn declared(
     }
 
     pipelines.retain(|name, _| pass.allows(Operation::Describe, Resource::Connector(name)));
-    for pipeline in pipelines.values_mut().filter(|it| it.file.is_some()) {
+    for (name, pipeline) in &mut pipelines {
+        if let Some(why) = &mut pipeline.unapplied {
+            why.remedy = FileTerms::new(name, &why.file, BTreeMap::new()).plan_advice(&why.remedy);
+        }
+        if pipeline.file.is_none() {
+            continue;
+        }
+
         let lost_sinks = pipeline.keys.keys().filter(|name| !connectors.contains(name));
         let lost_streams = pipeline.streams.iter().filter(|name| !streams.contains(name));
         pipeline.missing = lost_sinks.chain(lost_streams).cloned().collect();
@@ -60,4 +68,11 @@ pub(super) fn file_problems(worker: &Worker, pass: &Session) -> Vec<FileProblem>
         Some(FileProblem { file, code, what: finding.what, remedy: finding.remedy })
     });
     problems.collect()
+}
+
+/// Returns the wording of remedies for each pipeline that has a file, and that the user may describe.
+pub fn file_terms(worker: &Worker, pass: &Session) -> Vec<FileTerms> {
+    let mut pipelines = stored(worker);
+    pipelines.retain(|name, _| pass.allows(Operation::Describe, Resource::Connector(name)));
+    pipelines.iter().filter_map(|(name, pipeline)| pipeline.terms(name)).collect()
 }

@@ -1,6 +1,6 @@
 //! `highwater pipeline`: the commands on whole pipelines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::build;
 use highwater_api::lifecycle::{
@@ -15,6 +15,7 @@ use highwater_control::text::{columns, facts, or_dash, safe, shell_word};
 use highwater_pipeline::file::JSON_SCHEMA;
 use highwater_pipeline::lifecycle::{self, NOT_FOUND, PIPELINES, UNCONFIRMED, Verified, route};
 use highwater_pipeline::repair::REFUSED;
+use highwater_reports::internal::FileTerms;
 use serde_json::{Value, json};
 
 use super::{plans, recover};
@@ -89,7 +90,16 @@ async fn perform(api: &Api, format: Output, command: &PipelineCommand) -> Result
             return recover::run(api, format, &name_of(api, pipeline).await?, *yes).await;
         }
         PipelineCommand::Repair { copies, yes } => {
-            return repair(api, format, compare(api, copies).await?, *yes).await;
+            let Err(error) = repair(api, format, compare(api, copies).await?, *yes).await else {
+                return Ok(());
+            };
+            return Err(match terms_of(api, &copies.pipeline).await {
+                Some(file) => {
+                    let remedy = file.remedy(&error.remedy);
+                    error.remedy(remedy)
+                }
+                None => error,
+            });
         }
     };
     Ok(report.print(format)?)
@@ -230,6 +240,14 @@ async fn name_of(api: &Api, given: &PipelineName) -> Result<String, CommandError
     }
 }
 
+/// Returns the wording of a pipeline's remedies, if the server reports that it has a file.
+async fn terms_of(api: &Api, pipeline: &PipelineName) -> Option<FileTerms> {
+    let name = name_of(api, pipeline).await.ok()?;
+    let status: PipelineStatus = fetch(api, &route(&name, "status")).await.ok()?;
+    let parts = status.source.into_iter().chain(status.destinations);
+    Some(FileTerms::new(&name, &status.file?, parts.map(|it| (it.part, BTreeSet::new())).collect()))
+}
+
 async fn steer(api: &Api, pipeline: &PipelineName, action: &str) -> Result<Report, CommandError> {
     let name = name_of(api, pipeline).await?;
     let steered: Steered = post(api, &route(&name, action), &json!({})).await?;
@@ -261,6 +279,14 @@ fn list(list: &PipelineList) -> Report {
         json!(list),
         output::table(&["PIPELINE", "STATE", "SOURCE", "DESTINATIONS", ""], &rows, empty),
     )
+}
+
+/// Formats the concerns that need a person, as indented rows below the pipeline's sentence.
+pub(super) fn advice(pipeline: &PipelineStatus) -> Option<String> {
+    let urgent = pipeline.concerns.iter().filter(|it| it.needs_attention);
+    let lines: Vec<_> =
+        urgent.flat_map(|it| output::concern_lines(it, pipeline.sentence.as_deref())).collect();
+    (!lines.is_empty()).then(|| format!("  {}", output::paragraphs(&lines).replace('\n', "\n  ")))
 }
 
 /// Formats a pipeline with its parts.

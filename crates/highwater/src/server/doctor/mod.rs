@@ -18,7 +18,7 @@ use highwater_connector::{Finding, Severity};
 use highwater_control::kind::Kinds;
 use highwater_kafka::Bootstrap;
 use highwater_log::{Log, LogError, Opening, PartitionState, TopicInfo};
-use highwater_reports::internal::PipelineConditions;
+use highwater_reports::internal::{PipelineConditions, file_terms};
 use highwater_streams::Streams;
 use highwater_worker::Worker;
 use serde_json::{Value, json};
@@ -89,6 +89,10 @@ impl Doctor {
         super::operations::add_file_problems(&self.worker, &mut findings);
         cutover::correct(&mut findings, &self.worker, &self.kinds).await;
         findings.extend(self.streams.examine().await);
+
+        for file in file_terms(&self.worker, pass) {
+            findings.iter_mut().for_each(|finding| file.reword_finding(finding));
+        }
         conditions::add(&mut findings, &self.conditions.pipelines(pass).await);
 
         // The server creates its data folder for its owner only, so a local server exposes no secret.

@@ -8,6 +8,8 @@ use highwater_worker::internal::FileProblem;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::file_terms::FileTerms;
+
 const VERSION: u32 = 1;
 
 /// A pipeline as its file and its last change describe it.
@@ -69,6 +71,11 @@ impl DeclaredPipeline {
     pub(crate) fn has_file(&self, path: &str) -> bool {
         self.file.as_deref() == Some(path)
             || self.unapplied.as_ref().is_some_and(|it| it.file == path)
+    }
+
+    /// Returns the wording of remedies for the pipeline `name`, if it has a file.
+    pub(crate) fn terms(&self, name: &str) -> Option<FileTerms> {
+        Some(FileTerms::new(name, self.file.as_ref()?, self.keys.clone()))
     }
 
     /// Describes a pipeline that has no record.

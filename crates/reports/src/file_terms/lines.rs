@@ -1,0 +1,72 @@
+//! Writes a connector's settings as the lines of a pipeline file.
+
+use highwater_connector::remedy::Setting;
+use serde_json::Value;
+
+const MEMBERS: &str = include_str!("members.txt");
+
+/// The place of a setting in a file.
+enum FileMember {
+    Settings,
+    Scalar(&'static str),
+    Names(&'static str),
+    /// A file cannot change the setting in an existing part.
+    Fixed,
+}
+
+fn member_of(key: &str) -> FileMember {
+    let mut entries = MEMBERS.lines().filter_map(|line| line.split_once(' '));
+    match entries.find(|(known, _)| *known == key).map(|(_, member)| member.trim()) {
+        None => FileMember::Settings,
+        Some("-") => FileMember::Fixed,
+        Some(name) => name.strip_suffix("[]").map_or(FileMember::Scalar(name), FileMember::Names),
+    }
+}
+
+/// Returns the name under which a file has a setting, if the file can change it.
+pub(super) fn name_in_file(key: &str) -> Option<&str> {
+    match member_of(key) {
+        FileMember::Settings => Some(key),
+        FileMember::Scalar(name) | FileMember::Names(name) => Some(name),
+        FileMember::Fixed => None,
+    }
+}
+
+/// Returns the lines of a source or a destination, if a file can make all of these changes.
+pub(super) fn of_settings(settings: &[Setting]) -> Option<Vec<String>> {
+    let mut lines = Vec::new();
+    let mut others = Vec::new();
+    for Setting { key, value, .. } in settings {
+        match member_of(key) {
+            FileMember::Fixed => return None,
+            FileMember::Scalar(name) => lines.push(format!("{name}: {}", scalar(value))),
+            FileMember::Names(name) if let Some(names) = names(value) => {
+                lines.push(format!("{name}: [{}]", names.join(", ")));
+            }
+            _ => others.push(format!("  {}: {}", scalar(key), scalar(value))),
+        }
+    }
+
+    if !others.is_empty() {
+        lines.push("settings:".to_owned());
+    }
+    Some([lines, others].concat())
+}
+
+/// Converts regular expressions to a file's names. Returns `None` if one says more than a name can.
+fn names(patterns: &str) -> Option<Vec<String>> {
+    let name = |pattern: &str| {
+        let parts: Vec<_> = pattern.trim().split(r"\.").map(|it| it.replace(".*", "*")).collect();
+        let name = parts.join(".");
+        name.chars().all(|it| it.is_alphanumeric() || "_.*".contains(it)).then(|| scalar(&name))
+    };
+    patterns.split(',').filter(|pattern| !pattern.is_empty()).map(name).collect()
+}
+
+/// Returns a text as YAML. A JSON string is one, and has no line break.
+pub(super) fn scalar(text: &str) -> String {
+    let is_plain = text.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && text.chars().all(|it| it.is_ascii_alphanumeric() || "_-./".contains(it))
+        && !["null", "yes", "no", "on", "off"].contains(&text.to_lowercase().as_str());
+    if is_plain { text.to_owned() } else { Value::from(text).to_string() }
+}

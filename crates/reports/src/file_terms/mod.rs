@@ -1,0 +1,219 @@
+//! Words remedies for a pipeline that has a file. No I/O.
+//!
+//! A connector advises an [`Action`], and does not know where its settings come from. The same
+//! action is written here as lines for the file, because the file's next version could undo a patch.
+//! `lines` writes the settings, and `flags` handles the advice of the checks before a change.
+
+mod flags;
+mod lines;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_api::overview::ConnectorOverview;
+use highwater_connector::remedy::{Action, Command, Kind, NEXT_STEP, Setting, pieces};
+use highwater_connector::{CONNECTOR_NAME, Finding};
+use highwater_control::text::shell_word;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// Begins a line that continues a remedy.
+const NEXT_LINE: &str = "\n  ";
+
+/// A pipeline's file, as its remedies refer to it.
+pub struct FileTerms {
+    pipeline: String,
+    path: String,
+    /// The file's connectors, each with the settings that came from the file.
+    connectors: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// The time at which a remedy is given.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Running,
+    Planning,
+}
+
+impl FileTerms {
+    /// Describes a file. `connectors` has the settings that it gives each connector, if known.
+    pub fn new(pipeline: &str, path: &str, connectors: BTreeMap<String, BTreeSet<String>>) -> Self {
+        Self { pipeline: pipeline.to_owned(), path: path.to_owned(), connectors }
+    }
+
+    /// Words the remedy or the warning of a running pipeline.
+    pub fn remedy(&self, text: &str) -> String {
+        self.with_lines(text, Occasion::Running)
+    }
+
+    /// Words an error or a note of the file's plan.
+    pub fn plan_advice(&self, text: &str) -> String {
+        self.with_lines(&flags::as_members(text), Occasion::Planning)
+    }
+
+    /// Words the remedy of a finding about the pipeline's file or connectors.
+    pub fn reword_finding(&self, finding: &mut Finding) {
+        finding.remedy = if finding.subject.strip_prefix("file ") == Some(&self.path) {
+            self.plan_advice(&finding.remedy)
+        } else {
+            self.remedy(&finding.remedy)
+        };
+    }
+
+    /// Words all remedies of a connector, if the file has it.
+    pub(crate) fn reword(&self, entry: &mut ConnectorOverview) {
+        if !self.connectors.contains_key(&entry.name) {
+            return;
+        }
+
+        entry.file = Some(self.path.clone());
+        self.reword_object(&mut entry.error);
+        self.reword_object(&mut entry.hold);
+
+        let tables = entry.audit.iter_mut().flat_map(|audit| &mut audit.tables);
+        for text in tables.flat_map(|table| &mut table.remedy).chain(&mut entry.warnings) {
+            *text = self.remedy(text);
+        }
+    }
+
+    /// Words the member `do` of an object whose other members are not known.
+    fn reword_object<T: Serialize + DeserializeOwned>(&self, object: &mut T) {
+        let mut members = json!(object);
+        let Some(Value::String(remedy)) = members.get_mut("do") else { return };
+        *remedy = self.remedy(remedy);
+
+        if let Ok(reworded) = serde_json::from_value(members) {
+            *object = reworded;
+        }
+    }
+
+    fn with_lines(&self, text: &str, occasion: Occasion) -> String {
+        let mut result = String::new();
+        let mut rest = text;
+
+        for piece in pieces(text) {
+            // Only backticks lie between two pieces.
+            let Some((between, after)) = rest.split_once(piece.text) else { break };
+            result += between;
+            rest = after;
+
+            // A plan advises a patch first if it refuses to make that change itself.
+            let is_refusal = occasion == Occasion::Planning && result.ends_with("first run ");
+            match &piece.kind {
+                Kind::Shell(commands) if !is_refusal => {
+                    self.add_commands(&mut result, piece.text, commands, occasion);
+                }
+                _ => result += piece.text,
+            }
+        }
+        result + rest
+    }
+
+    /// Appends the `commands` of `text`, with an edit of the file in place of each patch.
+    fn add_commands(
+        &self,
+        result: &mut String,
+        text: &str,
+        commands: &[Command<'_>],
+        occasion: Occasion,
+    ) {
+        let mut bounds = vec![0];
+        bounds.extend(text.match_indices("; highwater ").map(|(at, _)| at + NEXT_STEP.len()));
+        // A quoted value imitates a command.
+        if bounds.len() != commands.len() {
+            return result.push_str(text);
+        }
+        bounds.push(text.len());
+
+        for (command, bounds) in commands.iter().zip(bounds.windows(2)) {
+            let written = &text[bounds[0]..bounds[1]];
+            let own = written.strip_suffix(NEXT_STEP).unwrap_or(written);
+            self.add_command(result, own, command, occasion);
+            result.push_str(&written[own.len()..]);
+        }
+    }
+
+    fn add_command(
+        &self,
+        result: &mut String,
+        text: &str,
+        command: &Command<'_>,
+        occasion: Occasion,
+    ) {
+        let is_planning = occasion == Occasion::Planning;
+        let is_unnamed = is_planning && command.name == CONNECTOR_NAME;
+        let connector = if is_unnamed { &self.pipeline } else { &command.name };
+        let is_own = self.connectors.contains_key(connector)
+            || is_planning && (*connector == self.pipeline || self.key_of(connector).is_some());
+        let action = if is_own { command.action() } else { None };
+
+        let Some(edit) = action.as_ref().and_then(|action| self.edit(connector, action)) else {
+            result.push_str(text);
+            if !is_planning && matches!(action, Some(Action::Patch(_))) {
+                result.push_str(&format!(" (and make the same change in {})", self.path));
+            }
+            return;
+        };
+
+        // The words that introduce a command do not fit an instruction.
+        if let Some(before) = result.strip_suffix("run ") {
+            result.truncate(before.len());
+        } else if let Some(before) = result.strip_suffix(" with ") {
+            *result = format!("{before}: ");
+        }
+        result.push_str(&format!(
+            "{edit}then run highwater pipeline apply {}",
+            shell_word(&self.path)
+        ));
+    }
+
+    /// Returns the instruction that takes an action in the file, up to the step that follows it.
+    fn edit(&self, connector: &str, action: &Action) -> Option<String> {
+        let path = &self.path;
+        let part = if connector == self.pipeline {
+            "the source".to_owned()
+        } else {
+            format!("destination {}", self.key_of(connector).unwrap_or(connector))
+        };
+
+        match action {
+            Action::Patch(settings) => {
+                let lines = self.lines(connector, settings)?;
+                let lines: String = lines.iter().flat_map(|it| [NEXT_LINE, "  ", it]).collect();
+                Some(format!("put these lines into {path}:{lines}{NEXT_LINE}"))
+            }
+            // A file removes only the settings that it has set.
+            Action::Unset(key) if self.connectors.get(connector)?.contains(key) => {
+                Some(format!("remove {} from {part} in {path}, ", lines::name_in_file(key)?))
+            }
+            Action::Update => Some(format!("correct {part} in {path}, ")),
+            _ => None,
+        }
+    }
+
+    fn lines(&self, connector: &str, settings: &[Setting]) -> Option<Vec<String>> {
+        if settings.iter().any(|setting| setting.key == "KEY") {
+            return None;
+        }
+
+        let mut lines = if connector == self.pipeline {
+            vec!["source:".to_owned()]
+        } else if let Some(key) = self.key_of(connector) {
+            vec!["destinations:".to_owned(), format!("  {}:", lines::scalar(key))]
+        } else {
+            let name = lines::scalar(connector);
+            vec!["destinations:".to_owned(), format!("  {name}:  # the one with name: {name}")]
+        };
+
+        let indent = "  ".repeat(lines.len());
+        lines.extend(lines::of_settings(settings)?.iter().map(|line| format!("{indent}{line}")));
+        Some(lines)
+    }
+
+    /// Returns a destination's key in the file, unless its connector has a name of its own.
+    fn key_of<'a>(&self, connector: &'a str) -> Option<&'a str> {
+        connector.strip_prefix(&self.pipeline)?.strip_prefix('-')
+    }
+}
