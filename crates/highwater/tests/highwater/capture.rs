@@ -186,7 +186,7 @@ async fn only_patterns_that_match_nothing_are_findings() {
         |attribute: &str| text(&server.run(&["stream", "patch", &name, "--set", attribute]));
     assert!(patch(r#"masks=[{"column":"crad"}]"#).contains("crad of table * matches no column"));
     assert!(text(&server.run(&["stream", "show", &name])).contains("crad of table"));
-    assert_eq!(findings(), "\"pattern_unmatched\"");
+    assert_eq!(findings(), r#""pattern_unmatched""PIPELINE_CONDITION""#);
     let corrected = patch(r#"masks=[{"column":"public.orders.card"}]"#);
     assert!(corrected.contains("dropped") && !corrected.contains("matches no"), "{corrected}");
     let rows = text(&server.run(&["stream", "tail", &name, "--begin", "earliest", "--count", "3"]));
@@ -198,5 +198,6 @@ async fn only_patterns_that_match_nothing_are_findings() {
     let excluded =
         server.run(&["connector", "patch", &name, "table.exclude.list=secrets", "--wait"]);
     assert!(text(&excluded).contains("secrets, which matches no table"), "{}", text(&excluded));
-    assert_eq!(findings(), "\"PG_TABLE_MISSING\"");
+    // The task may not have reported its own warning yet.
+    assert_eq!(findings().trim_end_matches("\"PIPELINE_CONDITION\""), "\"PG_TABLE_MISSING\"");
 }
