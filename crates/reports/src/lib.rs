@@ -2,12 +2,14 @@
 //! never a database, and they change nothing.
 //!
 //! - `overview`: the state of each connector, stream and pipeline.
+//! - `file_terms`: remedies as lines of a pipeline's file.
 //! - `sink_target`: a sink's target, and the progress of its tables.
 //! - `topics`, `row_history`: a topic's records, and the changes of one row.
 //! - [`full_log`], [`record_text`], [`response`]: parts that the server and the commands also use.
 //! - [`trail_retention`]: the one part that changes the log. It keeps or frees a trail's records
 //!   according to the same offsets that the overview reports.
 
+mod file_terms;
 pub mod full_log;
 mod overview;
 pub mod record_text;
@@ -23,7 +25,8 @@ pub use overview::delay_of;
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::overview::{PipelineConditions, pipeline_names};
+    pub use crate::file_terms::FileTerms;
+    pub use crate::overview::{PipelineConditions, file_terms, pipeline_names};
 }
 
 use axum::Router;

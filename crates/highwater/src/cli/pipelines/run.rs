@@ -195,7 +195,9 @@ async fn supervise(api: &dyn Server, name: &str) {
     let mut printed = String::new();
     loop {
         tokio::time::sleep(STATUS_INTERVAL).await;
-        let line = match fetch::<PipelineStatus>(api, &route(name, "status")).await {
+        let status = fetch::<PipelineStatus>(api, &route(name, "status")).await;
+        let advice = status.as_ref().ok().and_then(pipeline::advice);
+        let line = match status {
             Ok(status) => format!(
                 "{}{}",
                 status.condition,
@@ -205,6 +207,7 @@ async fn supervise(api: &dyn Server, name: &str) {
         };
         if printed != line {
             output::note(&safe(format!("pipeline {name}: {line}")));
+            advice.inspect(|advice| output::note(advice));
             printed = line;
         }
     }

@@ -1,5 +1,6 @@
 //! The routes that list, plan, apply, edit, export, pause, resume, recover and delete whole pipelines.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
 use highwater_pipeline::internal::with_log_inspector;
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
+use highwater_reports::internal::FileTerms;
 use highwater_worker::ConnectorSummary;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -74,15 +76,40 @@ async fn resume(caller: Caller, Path(name): Path<String>) -> Response {
 }
 
 async fn plan(caller: Caller, body: Bytes) -> Response {
+    let file = terms_of(&body);
     let work = async move |context: Context<'_>| lifecycle::plan(context, &parsed(&body)?).await;
-    respond_with_plan(caller, work).await
+    respond(reworded(file, planned(Pool::Checks, caller, work).await))
 }
 
 async fn apply(caller: Caller, body: Bytes) -> Response {
+    let file = terms_of(&body);
     let work = async move |context: Context<'_>| {
         lifecycle::apply(context, &parsed::<FileRequest>(&body)?).await
     };
-    respond_in(Pool::Files, caller, work).await
+    respond(reworded(file, planned(Pool::Files, caller, work).await))
+}
+
+/// Returns the wording for the file of a request, if that can be parsed.
+fn terms_of(body: &[u8]) -> Option<FileTerms> {
+    let FileRequest { text, path, .. } = parsed(body).ok()?;
+    let spec = highwater_pipeline::file::PipelineSpec::read(&text, &path).ok()?;
+    Some(FileTerms::new(spec.name(), if path.is_empty() { "FILE" } else { &path }, BTreeMap::new()))
+}
+
+/// Puts the advice of a plan, or of its error, into the terms of its file.
+fn reworded(
+    file: Option<FileTerms>,
+    result: Result<PipelinePlan, CommandError>,
+) -> Result<PipelinePlan, CommandError> {
+    let Some(file) = file else { return result };
+    let mut plan = result.map_err(|mut error| {
+        error.what = file.plan_advice(&error.what);
+        error.remedy = file.plan_advice(&error.remedy);
+        error
+    })?;
+
+    plan.notes.iter_mut().for_each(|note| *note = file.plan_advice(note));
+    Ok(plan)
 }
 
 async fn tables(caller: Caller, Path(name): Path<String>, RawQuery(query): RawQuery) -> Response {
@@ -179,22 +206,20 @@ async fn respond_with_plan(
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<PipelinePlan, CommandError> + Send + 'static,
 ) -> Response {
-    respond_in(Pool::Checks, caller, work).await
+    respond(planned(Pool::Checks, caller, work).await)
 }
 
-async fn respond_in(
+async fn planned(
     pool: Pool,
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<PipelinePlan, CommandError> + Send + 'static,
-) -> Response {
-    if let Err(error) = authorise(&caller) {
-        return refusal(&error);
-    }
+) -> Result<PipelinePlan, CommandError> {
+    authorise(&caller)?;
     let finish = |mut plan: PipelinePlan, notes: Vec<String>, platform: &LocalPlatform<'_>| {
         plan.notes = notes.iter().map(|note| platform.redact(note)).collect();
         plan
     };
-    respond(perform_and(pool, caller, work, finish).await)
+    perform_and(pool, caller, work, finish).await
 }
 
 /// Runs an operation that changes nothing and contacts no database.
