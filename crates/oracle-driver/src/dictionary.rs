@@ -154,6 +154,20 @@ impl TableViews<'_> {
         Ok(columns)
     }
 
+    /// Returns the names of all stored columns, including hidden ones, by their stored positions.
+    pub(crate) fn stored_positions(&mut self) -> Result<BTreeMap<u32, String>, SessionError> {
+        let declared = self.columns()?.into_iter().map(|(column, at)| (column.name, at));
+        let mut positions = BTreeMap::from_iter(declared);
+
+        // The declared position differs only in a table with virtual, hidden or reordered columns.
+        let from = "CDB_TAB_COLS WHERE CON_ID = :1 AND OWNER = :2 AND TABLE_NAME = :3 \
+                    AND (COLUMN_ID IS NULL OR SEGMENT_COLUMN_ID IS NULL OR SEGMENT_COLUMN_ID <> COLUMN_ID)";
+        let read = |row: &mut Cells| Ok((row.text()?, row.optional_number()?));
+        positions.extend(self.list("COLUMN_NAME, SEGMENT_COLUMN_ID", from, read)?);
+
+        Ok(positions.into_iter().filter_map(|(name, at)| Some((at?, name))).collect())
+    }
+
     fn primary_key(&mut self) -> Result<Vec<String>, SessionError> {
         let from = "CDB_CONSTRAINTS WHERE CON_ID = :1 AND OWNER = :2 AND TABLE_NAME = :3 AND CONSTRAINT_TYPE = 'P' \
                     AND STATUS = 'ENABLED'";

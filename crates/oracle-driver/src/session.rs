@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use highwater_oracle::{
     ArchiveDestination, ClientSession, Database, Dictionary, LogQuery, MiningStart,
     OpenTransaction, RedoLog, RedoRow, RowQuery, Scn, Session, SessionError, TableLayout,
-    TableName, TableObject, TableRead, TableRow, ThreadState,
+    TableName, TableObject, TableRead, TableRow, TableStorage, ThreadState,
 };
 
 use crate::clock::{self, Clock};
@@ -138,6 +138,15 @@ impl Session for DriverSession {
         let layout = TableViews { link: &mut self.link, container, table }.layout(self.clock)?;
         self.check_containers()?;
         Ok(layout)
+    }
+
+    fn storage(&mut self, table: &TableName) -> Result<Option<TableStorage>, SessionError> {
+        let Some(container) = self.containers.id_of(table.pdb.as_deref()) else { return Ok(None) };
+
+        let mut storage = self.tables.first()?.encodings(table)?;
+        storage.positions =
+            TableViews { link: &mut self.link, container, table }.stored_positions()?;
+        Ok(Some(storage))
     }
 
     fn virtual_columns(&mut self, table: &TableName) -> Result<Vec<String>, SessionError> {

@@ -17,6 +17,7 @@ use highwater_connector::{
 };
 
 use crate::mining::MiningError;
+use crate::mining::followed_names::FollowedNames;
 use crate::position::{Position, check_move};
 use crate::row_reader::OracleRows;
 use crate::session::SessionError;
@@ -205,7 +206,7 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         offset: Option<&SourceOffset>,
     ) -> Result<Vec<Finding>, ConnectorError> {
-        let settings = checked(config)?;
+        let settings = checked_at(config, offset)?;
         let stored = offset.map(Position::read).transpose()?;
         let sessions = Arc::clone(&self.sessions);
         session_factory::aside(move || {
@@ -255,7 +256,14 @@ impl SourceConnector for OracleConnector {
         offset: Option<&SourceOffset>,
         topics: &dyn SideTopics,
     ) -> Result<Option<serde_json::Value>, ConnectorError> {
-        reports::report(Arc::clone(&self.sessions), checked(config)?, name, offset, topics).await
+        reports::report(
+            Arc::clone(&self.sessions),
+            checked_at(config, offset)?,
+            name,
+            offset,
+            topics,
+        )
+        .await
     }
 
     async fn order(
@@ -263,7 +271,7 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         order: &OperatorAction,
     ) -> Result<Option<Outcome>, ConnectorError> {
-        let settings = checked(config)?;
+        let settings = checked_at(config, order.offset.as_ref())?;
         let order = order.clone();
         let sessions = Arc::clone(&self.sessions);
         session_factory::aside(move || operator_actions::outcome(&*sessions, &settings, &order))
@@ -311,6 +319,14 @@ fn failed_login(error: SessionError) -> Finding {
         _ => "cdc.database.user\ncdc.database.host",
     };
     Finding::from_error(&OracleError::from(MiningError::from(error)).into()).about(keys)
+}
+
+/// Returns the settings with the names that the listed tables have at `offset`.
+fn checked_at(config: &Config, offset: Option<&SourceOffset>) -> Result<Settings, ConnectorError> {
+    let settings = checked(config)?;
+    let renamed = offset.and_then(|it| it.text("renamed_tables"));
+    settings.tables.tables.follow(FollowedNames::read(renamed));
+    Ok(settings)
 }
 
 fn checked(config: &Config) -> Result<Settings, ConnectorError> {

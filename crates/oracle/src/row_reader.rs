@@ -12,10 +12,11 @@ use highwater_connector::rows::{
     ReadCause, ReadColumn, ReadContext, ReadError, ReadLayout, ReadTable, ReadValue, RowChoice,
     RowReader, ValueKind,
 };
-use highwater_connector::{Dialect, TableDescription, name_parts};
+use highwater_connector::{Dialect, TableDescription};
 
-use crate::delivery::{Form, redo_literal};
-use crate::schema::ColumnType;
+use crate::delivery::{Form, redo_literal, truth};
+use crate::mining::followed_names::FollowedNames;
+use crate::schema::{ColumnType, LayoutVersion};
 use crate::settings::Settings;
 use crate::transaction::lob::assembler::LobMode;
 use crate::{
@@ -58,13 +59,6 @@ fn incomplete(what: impl Into<String>) -> ReadError {
     ReadError::new(ReadCause::Request, "VERIFY_INCOMPLETE", what)
 }
 
-fn table_name(described: &str) -> TableName {
-    let mut parts = name_parts(described);
-    let table = parts.pop().unwrap_or_default();
-    let owner = parts.pop().unwrap_or_default();
-    TableName { pdb: parts.pop(), owner, table }
-}
-
 impl OracleRows {
     pub(crate) fn new(
         sessions: Arc<dyn Sessions>,
@@ -73,6 +67,7 @@ impl OracleRows {
     ) -> Self {
         settings.queries.timeout = context.timeout;
         settings.queries.table_readers = 1;
+        settings.tables.tables.follow(FollowedNames::described(context.descriptions));
         Self {
             sessions,
             settings: Arc::new(settings),
@@ -111,11 +106,19 @@ impl OracleRows {
         };
         let described = table.described();
         let own = self.descriptions.iter().filter(|it| it.table == described);
-        let newest = own.max_by_key(|it| it.version).into_iter().flat_map(|it| &it.columns);
+        let newest = own.max_by_key(|it| it.version);
+        let stored = newest.and_then(|it| LayoutVersion::read(it).ok());
+        if stored
+            .is_some_and(|it| it.rule_names(column).any(|name| is_ruled(&name.table, name.column)))
+        {
+            return true;
+        }
+
+        let newest = newest.into_iter().flat_map(|it| &it.columns);
         let id = newest.filter(|it| it.name == column).find_map(|it| it.id.as_ref());
         let was_ruled = |version: &TableDescription| {
             let mut former = version.columns.iter().filter(|it| it.id.as_ref() == id);
-            former.any(|it| is_ruled(&table_name(&version.table), &it.name))
+            former.any(|it| is_ruled(&TableName::parse(&version.table), &it.name))
         };
         is_ruled(table, column) || id.is_some() && self.descriptions.iter().any(was_ruled)
     }
@@ -130,6 +133,7 @@ impl OracleRows {
             (_, ColumnType::Char | ColumnType::Nchar) => {
                 ValueKind::Padded(column.length.unwrap_or(1) as usize)
             }
+            (_, ColumnType::Boolean) => ValueKind::Boolean,
             (_, ColumnType::BinaryFloat) => ValueKind::Float32,
             (Form::Float, _) => ValueKind::Float64,
             (Form::Integer | Form::Decimal, _) => ValueKind::Number,
@@ -165,7 +169,7 @@ impl RowReader for OracleRows {
     }
 
     async fn layout(&mut self, table: &ReadTable) -> Result<ReadLayout, ReadError> {
-        let name = table_name(&table.name);
+        let name = TableName::parse(&table.name);
         let (layout, computed) =
             self.ask(move |it| Ok((it.layout(&name)?, it.virtual_columns(&name)?))).await?;
         let layout = layout.ok_or_else(|| incomplete("the table no longer exists"))?;
@@ -194,10 +198,21 @@ impl RowReader for OracleRows {
             key: layout.paging_key(),
             large_max_bytes: self.settings.lobs.max_bytes,
         };
-        let forms: Vec<_> = request.columns.iter().map(Form::of).collect();
+        let forms =
+            Vec::from_iter(request.columns.iter().map(|it| (Form::of(it), it.column_type())));
         let mut deliver = |rows: Vec<TableRow>| {
             for row in rows {
-                take(forms.iter().zip(row.values).map(|(form, it)| value(*form, it)).collect());
+                take(
+                    forms
+                        .iter()
+                        .zip(row.values)
+                        .map(|((form, kind), it)| match (kind, it) {
+                            (ColumnType::Boolean, ColumnValue::Text(text)) => truth(&text)
+                                .map_or(ReadValue::Unread, |it| ReadValue::Text(it.to_string())),
+                            (_, it) => value(*form, it),
+                        })
+                        .collect(),
+                );
             }
         };
         let request = Arc::new(request);

@@ -138,9 +138,14 @@ fn is_excluded(case: &RuleInput<'_>, table: &Table, column: &str) -> bool {
 
 fn unsupported(case: &RuleInput<'_>, table: &Table) -> Violation {
     let remedy = "change the columns, or list the tables in cdc.tables.exclude; for types other than \
-                  BOOLEAN, JSON and VECTOR, listing the columns in cdc.columns.exclude is enough";
+                  BOOLEAN, JSON and VECTOR, listing the columns in cdc.columns.exclude is enough; \
+                  for BOOLEAN, set cdc.lob.mode=reselect and cdc.on.decode.error=fail";
     columns(table, remedy, |column| {
+        let is_queried =
+            column.column_type() == ColumnType::Boolean && case.settings.captures_booleans();
+
         column.column_type() != ColumnType::Raw
+            && !is_queried
             && is_unsupported(column, is_excluded(case, table, &column.name))
     })
 }

@@ -56,7 +56,7 @@ impl NationalCharset {
     }
 }
 
-fn parameter(link: &mut Link, name: &str) -> Result<String, SessionError> {
+pub(super) fn parameter(link: &mut Link, name: &str) -> Result<String, SessionError> {
     let from = format!("{VIEW} WHERE PARAMETER = '{name}'");
     link.one(Statement::select("VALUE", &from), Cells::text)
 }

@@ -4,17 +4,23 @@
 use std::ops::ControlFlow;
 
 use highwater_oracle::delivery::Form;
-use highwater_oracle::{SessionError, TableName, TableRead, TableRow, TableRows};
+use highwater_oracle::{
+    ColumnValue, SessionError, TableName, TableRead, TableRow, TableRows, TableStorage,
+};
 
 use super::extents::{self, Block};
-use super::national::NationalCharset;
+use super::national::{NationalCharset, parameter};
 use super::select;
+use crate::cells::Cells;
 use crate::fetch_size::FetchSize;
 use crate::link::{Link, Login};
 use crate::statement::{Statement, quoted};
 
 /// Limit on the LOB bytes in one fetch, assuming that every LOB has the maximum size.
 const LARGE_BYTES: u64 = 64 << 20;
+
+/// The size up to which LOBs are fetched many rows at a time.
+const USUAL_LOB_BYTES: u64 = 1 << 20;
 
 /// Divisor that converts the fetch size in rows to the number of blocks in a ROWID range. A range
 /// then holds about ten fetches of typical rows.
@@ -84,6 +90,17 @@ impl TableReader {
         }
     }
 
+    /// Returns the character sets and the time zone of a table's container.
+    pub(crate) fn encodings(&mut self, table: &TableName) -> Result<TableStorage, SessionError> {
+        self.enter(table.pdb.as_deref())?;
+
+        let mut storage = TableStorage::default();
+        storage.charset = parameter(&mut self.link, "NLS_CHARACTERSET")?;
+        storage.national_charset = parameter(&mut self.link, "NLS_NCHAR_CHARACTERSET")?;
+        storage.time_zone = self.link.one(Statement::select("DBTIMEZONE", "DUAL"), Cells::text)?;
+        Ok(storage)
+    }
+
     fn enter(&mut self, pdb: Option<&str>) -> Result<(), SessionError> {
         if let Some(pdb) = pdb.filter(|pdb| self.is_common && self.pdb.as_deref() != Some(pdb)) {
             (self.pdb, self.national) = (None, None);
@@ -117,9 +134,43 @@ impl TableReader {
         Ok(rest.iter().map(|cut| vec![cut.last_row_id()]).filter(move |cut| cut != frontier))
     }
 
-    /// Reads rows with one query, up to and including the key or ROWID `last`. Returns whether the
+    /// Reads rows up to and including the key or ROWID `last`. Returns whether the
     /// callback stopped the read.
     pub(crate) fn select(
+        &mut self,
+        read: &TableRead<'_>,
+        last: Option<&[String]>,
+        take: Take<'_>,
+    ) -> Result<ControlFlow<()>, SessionError> {
+        let may_be_huge = read.large_max_bytes > USUAL_LOB_BYTES
+            && read.columns.iter().any(|it| Form::of(it).is_large());
+        let (TableRows::Behind { order, frontier, condition, limit }, true) =
+            (read.rows, may_be_huge)
+        else {
+            return self.query(read, last, take);
+        };
+
+        // A high limit allows only a few rows in each fetch, so it applies from the first row that needs it.
+        let mut frontier = frontier.to_vec();
+        let mut has_huge = false;
+        let usual = TableRead { large_max_bytes: USUAL_LOB_BYTES, ..*read };
+        let flow = self.query(&usual, last, &mut |row| {
+            has_huge = row.values.contains(&ColumnValue::TooLarge);
+            if has_huge {
+                return ControlFlow::Break(());
+            }
+            frontier.clone_from(&row.frontier);
+            take(row)
+        })?;
+        if !has_huge {
+            return Ok(flow);
+        }
+
+        let rows = TableRows::Behind { order, frontier: &frontier, condition, limit };
+        self.query(&TableRead { rows, ..*read }, last, take)
+    }
+
+    fn query(
         &mut self,
         read: &TableRead<'_>,
         last: Option<&[String]>,

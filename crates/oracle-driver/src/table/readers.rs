@@ -106,15 +106,21 @@ impl TableReaders {
         self.max_readers = self.login.queries.table_readers;
     }
 
+    /// Returns the first connection, and opens it if necessary.
+    pub(crate) fn first(&mut self) -> Result<&mut TableReader, SessionError> {
+        self.readers.retain(TableReader::is_open);
+        if self.readers.is_empty() {
+            self.readers.push(TableReader::open(&self.login, self.is_common)?);
+        }
+        Ok(&mut self.readers[0])
+    }
+
     pub(crate) fn read(
         &mut self,
         read: &TableRead<'_>,
         take: Take<'_>,
     ) -> Result<(), SessionError> {
-        self.readers.retain(TableReader::is_open);
-        if self.readers.is_empty() {
-            self.readers.push(TableReader::open(&self.login, self.is_common)?);
-        }
+        self.first()?;
         match read.rows {
             // A condition may have an index of its own, which ranges of the whole table would not use.
             TableRows::Behind { order, frontier, condition: None, limit }

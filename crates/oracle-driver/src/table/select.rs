@@ -135,7 +135,9 @@ fn value(column: &ColumnLayout, most: u64, converts_national: bool) -> String {
     };
     let is_converted = converts_national && column.column_type().is_national();
     match Form::of(column) {
-        Form::Text if is_converted => format!("TO_CHAR({name})"),
+        Form::Text if is_converted || column.column_type() == ColumnType::Boolean => {
+            format!("TO_CHAR({name})")
+        }
         Form::Clob if is_converted => large(&format!("TO_CLOB({name})")),
         Form::Date => format!("TO_CHAR({name}, '{DATE_MASK}')"),
         Form::Timestamp | Form::LocalTimestamp => format!("TO_CHAR({name}, '{TIMESTAMP_MASK}')"),

@@ -51,5 +51,6 @@ pub use snapshot_record::{SnapshotRow, SnapshotTable};
 pub use split::SplitLimits;
 pub use template::Template;
 pub use topic_names::{OwnTopics, TableTopics, TopicNames};
+pub(crate) use value::debezium::truth;
 pub use value::form::Form;
 pub use value::temporal::{DATE_MASK, TIMESTAMP_MASK, TIMESTAMP_TZ_MASK};

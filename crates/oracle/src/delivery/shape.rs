@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_cdc::columns::{Hash, Mask};
 use highwater_cdc::encode::json_type;
-use highwater_cdc::schema::{ColumnSchema, DeclaredType, Key, TableSchema};
+use highwater_cdc::schema::{ColumnSchema, DeclaredType, Key, LogicalType, TableSchema};
 use highwater_connector::TableDescription;
 
 use super::hashing::hash_of;
@@ -13,7 +13,7 @@ use super::output::DebeziumSettings;
 use super::value::debezium::{Rewrite, column_type};
 use super::value::form::Form;
 use super::value::oso;
-use crate::schema::{KeySource, LayoutVersion};
+use crate::schema::{ColumnType, KeySource, LayoutVersion};
 use crate::{Code, ColumnLayout, OracleError, TableName};
 
 /// A table version with everything precomputed that decoding its rows needs.
@@ -24,8 +24,7 @@ pub(crate) struct Shape {
     pub(crate) schema: TableSchema,
     /// The kind of each column's values, which determines how its literals are decoded.
     pub(crate) forms: Vec<Form>,
-    /// The conversion of each column's text into Debezium's value format. Empty if Debezium's value
-    /// formats are not used.
+    /// The conversion of each column's text into its record's format. Empty if no column has one.
     pub(crate) rewrites: Vec<Option<Rewrite>>,
     /// The masked columns, each as its index and, for a hashed column, its hash function.
     pub(crate) masked: Vec<(usize, Option<Hash>)>,
@@ -62,6 +61,9 @@ impl Shape {
     ) -> Result<Self, OracleError> {
         let column = |layout: &ColumnLayout| {
             let (logical_type, rewrite) = match &debezium.modes {
+                _ if layout.column_type() == ColumnType::Boolean => {
+                    (LogicalType::Boolean, Some(Rewrite::Boolean))
+                }
                 Some(modes) if debezium.columns.has_oso_types => oso::column_type(layout, modes),
                 Some(modes) => column_type(layout, modes, debezium.has_legacy_decimals),
                 None => (Form::of(layout).logical_type(), None),
@@ -81,7 +83,7 @@ impl Shape {
         };
         let (mut columns, mut rewrites): (Vec<_>, Vec<_>) =
             version.columns.iter().map(column).unzip();
-        if debezium.modes.is_none() {
+        if rewrites.iter().all(Option::is_none) {
             rewrites.clear();
         }
 

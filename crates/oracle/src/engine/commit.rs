@@ -11,8 +11,9 @@ use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Delivered, HeartbeatReason, KeyOrder, KeyPlan, PositionAt};
 use crate::position::{CommitPoint, Skip, TransactionPositions};
+use crate::transaction::buffer::Buffer;
 use crate::transaction::lob::assembler::LobMode;
-use crate::{Change, Committed, OracleError, RedoPoint, RedoRow, Verb};
+use crate::{Change, Code, Committed, OracleError, RedoPoint, RedoRow, TransactionKey, Verb};
 
 impl<O: RecordOutput> Engine<O> {
     pub(super) fn commit(&mut self, row: &RedoRow) -> Result<(), Stopped> {
@@ -52,6 +53,7 @@ impl<O: RecordOutput> Engine<O> {
         if let Some(entry) = self.buffer.get(key) {
             self.journal.committed(entry, at);
         }
+        self.resolve_opaque(&commit)?;
 
         // Streams find the end of a transaction on a trail by its count, so skipped deletes get no index.
         let output = &self.settings.output;
@@ -59,20 +61,12 @@ impl<O: RecordOutput> Engine<O> {
         let is_numbered = move |change: &Result<Change, OracleError>| {
             !omits_deletes || !change.as_ref().is_ok_and(|change| change.verb == Verb::Delete)
         };
-        let mut plan = KeyPlan::default();
+        let KeyPlan { order, unproven } = self.plan_keys(key, is_numbered)?;
         let mut omitted = 0;
-        if let Some(entry) = self.buffer.settled(key)? {
-            if entry.changes() > 1 {
-                let changes = || Ok(entry.surviving()?.filter(is_numbered));
-                let directory = &self.settings.buffer.spill_dir;
-                plan = KeyOrder::plan(changes, &self.layouts, output.quoting, directory)?;
-            }
-            if omits_deletes {
-                omitted = entry.surviving()?.filter(|change| !is_numbered(change)).count() as u64;
-            }
+        if omits_deletes && let Some(entry) = self.buffer.get(key) {
+            omitted = entry.surviving()?.filter(|change| !is_numbered(change)).count() as u64;
         }
 
-        let KeyPlan { order, unproven } = plan;
         let interrupted = self.interrupted(&commit)?;
         let Some(mut committed) = self.buffer.commit(key, at, time_us)? else { return Ok(()) };
         if omitted > 0 {
@@ -82,9 +76,7 @@ impl<O: RecordOutput> Engine<O> {
 
         let is_reordered = order.is_some();
         let halves = order.as_ref().map(KeyOrder::halves).unwrap_or_default();
-        let reinserted = order
-            .map(|order| order.apply(&mut committed, self.settings.buffer.spill_dir.clone()))
-            .unwrap_or_default();
+        let reinserted = order.map(|order| order.apply(&mut committed)).unwrap_or_default();
         if let Some(interrupted) = interrupted {
             self.follow_renumbering(&interrupted, committed.count, is_reordered);
         }
@@ -99,6 +91,32 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         };
         self.deliver(committed, &reinserted, halves, skip, positions)
+    }
+
+    /// Plans the order of a transaction's changes, within the limits of the buffer.
+    fn plan_keys(
+        &mut self,
+        key: TransactionKey,
+        is_numbered: impl Fn(&Result<Change, OracleError>) -> bool + Copy,
+    ) -> Result<KeyPlan, OracleError> {
+        if self.buffer.settled(key)?.is_none_or(|entry| entry.changes() <= 1) {
+            return Ok(KeyPlan::default());
+        }
+
+        let limits = &self.settings.buffer;
+        let plan = |buffer: &Buffer, allowance| {
+            let Some(entry) = buffer.get(key) else { return Ok(KeyPlan::default()) };
+            let changes = || Ok(entry.surviving()?.filter(is_numbered));
+            KeyOrder::plan(changes, &self.layouts, self.settings.output.quoting, allowance)
+        };
+
+        match plan(&self.buffer, self.buffer.allowance(limits)) {
+            Err(error) if error.code == Code::BufferExhausted => {
+                self.buffer.spill_all()?;
+                plan(&self.buffer, self.buffer.allowance(limits).after_spill())
+            }
+            planned => planned,
+        }
     }
 
     /// Advances the task's position to a commit that has `size` changes.

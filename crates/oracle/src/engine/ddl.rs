@@ -27,6 +27,10 @@ impl<O: RecordOutput> Engine<O> {
     pub(super) fn meet_tables(&mut self) -> Result<(), Stopped> {
         let changes = self.miner.take_table_changes();
         self.follow_objects();
+        if !changes.added.is_empty() || std::mem::take(&mut self.migrations.has_new_names) {
+            self.note_listed_objects();
+        }
+
         for table in &changes.added {
             if self.layouts.current(table).is_none() {
                 if !self.migrations.waiting.contains_key(table) {
@@ -255,6 +259,7 @@ impl<O: RecordOutput> Engine<O> {
         let is_of_name =
             matches!(class, DdlClass::Create | DdlClass::Drop | DdlClass::Rename { .. });
         if is_of_name && !self.was_acknowledged(row)? {
+            self.follow_listed(row, &table, &class)?;
             self.follow_name(row, &table, &class)?;
         }
 

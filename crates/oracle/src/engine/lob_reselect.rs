@@ -9,7 +9,8 @@ use highwater_connector::remedy::internal::DISCARDS;
 use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Form, is_real_row_id, redo_literal};
-use crate::schema::LayoutVersion;
+use crate::schema::{LayoutVersion, is_system_column};
+use crate::snapshot::SnapshotMode;
 use crate::statement::{Columns, Literal, Quoting, read_lob, read_row};
 use crate::transaction::lob::assembler::LobMode;
 use crate::transaction::lob::row_id::is_placeholder;
@@ -18,11 +19,11 @@ use crate::{
     TableRead, TableRow, TableRows, Verb,
 };
 
-/// ORA codes meaning that the column or table has since been dropped.
-const GONE: [Option<u32>; 2] = [Some(904), Some(942)];
+/// ORA codes meaning that the column, the table or the ROWID's segment has since been dropped.
+const GONE: [Option<u32>; 3] = [Some(904), Some(942), Some(1410)];
 
 /// The result of a query for one row.
-enum Reselected {
+pub(super) enum Reselected {
     Row(TableRow),
     /// A later change of the transaction has deleted the row or changed its key.
     Gone,
@@ -82,6 +83,9 @@ impl<O: RecordOutput> Engine<O> {
         };
 
         columns.retain(|column| is_lacking(column, change, &after));
+        if change.verb == Verb::Update && self.consumers_keep_row(version, &before, &after) {
+            columns.retain(|column| may_write(change, &after, column));
+        }
         if columns.is_empty() {
             return Ok(true);
         }
@@ -101,6 +105,34 @@ impl<O: RecordOutput> Engine<O> {
             set_lob(change, column.name, value.into());
         }
         Ok(true)
+    }
+
+    /// Returns true if consumers have an updated row under its key, and keep its unchanged values.
+    fn consumers_keep_row(
+        &self,
+        version: &LayoutVersion,
+        before: &Columns<'_>,
+        after: &Columns<'_>,
+    ) -> bool {
+        if !self.omits_unchanged_lobs || version.key.columns.is_empty() {
+            return false;
+        }
+
+        let table = &version.table;
+        let changed = || after.iter().filter(|set| !before.contains(set)).map(|(name, _)| &**name);
+        let chosen_keys = &self.settings.output.debezium.options.columns;
+        let changes_key = changed().any(|name| version.key.columns.iter().any(|key| key == name))
+            || chosen_keys.key(&table.without_pdb(), changed()).is_some();
+
+        // Until a snapshot has delivered the row, its update creates it.
+        let name = table.to_string();
+        let may_lack_row = self.settings.snapshot.mode != SnapshotMode::Initial
+            || self.snapshots.progress.wants(&name)
+            || self.pending().0.contains(&name)
+            || self.is_joining(table)
+            || self.is_stale(table)
+            || self.has_override(table);
+        !changes_key && !may_lack_row
     }
 
     /// Reads the columns that an insert lacks because it was made from an update. Consumers have
@@ -142,7 +174,7 @@ impl<O: RecordOutput> Engine<O> {
         Ok(true)
     }
 
-    fn query_row(
+    pub(super) fn query_row(
         &mut self,
         change: &Change,
         columns: &[ColumnLayout],
@@ -157,7 +189,7 @@ impl<O: RecordOutput> Engine<O> {
     }
 }
 
-fn at_row_id(change: &Change) -> Option<TableRows<'_>> {
+pub(super) fn at_row_id(change: &Change) -> Option<TableRows<'_>> {
     let is_known = is_real_row_id(&change.row_id) && !is_placeholder(&change.row_id);
     is_known.then_some(TableRows::At(&change.row_id))
 }
@@ -173,6 +205,15 @@ fn images(change: &Change, quoting: Quoting) -> Option<(Columns<'_>, Columns<'_>
         Image::Statement => read_row(&change.sql, quoting).ok().map(|row| (row.before, row.after)),
         Image::Locator => Some((read_lob(&change.sql).ok()?.row?.before, Columns::new())),
     }
+}
+
+/// Returns true if a change names a large object. An XML document is stored in a hidden column.
+fn may_write(change: &Change, after: &Columns<'_>, column: &ColumnLayout) -> bool {
+    let pieces = change.lobs.iter().map(|lob| lob.column.as_str());
+    let mut written = after.iter().map(|(name, _)| &**name).chain(pieces);
+
+    written
+        .any(|name| name == column.name || Form::of(column) == Form::Xml && is_system_column(name))
 }
 
 fn is_lacking(column: &ColumnLayout, change: &Change, after: &Columns<'_>) -> bool {

@@ -17,6 +17,7 @@ mod lob_reselect;
 mod lob_rows;
 mod migration;
 mod notifications;
+mod opaque_rows;
 mod ops_events;
 pub mod output;
 mod rows;
@@ -56,6 +57,7 @@ use output::{Closed, RecordOutput};
 
 pub use journal_restore::JournalTopic;
 pub use migration::OnTableChange;
+pub(crate) use opaque_rows::captures_booleans;
 pub(crate) use signals::{SignalTopic, predicate_fault};
 pub(crate) use snapshot_cleanup::TopicSearch;
 pub use startup::EngineStart;
@@ -193,6 +195,12 @@ pub struct Engine<O> {
     /// Tables whose rows in the current mining step were written under an older table definition
     /// than the data dictionary now shows.
     lagging: BTreeSet<TableName>,
+    /// Whether the last mining step had a change of a captured table.
+    pub(crate) has_found_changes: bool,
+    /// Whether a change without values has been buffered since the start.
+    has_opaque_rows: bool,
+    /// Whether an update may lack the large objects that it leaves alone.
+    pub(crate) omits_unchanged_lobs: bool,
 }
 
 /// Approximate number of records passed to the `RecordOutput` in one batch.
@@ -222,6 +230,7 @@ impl<O: RecordOutput> Engine<O> {
         // Startup records must not wait for the first step, which may take long.
         self.flush()?;
         self.read_chunks()?;
+        self.has_found_changes = false;
         let read = self.read();
         if matches!(read, Ok(Step::Rows(_) | Step::Idle | Step::Scanned)) {
             self.lost = None;
@@ -250,6 +259,20 @@ impl<O: RecordOutput> Engine<O> {
         Ok(turn)
     }
 
+    /// Runs the part of an iteration that needs no new redo.
+    pub(crate) fn rest(&mut self) -> Result<Turn, Stopped> {
+        self.begin_pending();
+        self.keep_journal()?;
+        self.beat()?;
+        self.flush()?;
+        Ok(Turn::Idle)
+    }
+
+    /// Returns true if only a new change in the database can give the engine work.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.miner.is_caught_up() && !self.snapshots.is_active()
+    }
+
     /// Returns true if the engine knows of more work to do, so that its loop should continue
     /// without a pause.
     ///
@@ -275,6 +298,7 @@ impl<O: RecordOutput> Engine<O> {
             warnings: self
                 .warnings
                 .texts()
+                .chain(self.rename_warnings())
                 .chain(work_table_notice(self.miner.objects().work_tables()))
                 .collect(),
             stale_tables: self.stale_tables(),
@@ -314,6 +338,11 @@ impl<O: RecordOutput> Engine<O> {
         match self.read_decoded() {
             Err(MiningError::Stop(mut error)) if error.code == Code::DictionaryUnavailable => {
                 let tables = std::mem::take(&mut self.lagging);
+                let version_of = |table: &TableName| self.layouts.current_unless_doubtful(table);
+                if self.miner.look_up_positions(&mut *self.session, version_of)? {
+                    return Ok(Step::Scanned);
+                }
+
                 if self.migrations.rereads {
                     let mut open = open_keys(&self.buffer, &self.lobs);
                     return self.miner.step_undecoded(&mut *self.session, &mut open);

@@ -27,7 +27,10 @@ impl<O: RecordOutput> Engine<O> {
         if rule!("journal.rows", self.is_journaled(&row) => false) {
             return Ok(());
         }
-        if self.hold_undecodable(&row)? {
+
+        self.has_found_changes |=
+            row.operation.is_content() && self.miner.objects().holds(row.object);
+        if self.hold_opaque(&row)? || self.hold_undecodable(&row)? {
             return Ok(());
         }
 
@@ -49,7 +52,10 @@ impl<O: RecordOutput> Engine<O> {
             Operation::Internal => return self.internal(&row),
             Operation::Commit => return self.commit(&row),
             Operation::Rollback => self.rollback(&row),
-            Operation::Ddl => return self.ddl(&row),
+            Operation::Ddl => {
+                self.ddl(&row)?;
+                self.settings.tables.end_statement();
+            }
             Operation::Unsupported => return self.unsupported(&row),
             // The miner has already stopped at a MISSING_SCN row.
             Operation::MissingScn | Operation::Other(_) => {}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use highwater_cdc::snapshot::{Pending, Progress, Retry, SnapshotEngine, SnapshotMode};
 use highwater_connector::remedy::RESTART_TASK;
 
+use super::opaque_rows::is_boolean;
 use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Form, OnDecodeError, hash_of};
@@ -100,7 +101,10 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let columns = self.read_columns(version);
-        if let Some(unread) = columns.iter().find(|column| Form::of(column) == Form::Unread) {
+        let is_unread = |column: &&ColumnLayout| {
+            Form::of(column) == Form::Unread || is_boolean(column) && !self.captures_booleans()
+        };
+        if let Some(unread) = columns.iter().find(is_unread) {
             self.unreadable(table, unread)?;
             return Ok(true);
         }

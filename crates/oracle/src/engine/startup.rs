@@ -9,7 +9,7 @@ use highwater_connector::{SourceOffset, TableDescription};
 
 use super::excluded_columns::ColumnRedactor;
 use super::journal_restore::{JournalTopic, Restored, restore};
-use super::migration::{Migrations, OnTableChange};
+use super::migration::{Following, Migrations, OnTableChange};
 use super::output::RecordOutput;
 use super::snapshot_reader::Snapshots;
 use super::{BATCH, Engine, EngineSettings, RecordPosition, Stopped};
@@ -17,7 +17,7 @@ use crate::delivery::{Delivery, HeartbeatReason, TopicNames};
 use crate::mining::first_start::FirstStart;
 use crate::mining::logs::topology::Topology;
 use crate::mining::reconnect::Backoff;
-use crate::mining::{Miner, MiningFrom};
+use crate::mining::{Miner, MiningError, MiningFrom};
 use crate::position::{Position, Progress, ResumePoint};
 use crate::schema::{LayoutVersion, Layouts, Skipped};
 use crate::session::Session;
@@ -79,7 +79,14 @@ impl<O: RecordOutput> Engine<O> {
             floor: position.floor().cloned(),
             identity: Some(position.base.identity),
         };
+
+        let stored = start.tables.iter().map(LayoutVersion::read).collect::<Result<Vec<_>, _>>()?;
+        let skipped = skipped(&start, &position);
         let filter = settings.tables.clone();
+        let following = Following::recall(&mut *session, &filter, &stored, &mut position, skipped)
+            .map_err(|error| OracleError::from(MiningError::from(error)))?;
+        let mut session = following.wrap(session, &filter);
+
         let miner = Miner::new(&mut *session, settings.mining.clone(), filter, from)
             .map_err(OracleError::from)?;
         let mut progress = Progress::start(position.clone(), &threads(miner.topology()))?;
@@ -92,10 +99,9 @@ impl<O: RecordOutput> Engine<O> {
         let columns = settings.columns.clone();
         let is_excluded = move |table: &_, column: &str| columns.excludes(table, column);
         let mut layouts = Layouts::new(settings.keys.clone(), Arc::new(is_excluded));
-        let stored = start.tables.iter().map(LayoutVersion::read).collect::<Result<Vec<_>, _>>()?;
         let described = stored.iter().filter(|version| !version.identity.is_sighting);
         let described = described.map(|version| version.table.clone()).collect();
-        layouts.skipped = skipped(&start, &position);
+        layouts.skipped = skipped;
         layouts.restore(stored, miner.cursor());
         layouts.restore_renames(position.base.renamed_columns.as_deref());
         let mut engine = Self {
@@ -118,7 +124,7 @@ impl<O: RecordOutput> Engine<O> {
             deferred: None,
             scanned: BTreeMap::new(),
             warnings: Warnings::default(),
-            migrations: Migrations::new(mode, &start),
+            migrations: Migrations::new(mode, &start, following),
             orphaned_marks: None,
             topic_search: None,
             put: None,
@@ -126,6 +132,9 @@ impl<O: RecordOutput> Engine<O> {
             backoff: Backoff::new(settings.mining.retry_max_time),
             lost: None,
             lagging: BTreeSet::new(),
+            has_found_changes: false,
+            has_opaque_rows: false,
+            omits_unchanged_lobs: false,
             miner,
             settings,
         };
@@ -143,20 +152,25 @@ impl<O: RecordOutput> Engine<O> {
         engine.say_heartbeat(HeartbeatReason::Start);
         engine.say_startup();
         if start.offset.is_none() {
-            engine.notify_progress("STARTED", Vec::new());
-            if engine.miner.topology().is_standby() {
-                engine.warn_until_restart(STANDBY_WARNING.to_owned());
-            }
-            if let Some(scn) = engine.settings.mining.start_scn {
-                // A task that restarts before such a transaction commits cannot recognize it.
-                tracing::warn!(
-                    "a transaction that was open at cdc.start.scn={scn} and has already committed \
-                     arrives without its earlier changes"
-                );
-                engine.first_backlog = Some(scn..=engine.ask(|session| session.current_scn())?);
-            }
+            engine.report_first_start()?;
         }
         Ok(engine)
+    }
+
+    fn report_first_start(&mut self) -> Result<(), Stopped> {
+        self.notify_progress("STARTED", Vec::new());
+        if self.miner.topology().is_standby() {
+            self.warn_until_restart(STANDBY_WARNING.to_owned());
+        }
+        if let Some(scn) = self.settings.mining.start_scn {
+            // A task that restarts before such a transaction commits cannot recognize it.
+            tracing::warn!(
+                "a transaction that was open at cdc.start.scn={scn} and has already committed \
+                     arrives without its earlier changes"
+            );
+            self.first_backlog = Some(scn..=self.ask(|session| session.current_scn())?);
+        }
+        Ok(())
     }
 
     /// Returns the position at which the engine starts. Call this before the engine reads any redo.
@@ -186,6 +200,7 @@ impl<O: RecordOutput> Engine<O> {
         }
         self.miner.take_table_changes();
         self.follow_objects();
+        self.note_listed_objects();
         for table in self.miner.objects().tables() {
             self.meet(&table, position)?;
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use super::opaque_rows::is_boolean;
 use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::OnDecodeError;
@@ -179,6 +180,7 @@ impl<O: RecordOutput> Engine<O> {
                 column.declared_type()
             );
             let remedy = match is_unsupported(column, true) {
+                true if is_boolean(column) => "set cdc.lob.mode=reselect",
                 true => "change the column's type",
                 false => "list the column in cdc.columns.exclude, change its type",
             };
@@ -193,6 +195,10 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn is_unsupported(&self, table: &TableName, column: &ColumnLayout) -> bool {
+        if is_boolean(column) && self.captures_booleans() {
+            return false;
+        }
+
         let is_withheld = self
             .layouts
             .current(table)

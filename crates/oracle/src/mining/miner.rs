@@ -7,6 +7,7 @@ use std::time::Instant;
 use highwater_connector::remedy::RESTART_TASK;
 
 use crate::model::row::{ObjectId, Operation, RedoRow};
+use crate::schema::LayoutVersion;
 use crate::session::{
     Dictionary, ErrorClass, Identity, MiningStart, RedoLog, RowQuery, Session, SessionError,
     TableObject,
@@ -22,6 +23,7 @@ use super::logs::survey::{list, survey};
 use super::logs::topology::Topology;
 use super::logs::window::Window;
 use super::objects::{CapturedObjects, TableChanges, named_table};
+use super::positional::PositionalDecoder;
 use super::settings::MiningSettings;
 use super::start_floor::StartFloor;
 use super::statement_join::StatementJoin;
@@ -31,6 +33,13 @@ use super::table_filter::TableFilter;
 
 /// Maximum number of consecutive retries of a step before the task stops.
 const RETRIES: u32 = 20;
+
+/// The question that a search of the later redo for DDL answers.
+#[derive(Clone, Copy)]
+enum ScanFor {
+    DroppedObjects,
+    Positions,
+}
 
 /// The starting point of mining.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -80,6 +89,9 @@ pub struct Miner {
     is_scanning: bool,
     /// Whether the current step returns the rows that cannot be decoded.
     keeps_undecoded: bool,
+    /// The tables whose rows the last step could not decode.
+    undecoded: BTreeSet<TableName>,
+    positional: PositionalDecoder,
     /// Exclusive upper bound on the SCNs that mining may read.
     limit: Scn,
     /// The SCN up to which redo was available when the last LogMiner query was planned.
@@ -117,6 +129,8 @@ impl Miner {
             unnamed: BTreeSet::new(),
             is_scanning: false,
             keeps_undecoded: false,
+            undecoded: BTreeSet::new(),
+            positional: PositionalDecoder::default(),
             limit: Scn::MAX,
             redo_end: Scn::MAX,
         };
@@ -179,6 +193,7 @@ impl Miner {
     ) -> Result<Step, MiningError> {
         self.lagging = None;
         self.unnamed.clear();
+        self.undecoded.clear();
         let step = self.try_step(session, open);
         self.settle(step)
     }
@@ -196,6 +211,20 @@ impl Miner {
         step
     }
 
+    /// Prepares to decode the last step's rows by the positions of their columns. `version_of`
+    /// returns the tables for which that is allowed. Returns true if the step is worth repeating.
+    pub(crate) fn look_up_positions<'a>(
+        &mut self,
+        session: &mut dyn Session,
+        version_of: impl Fn(&TableName) -> Option<&'a LayoutVersion>,
+    ) -> Result<bool, SessionError> {
+        let mut has_found = false;
+        for version in self.undecoded.iter().filter_map(version_of) {
+            has_found |= self.positional.look_up(session, version)?;
+        }
+        Ok(has_found)
+    }
+
     fn try_step(
         &mut self,
         session: &mut dyn Session,
@@ -210,16 +239,26 @@ impl Miner {
             looked_up?;
         }
         if let Some(from) = self.objects.unscanned().filter(|_| self.is_scanning) {
-            return self.scan_ahead(session, from.max(self.cursor().scn));
+            return self.scan_ahead(session, from, ScanFor::DroppedObjects);
         }
+        if let Some(from) = self.positional.unscanned() {
+            return self.scan_ahead(session, from, ScanFor::Positions);
+        }
+
         let Some(plan) = self.plan(session)? else { return Ok(Step::Idle) };
         let start = plan.mining_start(self.topology.is_range_mode);
         self.read(session, plan, &start, open)
     }
 
     /// Scans the next few logs ahead of the cursor for DDL statements.
-    fn scan_ahead(&mut self, session: &mut dyn Session, from: Scn) -> Result<Step, MiningError> {
+    fn scan_ahead(
+        &mut self,
+        session: &mut dyn Session,
+        from: Scn,
+        purpose: ScanFor,
+    ) -> Result<Step, MiningError> {
         let began = Instant::now();
+        let from = from.max(self.cursor().scn);
         let cursor = Cursor { scn: from, marks: Marks::None };
         let survey = survey(session, &self.settings, &self.topology, &cursor)?;
         let inventory = &survey.inventory;
@@ -249,7 +288,10 @@ impl Miner {
             }
             if row.operation == Operation::Ddl {
                 join.push(row);
-                std::iter::from_fn(|| join.pop()).for_each(|ddl| self.objects.scan(&ddl));
+                std::iter::from_fn(|| join.pop()).for_each(|ddl| match purpose {
+                    ScanFor::DroppedObjects => self.objects.scan(&ddl),
+                    ScanFor::Positions => self.positional.scan(&ddl),
+                });
             }
             ControlFlow::Continue(())
         });
@@ -260,8 +302,13 @@ impl Miner {
         }
 
         self.window.completed(began.elapsed());
-        self.objects.scanned(plan.until);
-        self.is_scanning = self.objects.unscanned().is_some();
+        match purpose {
+            ScanFor::DroppedObjects => {
+                self.objects.scanned(plan.until);
+                self.is_scanning = self.objects.unscanned().is_some();
+            }
+            ScanFor::Positions => self.positional.scanned(plan.until),
+        }
         self.retries = 0;
         Ok(Step::Scanned)
     }
@@ -312,7 +359,7 @@ impl Miner {
         let inventory = &survey.inventory;
         let is_standby = self.topology.is_standby();
         self.redo_end = safe_end(inventory, self.settings.capture, is_standby, survey.current);
-        let safe = self.redo_end.min(self.limit);
+        let safe = self.redo_end.min(self.limit).min(self.positional.limit(cursor.scn));
         if safe <= cursor.scn {
             return Ok(None);
         }
@@ -334,6 +381,7 @@ impl Miner {
             until: plan.until,
             dictionary: start.dictionary,
             keeps_undecoded: self.keeps_undecoded,
+            positional: &self.positional,
             before: &self.at,
             floor: self.floor.as_ref(),
             open,
@@ -390,7 +438,8 @@ impl Miner {
     }
 
     fn note_lagging(&mut self, plan: Plan, step: &Step) -> Result<(), OracleError> {
-        let Step::Lagging { objects, .. } = step else { return Ok(()) };
+        let Step::Lagging { objects, tables } = step else { return Ok(()) };
+        self.undecoded.clone_from(tables);
         self.unnamed.clone_from(objects);
         if self.topology.is_range_mode {
             return Err(unavailable_in_range_mode());
@@ -433,6 +482,7 @@ impl Miner {
     /// Moves the cursor past a step that has been applied.
     pub fn applied(&mut self, step: StagedStep) {
         self.at = step.after;
+        self.positional.advance(self.at.cursor().scn);
         self.lagging = None;
         self.unnamed.clear();
         if let StepEnd::Cut(ddl) = step.ended_by {

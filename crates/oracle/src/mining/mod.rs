@@ -12,11 +12,13 @@ mod failure;
 #[cfg(test)]
 mod fake;
 pub mod first_start;
+pub(crate) mod followed_names;
 pub(crate) mod lagging;
 pub(crate) mod logs;
 mod miner;
 pub mod objects;
 pub mod ora;
+mod positional;
 pub mod reconnect;
 mod settings;
 pub mod slots;

@@ -180,6 +180,11 @@ impl CapturedObjects {
         self.tables.retain(|id, own| *id != object || **own != *table);
     }
 
+    /// Stops mining all objects of a table.
+    pub(crate) fn release_table(&mut self, table: &TableName) {
+        self.tables.retain(|_, own| **own != *table);
+    }
+
     /// Adds the data object numbers of the captured objects among `listed`.
     pub(super) fn add_segments(&mut self, listed: Vec<(ObjectId, u64)>) {
         let listed = listed.into_iter().map(|(id, number)| (ObjectId { number, ..id }, id));

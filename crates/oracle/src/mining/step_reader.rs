@@ -14,6 +14,7 @@ use super::advance::Advance;
 use super::dictionary_build::{still_generic, still_unnamed};
 use super::lagging::is_lagging;
 use super::objects::{CapturedObjects, is_of_table};
+use super::positional::PositionalDecoder;
 use super::settings::MiningSettings;
 use super::slots::Slots;
 use super::stage::Stage;
@@ -31,6 +32,7 @@ pub(super) struct StepContext<'a> {
     pub(super) dictionary: Dictionary,
     /// Whether rows that the dictionary cannot decode or name are returned as they are.
     pub(super) keeps_undecoded: bool,
+    pub(super) positional: &'a PositionalDecoder,
     /// The cursor before the step, which identifies rows that were already applied.
     pub(super) before: &'a Advance,
     pub(super) floor: Option<&'a StartFloor>,
@@ -47,6 +49,7 @@ pub(super) struct StepReader<'a> {
     until: Scn,
     dictionary: Dictionary,
     keeps_undecoded: bool,
+    positional: &'a PositionalDecoder,
     before: &'a Advance,
     after: Advance,
     /// The redo threads in which reading has reached the starting SCN. This is tracked only for
@@ -93,6 +96,7 @@ impl<'a> StepReader<'a> {
             until: with.until,
             dictionary: with.dictionary,
             keeps_undecoded: with.keeps_undecoded,
+            positional: with.positional,
             before: with.before,
             after: with.before.clone(),
             begun: BTreeSet::new(),
@@ -215,7 +219,15 @@ impl<'a> StepReader<'a> {
 
     /// Advances the thread's redo address past a row, and adds the row to the step's rows if it is
     /// wanted.
-    pub(super) fn put(&mut self, row: RedoRow) -> Result<(), OracleError> {
+    pub(super) fn put(&mut self, mut row: RedoRow) -> Result<(), OracleError> {
+        // The status stays, because the row does not have the dictionary's layout.
+        if is_lagging(&row)
+            && let Some(table) = self.objects.table_of(&row)
+            && let Some(sql) = self.positional.decode(&table, &row)
+        {
+            row.sql_redo = Some(sql);
+        }
+
         self.after.apply(&row.at);
         let Some(staged) = self.slots.resolve(row) else { return Ok(()) };
         if !self.keeps(staged.row()) {

@@ -1,11 +1,14 @@
 //! Pattern filters that select the captured tables and columns.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
 use highwater_cdc::columns::{ColumnRules, Mask};
 use highwater_cdc::filter::{Engine, NameFilter, Patterns, WorkTable};
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_connector::definitions::Delivery;
 use highwater_connector::{Config, Problem};
 
+use super::followed_names::FollowedNames;
 use crate::TableName;
 use crate::schema::LayoutVersion;
 
@@ -18,6 +21,16 @@ pub struct TableFilter {
     /// Whether an include pattern explicitly names materialized view log tables (`MLOG$_`).
     includes_view_logs: bool,
     is_of_pipeline: bool,
+    /// Clones share this, so that every part of a task selects the same tables.
+    renames: Arc<Mutex<SelectedRenames>>,
+}
+
+/// The tables that are captured although no pattern matches their names.
+#[derive(Debug, Default)]
+struct SelectedRenames {
+    names: FollowedNames,
+    /// The old name of a table while its next rename is applied.
+    leaving: Option<TableName>,
 }
 
 impl TableFilter {
@@ -32,7 +45,7 @@ impl TableFilter {
     ) -> Result<Self, regex::Error> {
         let names = NameFilter::new(include, exclude, is_case_sensitive)?;
         let includes_view_logs = include.iter().any(|it| it.to_uppercase().contains("MLOG"));
-        Ok(Self { names, pdbs: Vec::new(), includes_view_logs, is_of_pipeline: false })
+        Ok(Self { names, includes_view_logs, ..Self::default() })
     }
 
     /// Restricts the filter to these PDBs (`cdc.database.pdbs`). An empty list allows all.
@@ -48,8 +61,54 @@ impl TableFilter {
     /// Returns true if the list of a pipeline has this table's exact name.
     pub(crate) fn lists(&self, table: &TableName) -> bool {
         self.is_of_pipeline
-            && self.captures(table)
+            && self.selects(table)
             && self.names.include.spells_out(&table.to_string(), &table.table)
+    }
+
+    fn renames(&self) -> MutexGuard<'_, SelectedRenames> {
+        self.renames.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the listed name that stands for a table now.
+    pub(crate) fn listed_as(&self, table: &TableName) -> Option<TableName> {
+        let names = &self.renames().names;
+        let is_own = || self.lists(table) && !names.0.contains_key(table);
+
+        names.listed_as(table).or_else(|| is_own().then_some(table)).cloned()
+    }
+
+    /// Returns true if a listed name must and may stand for a table with the name `to`.
+    pub(crate) fn may_follow_to(&self, to: &TableName) -> bool {
+        !self.selects(to)
+            && !Self::is_internal(&to.table)
+            && !self.is_work_table(to)
+            && !self.names.exclude.matches(&to.to_string())
+    }
+
+    pub(crate) fn followed(&self) -> FollowedNames {
+        self.renames().names.clone()
+    }
+
+    /// Replaces the renames. Those that the lists do not need or allow are ignored.
+    pub(crate) fn follow(&self, mut names: FollowedNames) {
+        names.0.retain(|listed, name| self.lists(listed) && self.may_follow_to(name));
+        self.renames().names = names;
+    }
+
+    /// Replaces the renames. A captured `table` stays captured until [`Self::end_statement`].
+    pub(crate) fn follow_from(&self, table: &TableName, names: FollowedNames) {
+        let leaving = self.captures(table).then(|| table.clone());
+        *self.renames() = SelectedRenames { names, leaving };
+    }
+
+    pub(crate) fn end_statement(&self) {
+        self.renames().leaving = None;
+    }
+
+    /// Returns true if a table is captured only because a listed one was renamed to it.
+    pub(crate) fn follows(&self, table: &TableName) -> bool {
+        let renames = self.renames();
+        renames.names.listed_as(table).is_some() || renames.leaving.as_ref() == Some(table)
     }
 
     /// Returns true if a rename takes a listed table out of its pipeline, and is neither a drop nor
@@ -61,12 +120,13 @@ impl TableFilter {
     /// Returns true if a table is captured. Internal tables that Oracle creates in a user's schema
     /// are not.
     pub fn captures(&self, table: &TableName) -> bool {
-        self.selects(table) && !self.is_work_table(table)
+        self.selects(table) && !self.is_work_table(table) || self.follows(table)
     }
 
     /// Returns the include patterns that match none of these names.
     pub fn unmatched(&self, names: &[String]) -> Vec<&str> {
-        self.names.include.unmatched(names)
+        let listed = self.followed().0.into_keys().map(|name| name.to_string());
+        self.names.include.unmatched(&Vec::from_iter(names.iter().cloned().chain(listed)))
     }
 
     /// Returns true if a table is left out only because it is the work table of an online rebuild.

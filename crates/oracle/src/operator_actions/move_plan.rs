@@ -142,13 +142,8 @@ fn scn_at(
 }
 
 /// Returns an offset from which the commits at `scn` and later are delivered.
-///
-/// If acknowledged commits must be delivered again, mining starts no later than the stored resume
-/// SCN, because an open transaction may begin there.
 fn at_scn(stored: &Position, scn: Scn) -> Result<Option<SourceOffset>, ConnectorError> {
-    let mut marks = stored.lanes.iter().filter_map(|lane| lane.mark);
-    let deliver_again = marks.any(|mark| scn <= mark.commit.at.scn);
-    let scn = if deliver_again { scn.min(stored.lanes.lowest().scn) } else { scn };
+    let deliver_again = stored.has_acknowledged_from(scn);
     Ok(OffsetMove { scn: scn.0, deliver_again, ..OffsetMove::default() }.change(stored)?.wanted)
 }
 
@@ -168,6 +163,7 @@ fn restored(
     let base = Arc::make_mut(&mut position.base);
     (base.journal_generation, base.journaled, base.chunks, base.skipped_from) = Default::default();
     base.floor.clone_from(&earlier.base.floor);
+    base.delivery_start.clone_from(&earlier.base.delivery_start);
     let wanted = match oldest.filter(|scn| *scn <= position.lanes.lowest().scn) {
         Some(scn) => OffsetMove { scn: scn.0, ..OffsetMove::default() }.change(&position)?.wanted,
         None => Some(position.write()),
@@ -218,7 +214,10 @@ fn redelivery(to: &Position, record: DeliveredRecord<'_>, redo: &mut RedoOrder) 
             };
             order.is_lt() || order.is_eq() && hw.index < mark.acknowledged.changes()
         }
-        None => to.floor().is_some_and(|floor| commit_scn < floor.scn),
+        None => {
+            to.floor().is_some_and(|floor| commit_scn < floor.scn)
+                || to.delivery_start().is_some_and(|start| commit_scn.0 < start.scn)
+        }
     };
     // An address selects rows whatever their SCN, and precedes every transaction that was open.
     let first = if lane.resume.address.is_some() { Scn(0) } else { lane.resume.scn };

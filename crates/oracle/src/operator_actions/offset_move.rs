@@ -61,18 +61,21 @@ impl OffsetMove {
         Arc::make_mut(&mut current.base).released = self.still_released(&stored.base.released)?;
         // Editing only the flat fields would move no thread if the SCN is already the lowest one.
         let mut wanted = current.clone();
-        let resume = ResumePoint { scn: Scn(self.scn), address: None };
+        let scn = Scn(self.scn);
+        let mut resume = ResumePoint { scn, address: None };
+        if self.deliver_again && stored.has_acknowledged_from(scn) {
+            // An open transaction may begin at the stored SCN.
+            resume.scn = scn.min(stored.lanes.lowest().scn);
+        }
         wanted.lanes.iter_mut().for_each(|lane| lane.resume = resume);
-        let current = current.write();
-        let mut wanted = wanted.write();
         if self.deliver_again {
-            wanted.0.retain(|field, _| !field.starts_with("last_commit_"));
-            wanted.set("event_index", 0);
+            wanted.lanes.iter_mut().for_each(|lane| lane.mark = None);
+            wanted.deliver_from(scn, stored);
         }
 
         Ok(OffsetChange {
-            current: Some(current),
-            wanted: Some(wanted),
+            current: Some(current.write()),
+            wanted: Some(wanted.write()),
             allow_skip: self.allow_skip,
         })
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
+use super::delivery_start::DeliveryStart;
 use super::{Chunks, Journaled, Released};
 use crate::mining::StartFloor;
 use crate::{Identity, Scn, TransactionKey};
@@ -55,6 +56,10 @@ pub struct Base {
     pub(crate) snapshots_held_by: Option<String>,
     /// The renames of hidden columns that no stored description has, as JSON text.
     pub(crate) renamed_columns: Option<String>,
+    /// The present names of the listed tables that were renamed, as JSON text.
+    pub(crate) renamed_tables: Option<String>,
+    /// The start of a repeated delivery, if mining starts earlier.
+    pub(crate) delivery_start: Option<DeliveryStart>,
     /// Whether the connector has started again without an offset, and has yet to write the gaps.
     pub(crate) is_starting_over: bool,
     /// The SCN at which the connector first started capturing, and the transactions that were open

@@ -15,6 +15,7 @@ impl Position {
             said.extend(lane.mark.as_ref().map(|mark| skipped(lane, mark)));
         }
         said.extend(self.floor().map(floor));
+        said.extend(self.delivery_start().map(|start| format!("Commits from SCN {} on are delivered again; earlier acknowledged ones are skipped.", start.scn)));
         said.extend(self.journaled());
         said.extend(self.released());
         said.extend(self.rest());

@@ -7,6 +7,7 @@
 
 mod available;
 mod base;
+mod delivery_start;
 mod explain;
 mod fields;
 mod journaled;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_connector::SourceOffset;
 use serde_json::{Map, Value};
 
+use super::delivery_start::{self, DeliveryStart};
 use super::fields::{Fields, damaged};
 use super::{
     Acknowledged, Base, CommitMark, CommitPoint, Lane, Lanes, Position, ResumePoint, StartFloor,
@@ -60,6 +61,8 @@ pub(super) fn all_fields() -> impl Iterator<Item = &'static str> {
         "snapshot_starts",
         "snapshots_held_by",
         "renamed_columns",
+        "renamed_tables",
+        delivery_start::FIELD,
         "starting_over",
     ])
 }
@@ -119,6 +122,7 @@ impl Position {
             offset.set("released_xids", joined(base.released.iter()));
         }
 
+        let start = self.delivery_start().and_then(|it| serde_json::to_string(it).ok());
         let texts = [
             ("snapshot", &base.snapshot),
             ("snapshot_pending", &base.snapshot_pending),
@@ -128,6 +132,8 @@ impl Position {
             ("snapshot_starts", &base.snapshot_starts),
             ("snapshots_held_by", &base.snapshots_held_by),
             ("renamed_columns", &base.renamed_columns),
+            ("renamed_tables", &base.renamed_tables),
+            (delivery_start::FIELD, &start),
             ("signal_topic", &base.signal_topic),
             ("debezium_signal_topic", &base.debezium_signal_topic),
         ];
@@ -224,6 +230,8 @@ fn base(fields: Fields<'_>) -> Result<Base, OracleError> {
         snapshot_starts: text("snapshot_starts")?,
         snapshots_held_by: text("snapshots_held_by")?,
         renamed_columns: text("renamed_columns")?,
+        renamed_tables: text("renamed_tables")?,
+        delivery_start: DeliveryStart::read(fields)?,
         is_starting_over: number("starting_over")? != 0,
         floor: floor(fields)?,
         extras: extras(fields.0),

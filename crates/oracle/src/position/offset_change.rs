@@ -52,6 +52,7 @@ fn checked(
         address_moves_too(&wanted, current)?;
         marks(edited, &wanted, current, change.allow_skip)?;
         let is_forward = forward(&wanted, current, may_advance)?;
+        let requested_start = wanted.requested_start(current);
         note_gap(&mut wanted, current, is_forward);
         if is_forward {
             // The new resume point may skip a partly delivered transaction's first changes, so its
@@ -68,12 +69,17 @@ fn checked(
             reach_unread_strands(&mut wanted, current, available);
         }
 
+        if let Some(scn) = requested_start {
+            wanted.deliver_from(scn, current);
+        }
+
         // An earlier position needs fewer chunks. The next start counts them again.
         let kept = (wanted.cursor() == current.cursor()).then(|| current.base.chunks.clone());
         let base = Arc::make_mut(&mut wanted.base);
         base.chunks = kept.unwrap_or_default();
         // An edit that omits this field must not reveal a hidden column (rule R10).
         base.renamed_columns.clone_from(&current.base.renamed_columns);
+        base.renamed_tables.clone_from(&current.base.renamed_tables);
     } else if change.current.is_none() {
         wanted.mark_as_imported();
     }

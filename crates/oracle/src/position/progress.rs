@@ -66,6 +66,11 @@ impl Progress {
     /// changes may not have been read.
     pub fn skip(&self, commit: &CommitPoint, size: u64) -> Result<Skip, OracleError> {
         let lane = self.lane(commit.at.thread)?;
+        if lane.mark.is_none() && self.position.delivery_start().is_some_and(|it| it.skips(commit))
+        {
+            return Ok(Skip::Whole);
+        }
+
         let floor = self.position.floor().map(|floor| floor.scn);
         let is_checked = self.position.lanes.are_several();
         let resumed = self.acknowledged.get(commit.at.thread).filter(|_| is_checked);

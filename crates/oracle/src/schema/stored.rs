@@ -177,8 +177,12 @@ impl LayoutVersion {
 
 impl ColumnLayout {
     /// Returns the JSON type of the column's values. Integers of at most 18 digits and binary
-    /// floats are numbers, and everything else is the source's text.
+    /// floats are numbers, and everything else but a BOOLEAN is the source's text.
     pub fn json_type(&self) -> &'static str {
+        if self.column_type() == ColumnType::Boolean {
+            return "boolean";
+        }
+
         let is_number = self.is_integer()
             || matches!(self.column_type(), ColumnType::BinaryFloat | ColumnType::BinaryDouble);
         if is_number { "number" } else { "string" }

@@ -23,6 +23,15 @@ impl Layouts {
             })
     }
 
+    /// Returns a table's current version, unless skipped DDL may have renamed its hidden columns.
+    pub(crate) fn current_unless_doubtful(&self, table: &TableName) -> Option<&LayoutVersion> {
+        let versions = self.tables.get(table)?;
+        let current = &**versions.current()?;
+        let is_doubtful = versions.may_have_skipped || current.identity.may_have_missed;
+
+        (!is_doubtful || !self.has_excluded(current)).then_some(current)
+    }
+
     /// Returns the column names of a table's current version and of its sightings.
     pub(crate) fn known_columns(&self, table: &TableName) -> Vec<String> {
         let seen = self.sightings.iter().filter(|it| it.table == *table);

@@ -1,6 +1,7 @@
 //! The `Session` trait: all database access that the engine needs. No driver type crosses this
 //! boundary. It is synchronous, because the engine has its own thread.
 
+pub(crate) mod storage;
 pub(crate) mod table_read;
 
 use std::ops::ControlFlow;
@@ -9,7 +10,8 @@ use thiserror::Error;
 
 use crate::model::row::{ClientSession, ObjectId, RedoRow};
 use crate::{
-    RedoAddress, RedoThread, Scn, TableLayout, TableName, TableRead, TableRow, TransactionKey,
+    RedoAddress, RedoThread, Scn, TableLayout, TableName, TableRead, TableRow, TableStorage,
+    TransactionKey,
 };
 
 /// The class of a database error, which determines how it is handled.
@@ -344,6 +346,11 @@ pub trait Session: Send {
     /// # Errors
     /// Fails if the database call fails.
     fn layout(&mut self, table: &TableName) -> Result<Option<TableLayout>, SessionError>;
+
+    /// Returns the way in which a table's columns are stored now, if the session can tell.
+    fn storage(&mut self, _table: &TableName) -> Result<Option<TableStorage>, SessionError> {
+        Ok(None)
+    }
 
     /// Returns the names of a table's virtual columns, which no layout has.
     ///

@@ -25,12 +25,7 @@ impl Settings {
             lobs: self.lobs,
             snapshot: self.snapshot.clone(),
             keys: self.keys.clone(),
-            tables: self
-                .tables
-                .tables
-                .clone()
-                .within(self.database.pdbs.clone())
-                .of_pipeline(self.has_recovery_policy),
+            tables: self.tables.tables.clone().within(self.database.pdbs.clone()),
             columns: self.tables.columns.clone(),
             age: self.age,
             orphans: self.orphans,

@@ -234,6 +234,10 @@ fn value_keys() -> Vec<ConfigKey> {
         /// inline, but read missing values from the table as of the commit, with one query per row;
         /// if the undo has expired, the placeholder is delivered.
         "cdc.lob.mode": Choice(&["skip", "inline", "reselect"]), Some("skip"), Medium;
+        /// The handling of a large object that an update leaves alone, with cdc.lob.mode=reselect.
+        /// reselect: read it from the table. omit: mark it as unchanged, without a query, unless
+        /// the key changes. Every consumer must then keep its own value.
+        "cdc.lob.unchanged.mode": Choice(&["reselect", "omit"]), Some("reselect"), Medium;
         /// Maximum size of a delivered large object, in bytes, 1 to 1073741824.
         "cdc.lob.max.bytes": Int { min: 1, max: 1 << 30 }, Some("1048576"), Medium;
         /// Action for a large object that exceeds cdc.lob.max.bytes. fail: stop with CDC-3003.
@@ -343,7 +347,8 @@ fn running_keys() -> Vec<ConfigKey> {
         "cdc.poll.max.records": Int { min: 1, max: 1_000_000 }, Some("2000"), Low;
         /// Maximum time that a poll waits for its first record, in milliseconds, 0 to 10000. Each
         /// wait lasts at least 10 ms and at most 150 ms. After reaching the end of the redo, mining
-        /// pauses for twice this value, and at least 100 ms.
+        /// pauses for twice this value, and at least 100 ms. While no captured table changes, that
+        /// pause grows to one second.
         "cdc.poll.linger.ms": Int { min: 0, max: 10_000 }, Some("50"), Low;
     }
     .into()

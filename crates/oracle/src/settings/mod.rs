@@ -102,6 +102,8 @@ pub struct Settings {
     pub(crate) reports_gaps: bool,
     /// Whether a first start reports a gap for every table, because a lost server delivered them.
     pub(crate) takes_over_copies: bool,
+    /// Whether `cdc.lob.unchanged.mode` is `omit`.
+    pub(crate) omits_unchanged_lobs: bool,
 }
 
 impl Settings {
@@ -109,6 +111,11 @@ impl Settings {
     /// captured (`cdc.table.change.handling.mode=snapshot`).
     pub fn lets_tables_wait(&self) -> bool {
         self.on_table_change == crate::engine::OnTableChange::Snapshot
+    }
+
+    /// Returns true if tables with a BOOLEAN column are captured, by reading their changed rows.
+    pub fn captures_booleans(&self) -> bool {
+        crate::engine::captures_booleans(self.lobs.mode, self.records.on_decode_error)
     }
 
     /// Returns true if a signal with this record key is meant for this connector.
@@ -129,7 +136,11 @@ impl Settings {
 
         let one = |problem| vec![problem];
         let heartbeat = config.millis("cdc.heartbeat.interval.ms");
-        let tables = TableSettings::read(config).map_err(one)?;
+        let mut tables = TableSettings::read(config).map_err(one)?;
+        let has_recovery_policy = config.given(highwater_connector::RECOVERY_POLICY).is_some();
+        tables.tables =
+            tables.tables.of_pipeline(has_recovery_policy && routing_name(config) != "table");
+
         Ok(Self {
             name: config.connector().to_owned(),
             database: DatabaseSettings::read(config).map_err(one)?,
@@ -160,11 +171,12 @@ impl Settings {
             },
             shutdown_timeout: config.millis("cdc.shutdown.timeout.ms"),
             on_table_change: snapshot::on_table_change(config),
-            has_recovery_policy: config.given(highwater_connector::RECOVERY_POLICY).is_some(),
+            has_recovery_policy,
             reports_gaps: config
                 .given(highwater_connector::RECOVERY_POLICY)
                 .is_some_and(|policy| policy != "manual"),
             takes_over_copies: config.given("recovery.gap.enabled") == Some("true"),
+            omits_unchanged_lobs: config.text("cdc.lob.unchanged.mode") == "omit",
             checks_takeover: config.flag("cdc.takeover.check.transactions"),
         })
     }

@@ -95,6 +95,7 @@ impl UrlForm for Url {
             "table.include.list" => TABLES,
             "table.exclude.list" => "cdc.tables.exclude",
             "table.change.handling.mode" => super::TABLE_CHANGES,
+            "unchanged.values.mode" => "cdc.lob.unchanged.mode",
             "snapshot.mode" => "cdc.snapshot.mode",
             "topic.prefix" => "cdc.topic.prefix",
             other => other,
@@ -124,8 +125,14 @@ impl UrlForm for Url {
 
     fn defaults(&self, _connector: &str) -> BTreeMap<String, String> {
         // The connector's own default omits large objects, and the redo has only part of an edited one.
-        let defaults =
-            [("connector.class", "oracle"), (TABLES, ".*"), ("cdc.lob.mode", "reselect")];
+        let defaults = [
+            ("connector.class", "oracle"),
+            (TABLES, ".*"),
+            ("cdc.lob.mode", "reselect"),
+            // Ten million characters of three bytes each, and room for their escapes or for base64.
+            ("cdc.lob.max.bytes", "33554432"),
+            ("producer.override.max.request.size", "67108864"),
+        ];
         defaults.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
     }
 

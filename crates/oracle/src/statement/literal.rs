@@ -155,7 +155,11 @@ fn call<'a>(scanner: &mut Scanner<'a>, place: &mut Literal<'a>) -> Result<(), St
     let at = scanner.at();
     let word = scanner.peek_word();
     let Some(function) = Function::named(word) else {
-        *place = constructor(scanner)?;
+        let truth = ["TRUE", "FALSE"].into_iter().find(|truth| scanner.keyword(truth));
+        *place = match truth {
+            Some(truth) => Literal::Text(Cow::Borrowed(truth)),
+            None => constructor(scanner)?,
+        };
         return Ok(());
     };
 

@@ -73,6 +73,11 @@ impl Barrier {
         Ok(())
     }
 
+    /// Returns true if a barrier waits for redo that has not been mined.
+    pub(super) fn needs_redo<O: RecordOutput>(&self, engine: &Engine<O>) -> bool {
+        self.end.is_some_and(|end| engine.progress().mined_to < end)
+    }
+
     /// Marks the current barrier request as complete if the engine has sent all changes that were
     /// committed before the request.
     pub(super) fn advance<O: RecordOutput>(&mut self, engine: &Engine<O>) {

@@ -3,6 +3,7 @@
 mod action_query;
 mod barrier;
 mod dictionary_builder;
+mod pacing;
 mod side_topics;
 mod thread;
 mod vanished;

@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::barrier::{Barrier, BarrierCounters};
 use super::dictionary_builder::DictionaryBuilder;
+use super::pacing::MiningPace;
 use super::side_topics::SideTopics;
 use super::vanished::{Checkpoint, Searches};
 use crate::delivery::TopicNames;
@@ -250,6 +251,7 @@ impl ThreadContext {
         let described = self.start.tables.iter().filter(|_| self.settings.reports_gaps);
         let described = Vec::from_iter(described.map(|description| description.table.clone()));
         let mut engine = self.settings.open(&*self.sessions, self.start, &self.topics, queue)?;
+        engine.omits_unchanged_lobs = self.settings.omits_unchanged_lobs;
         engine.topic_search = Some(Box::new(self.searches));
         if may_renumber && let Some(last) = self.topics.last_written()? {
             engine.note_last_written(last);
@@ -267,6 +269,7 @@ impl ThreadContext {
         let mut barrier = Barrier::new(Arc::clone(&pausing.barriers));
         engine.warn_of_unknown_fields();
         let mut next_check = Instant::now();
+        let mut pace = MiningPace::new(pause, Instant::now());
         loop {
             let now = Instant::now();
             if now >= next_check {
@@ -281,10 +284,18 @@ impl ThreadContext {
                 let ready = waiting.filter(|_| is_drained);
                 ready.map_or(Ok(()), |number| barrier.begin(number, &mut engine))
             });
-            let turn = handled.and_then(|()| engine.turn()).or_else(|why| {
-                engine.say_stop(&why)?;
-                Err(why)
-            })?;
+
+            let mines = pace.is_due(now) || !engine.is_idle() || barrier.needs_redo(&engine);
+            let turn = handled
+                .and_then(|()| if mines { engine.turn() } else { engine.rest() })
+                .or_else(|why| {
+                    engine.say_stop(&why)?;
+                    Err(why)
+                })?;
+            if mines {
+                pace.note_step(engine.has_found_changes, Instant::now());
+            }
+
             self.said.send_replace(Some(engine.progress()));
             barrier.advance(&engine);
             let is_busy = turn == Turn::Moved && engine.has_backlog();

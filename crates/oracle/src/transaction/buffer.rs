@@ -6,13 +6,14 @@ use std::time::Instant;
 
 use highwater_connector::remedy::RESTART_TASK;
 
+use super::allowance::Allowance;
 use super::bounds::OpenBounds;
 use super::entry::{Entry, EntrySummary, Start};
 use super::meter::Meter;
 use super::spill::file::{SpillDirectory, SpillError};
 use super::spill::frame::Frame;
 use super::undo::{Undo, UndoCounts};
-use crate::{Change, Code, Committed, OracleError, RedoPoint, TransactionKey, Xid};
+use crate::{Change, Changes, Code, Committed, OracleError, RedoPoint, TransactionKey, Xid};
 
 /// Memory and disk limits for open transactions.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -165,6 +166,32 @@ impl Buffer {
         let Some(entry) = self.take(key) else { return Ok(None) };
         self.counts.committed += 1;
         entry.into_committed(commit, time_us).map(Some)
+    }
+
+    /// Removes the changes of a transaction that commits, and leaves it open for their replacements.
+    pub(crate) fn take_changes(
+        &mut self,
+        key: TransactionKey,
+        commit: RedoPoint,
+    ) -> Result<Changes, OracleError> {
+        self.settled(key)?;
+        let Some(entry) = self.take(key) else { return Ok(Box::new(std::iter::empty())) };
+        let taken = entry.into_committed(commit, 0)?;
+
+        self.open(key, taken.first, Instant::now())?;
+        self.counts.opened -= 1;
+        Ok(taken.changes)
+    }
+
+    /// Returns what the open transactions leave of the limits.
+    pub(crate) fn allowance(&self, settings: &BufferSettings) -> Allowance {
+        Allowance::new(settings, &self.memory, self.directory.meter())
+    }
+
+    /// Moves all open transactions to disk.
+    pub(crate) fn spill_all(&mut self) -> Result<(), OracleError> {
+        let keys = self.entries().filter(|entry| entry.spillable() > 0).map(Entry::key);
+        Vec::from_iter(keys).into_iter().try_for_each(|key| self.spill(key))
     }
 
     /// Returns an open transaction after matching all its undo rows to their changes.

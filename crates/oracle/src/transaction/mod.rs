@@ -1,6 +1,7 @@
 //! Buffers the changes of open transactions, in memory or on disk, until they commit or roll back.
 
 pub mod age;
+pub(crate) mod allowance;
 mod bounds;
 pub mod buffer;
 mod emission;

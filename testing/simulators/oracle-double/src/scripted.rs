@@ -20,10 +20,10 @@ const PURGED_LOGS: usize = 6;
 pub(crate) fn serve() -> Result<()> {
     let script = Script::without_dictionary(1);
     let instance = Arc::new(Instance::new(script.simulation().clone()));
-    let double = Double::start(ListenerConfig::default(), instance)?;
+    let double = Double::start(ListenerConfig::default(), Arc::<Instance>::clone(&instance))?;
     println!("{}", double.port());
     for line in std::io::stdin().lines() {
-        run(&script, &line?)?;
+        run(&script, &instance, &line?)?;
         // The protocol server's queries do not move the SCN past the last statement.
         let mut session = script.simulation().session();
         (0..2).try_for_each(|_| session.current_scn().map(drop))?;
@@ -32,12 +32,17 @@ pub(crate) fn serve() -> Result<()> {
     Ok(())
 }
 
-fn run(script: &Script, line: &str) -> Result<()> {
+fn run(script: &Script, instance: &Instance, line: &str) -> Result<()> {
     match Vec::from_iter(line.split_whitespace())[..] {
+        ["heard", name] => println!("{}", instance.times_heard(name)),
         ["settle"] => script.settle(),
         ["purge"] => purge(script),
         ["resetlogs"] => script.reset_logs(),
         ["tables"] => print_tables(script),
+        ["create_typed", table, ref columns @ ..] => script.create_typed_table(
+            table,
+            &columns.iter().map(|it| typed(it)).collect::<Result<Vec<_>>>()?,
+        ),
         ["create", table, ref columns @ ..] => {
             let columns: Vec<_> = columns.iter().map(ToString::to_string).collect();
             script.create_bare_table(table, &columns, true, SupplementalLogging::All);
@@ -57,6 +62,16 @@ fn purge(script: &Script) {
     script.simulation().purge_logs(RedoThread(1), u64::MAX);
 }
 
+/// Reads a column of the form `NAME=TYPE`.
+fn typed(column: &str) -> Result<(&str, &'static str, u32)> {
+    Ok(match column.split_once('=') {
+        Some((name, "BOOLEAN")) => (name, "BOOLEAN", 0),
+        Some((name, "CLOB")) => (name, "CLOB", 0),
+        Some((name, "VARCHAR2")) => (name, "VARCHAR2", 30),
+        _ => return Err(format!("unknown column {column:?}").into()),
+    })
+}
+
 fn ddl(words: &[&str]) -> Result<Ddl> {
     Ok(match *words {
         ["add_column", column, ref default @ ..] => Ddl::AddColumn {
@@ -64,6 +79,7 @@ fn ddl(words: &[&str]) -> Result<Ddl> {
             default: default.first().map(ToString::to_string),
         },
         ["rename_column", from, to] => Ddl::RenameColumn { from: from.into(), to: to.into() },
+        ["add_virtual", column] => Ddl::AddVirtualColumn(column.into()),
         ["drop_column", column] => Ddl::DropColumn(column.into()),
         ["retype", column, size, ref scale @ ..] => Ddl::Retype {
             column: column.into(),
@@ -87,8 +103,9 @@ fn dml(statement: &str) -> Result<Dml> {
         ["update", table, id, ref cells @ ..] => {
             Dml::Update { table: table.into(), id: id.parse()?, set: row(cells) }
         }
-        ["rekey", table, old, new] => {
-            Dml::Rekey { table: table.into(), ids: vec![(old.parse()?, new.parse()?)] }
+        ["rekey", table, ref ids @ ..] => {
+            let pairs = ids.as_chunks().0.iter().map(|[old, new]| Ok((old.parse()?, new.parse()?)));
+            Dml::Rekey { table: table.into(), ids: pairs.collect::<Result<_>>()? }
         }
         ["delete", table, id] => Dml::Delete { table: table.into(), id: id.parse()? },
         _ => return Err(format!("unknown command {statement:?}").into()),

@@ -15,6 +15,8 @@ pub struct CatalogTable {
     pub container: u32,
     /// Name, columns and keys.
     pub layout: TableLayout,
+    /// The virtual columns, each with the number of stored columns before it.
+    pub virtual_columns: Vec<(usize, String)>,
     /// The table's own `OBJECT_ID`.
     pub own: u64,
     /// The table's `DATA_OBJECT_ID`, if it differs from `own`.
@@ -35,6 +37,7 @@ impl Simulation {
         let listed = |table: &Table| CatalogTable {
             container: table.container,
             layout: table.dictionary(database.settings.has_primary_keys),
+            virtual_columns: table.virtual_columns.clone(),
             own: table.own,
             segment: table.segment,
             parts: table.objects.iter().copied().filter(|part| *part != table.own).collect(),

@@ -47,6 +47,7 @@ pub use quirk::{Quirk, Quirks};
 pub use settings::{Definitions, SimulationSettings};
 pub use simulation::Simulation;
 pub use storage::flashback::PastRow;
+pub use storage::number;
 pub use storage::schema::CAPTURED_OWNER;
 pub use truth::{
     CommittedChange, CommittedTransaction, DdlStatement, OpenNow, RowImage, ThreadHistory,

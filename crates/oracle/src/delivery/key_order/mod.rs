@@ -16,19 +16,24 @@ mod schedule;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 
 use crate::schema::{KeySource, Layouts};
 use crate::statement::Quoting;
+use crate::transaction::allowance::Allowance;
 use crate::{Change, Committed, OracleError};
 use partitions::Partitions;
 use reordered::Reordered;
 use schedule::{Part, Step};
 
+/// The memory that reordering takes for each change: first its links, then its step and its place
+/// among the waiting changes.
+const BYTES_PER_CHANGE: u64 = 48;
+
 /// The order of a transaction's changes, where it differs from that of the redo.
 pub(crate) struct KeyOrder {
     steps: Vec<Step>,
     quoting: Quoting,
+    allowance: Allowance,
 }
 
 /// The result of [`KeyOrder::plan`].
@@ -42,29 +47,31 @@ pub(crate) struct KeyPlan {
 
 impl KeyOrder {
     /// Plans the order of the changes that each call of `changes` returns. Their keys may be written
-    /// to a temporary file in `directory`.
+    /// to a temporary file.
     ///
     /// # Errors
-    /// Fails if the changes cannot be read, or that file cannot be used.
+    /// Fails if the changes cannot be read, or the `allowance` is too small.
     pub(crate) fn plan<I: Iterator<Item = Result<Change, OracleError>>>(
         changes: impl Fn() -> Result<I, OracleError>,
         layouts: &Layouts,
         quoting: Quoting,
-        directory: &Path,
+        mut allowance: Allowance,
     ) -> Result<KeyPlan, OracleError> {
         let tables = key_uses::tables_at_risk(changes()?, layouts)?;
         if tables.is_empty() {
             return Ok(KeyPlan::default());
         }
 
-        let mut uses = Partitions::new(directory);
+        let mut uses = Partitions::new(allowance.file());
         let count = key_uses::read(changes()?, &tables, layouts, quoting, |used| uses.push(used))?;
         let mut doubts = BTreeSet::new();
-        let order = uses
-            .load_if(|partition| !schedule::order_keys(partition, &mut doubts).is_empty())?
-            .and_then(|uses| schedule::steps(uses, count, &mut doubts))
-            .map(|steps| Self { steps, quoting });
-        let mut plan = KeyPlan { order, ..KeyPlan::default() };
+        let mut plan = KeyPlan::default();
+        if uses.any(|partition| !schedule::order_keys(partition, &mut doubts).is_empty())? {
+            allowance.reserve(uses.loaded_bytes() + u64::from(count) * BYTES_PER_CHANGE)?;
+            let steps = schedule::steps(uses.load()?, count, &mut doubts);
+            plan.order = steps.map(|steps| Self { steps, quoting, allowance });
+        }
+
         let Some(last) = doubts.last() else { return Ok(plan) };
         for (_, change) in (0..=*last).zip(changes()?).filter(|(index, _)| doubts.contains(index)) {
             let Change { table, table_version, .. } = change?;
@@ -82,16 +89,17 @@ impl KeyOrder {
         halves.map(|(index, _)| index).collect()
     }
 
-    /// Reorders the changes of `committed`. Waiting changes may be written to a temporary file in
-    /// `directory`. Returns the new indexes of the inserts that were made from updates, which may
+    /// Reorders the changes of `committed`. Waiting changes may be written to a temporary file.
+    /// Returns the new indexes of the inserts that were made from updates, which may
     /// lack columns.
-    pub(crate) fn apply(self, committed: &mut Committed, directory: PathBuf) -> BTreeSet<u64> {
+    pub(crate) fn apply(self, committed: &mut Committed) -> BTreeSet<u64> {
         let numbered = (0..).zip(&self.steps);
         let inserts = numbered.filter(|(_, step)| step.part == Part::Insert);
         let inserts = inserts.map(|(index, _)| index).collect();
         committed.count = self.steps.len() as u64;
         let changes = std::mem::replace(&mut committed.changes, Box::new(std::iter::empty()));
-        committed.changes = Box::new(Reordered::new(changes, self.steps, self.quoting, directory));
+        committed.changes =
+            Box::new(Reordered::new(changes, self.steps, self.quoting, self.allowance));
         inserts
     }
 }

@@ -2,20 +2,18 @@
 //! by key, so that they can be checked one partition at a time.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::num::{NonZeroU32, NonZeroU64};
-use std::os::unix::fs::FileExt as _;
-use std::path::Path;
 
 use bytes::{Buf as _, BufMut as _};
 
 use super::key_uses::{Effect, KeyUse, Location};
+use crate::OracleError;
+use crate::transaction::allowance::ScratchFile;
 use crate::transaction::spill::reader::damaged;
-use crate::{Code, OracleError};
 
-/// Number of uses that stay in memory, which take 6 MiB.
-const MEMORY_USES: usize = if cfg!(test) { 8 } else { 1 << 17 };
+/// Number of uses that stay in memory, which take 1.5 MiB.
+const MEMORY_USES: usize = if cfg!(test) { 8 } else { 1 << 15 };
 
 /// Uses of one partition that were written together.
 struct Block {
@@ -24,64 +22,65 @@ struct Block {
     checksum: u32,
 }
 
-pub(super) struct Partitions<'a> {
-    directory: &'a Path,
+pub(super) struct Partitions {
     memory: Vec<KeyUse>,
-    file: Option<File>,
+    /// Number of all uses.
+    count: usize,
+    file: ScratchFile,
     /// Number of bytes in `file`.
     written: u64,
     blocks: BTreeMap<u8, Vec<Block>>,
 }
 
-impl<'a> Partitions<'a> {
-    pub(super) fn new(directory: &'a Path) -> Self {
-        Self { directory, memory: Vec::new(), file: None, written: 0, blocks: BTreeMap::new() }
+impl Partitions {
+    pub(super) const fn new(file: ScratchFile) -> Self {
+        Self { memory: Vec::new(), count: 0, file, written: 0, blocks: BTreeMap::new() }
     }
 
     pub(super) fn push(&mut self, used: KeyUse) -> Result<(), OracleError> {
         if self.memory.len() == MEMORY_USES {
-            self.spill().map_err(|error| self.unwritable(&error))?;
+            self.spill()?;
         }
         self.memory.push(used);
+        self.count += 1;
         Ok(())
     }
 
-    /// Returns all uses. If they exceed the memory limit, returns `None` unless `needs_all` is true
-    /// for a partition, which has every use of its keys.
-    pub(super) fn load_if(
-        mut self,
-        mut needs_all: impl FnMut(&mut [KeyUse]) -> bool,
-    ) -> Result<Option<Vec<KeyUse>>, OracleError> {
-        let failed = |error| damaged("the temporary file of its keys", error);
-        if self.file.is_some() {
-            self.spill().map_err(|error| self.unwritable(&error))?;
+    /// Returns true if `test` is true for a copy of a partition, which has every use of its keys.
+    pub(super) fn any(
+        &mut self,
+        mut test: impl FnMut(&mut [KeyUse]) -> bool,
+    ) -> Result<bool, OracleError> {
+        if self.blocks.is_empty() {
+            return Ok(test(&mut self.memory.clone()));
         }
-        let Some(file) = &self.file else { return Ok(Some(self.memory)) };
+
+        self.spill()?;
         for blocks in self.blocks.values() {
-            if needs_all(&mut read(file, blocks).map_err(failed)?) {
-                return read(file, self.blocks.values().flatten()).map(Some).map_err(failed);
+            if test(&mut read(&self.file, blocks, Vec::new()).map_err(unreadable)?) {
+                return Ok(true);
             }
         }
-        Ok(None)
+        Ok(false)
     }
 
-    fn unwritable(&self, error: &io::Error) -> OracleError {
-        let place = self.directory.display();
-        OracleError::new(
-            Code::BufferExhausted,
-            format!("cannot write the keys of a transaction to {place}: {error}"),
-            "free up space on that volume, or set cdc.buffer.spill.dir to another volume",
-        )
+    /// Returns the memory that the result of [`Self::load`] takes.
+    pub(super) const fn loaded_bytes(&self) -> u64 {
+        (self.count * size_of::<KeyUse>()) as u64
     }
 
-    fn spill(&mut self) -> io::Result<()> {
-        let file = self.file.take().map_or_else(|| tempfile::tempfile_in(self.directory), Ok)?;
-        let file = self.file.insert(file);
+    /// Returns all uses.
+    pub(super) fn load(mut self) -> Result<Vec<KeyUse>, OracleError> {
+        self.memory.reserve_exact(self.count - self.memory.len());
+        read(&self.file, self.blocks.values().flatten(), self.memory).map_err(unreadable)
+    }
+
+    fn spill(&mut self) -> Result<(), OracleError> {
         self.memory.sort_unstable_by_key(partition);
         for uses in self.memory.chunk_by(|one, other| partition(one) == partition(other)) {
             let mut bytes = Vec::new();
             uses.iter().for_each(|used| encode(used, &mut bytes));
-            file.write_all_at(&bytes, self.written)?;
+            self.file.write_at(&bytes, self.written)?;
             let checksum = crc_fast::crc32_iscsi(&bytes);
             let block = Block { offset: self.written, length: bytes.len(), checksum };
             self.blocks.entry(partition(&uses[0])).or_default().push(block);
@@ -96,11 +95,19 @@ fn partition(used: &KeyUse) -> u8 {
     used.key[0] as u8
 }
 
-fn read<'a>(file: &File, blocks: impl IntoIterator<Item = &'a Block>) -> io::Result<Vec<KeyUse>> {
-    let mut uses = Vec::new();
+fn unreadable(error: io::Error) -> OracleError {
+    damaged("the temporary file of its keys", error)
+}
+
+/// Appends the uses in `blocks` to `uses`.
+fn read<'a>(
+    file: &ScratchFile,
+    blocks: impl IntoIterator<Item = &'a Block>,
+    mut uses: Vec<KeyUse>,
+) -> io::Result<Vec<KeyUse>> {
     for block in blocks {
         let mut bytes = vec![0; block.length];
-        file.read_exact_at(&mut bytes, block.offset)?;
+        file.read_at(&mut bytes, block.offset)?;
         if crc_fast::crc32_iscsi(&bytes) != block.checksum {
             return Err(io::Error::other("a checksum does not match"));
         }
@@ -143,7 +150,11 @@ fn decode(bytes: &mut &[u8]) -> io::Result<KeyUse> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
+    use crate::Code;
+    use crate::transaction::allowance::Allowance;
 
     /// Returns four uses for each of 25 keys.
     fn uses() -> Vec<KeyUse> {
@@ -158,8 +169,8 @@ mod tests {
         (0..100).map(used).collect()
     }
 
-    fn filled(directory: &Path) -> Result<Partitions<'_>, OracleError> {
-        let mut partitions = Partitions::new(directory);
+    fn filled(directory: &Path) -> Result<Partitions, OracleError> {
+        let mut partitions = Partitions::new(Allowance::sample(directory, 0, u64::MAX).file());
         uses().into_iter().try_for_each(|used| partitions.push(used))?;
         Ok(partitions)
     }
@@ -167,17 +178,17 @@ mod tests {
     #[test]
     fn a_large_transaction_is_checked_one_partition_at_a_time() {
         let mut sizes = Vec::new();
-        let loaded = filled(&std::env::temp_dir()).unwrap().load_if(|uses| {
+        let loaded = filled(&std::env::temp_dir()).unwrap().any(|uses| {
             sizes.push(uses.len());
             false
         });
-        assert_eq!((loaded.unwrap(), sizes), (None, vec![4; 25]));
+        assert_eq!((loaded.unwrap(), sizes), (false, vec![4; 25]));
     }
 
     #[test]
-    fn all_uses_are_loaded_unchanged_if_one_partition_needs_them() {
-        let loaded = filled(&std::env::temp_dir()).unwrap().load_if(|uses| uses[0].key[0] == 24);
-        let mut loaded = loaded.unwrap().unwrap();
+    fn all_uses_are_loaded_unchanged() {
+        let loaded = filled(&std::env::temp_dir()).unwrap().load();
+        let mut loaded = loaded.unwrap();
         loaded.sort_by_key(|used| used.index);
         assert_eq!(loaded, uses());
     }
@@ -187,8 +198,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let error = filled(&directory.path().join("missing")).err().unwrap();
         assert_eq!(error.code, Code::BufferExhausted);
-        let partitions = filled(directory.path()).unwrap();
-        partitions.file.as_ref().unwrap().write_all_at(&[1], 0).unwrap();
-        assert_eq!(partitions.load_if(|_| false).unwrap_err().code, Code::Corruption);
+        let mut partitions = filled(directory.path()).unwrap();
+        partitions.file.write_at(&[1], 0).unwrap();
+        assert_eq!(partitions.any(|_| false).unwrap_err().code, Code::Corruption);
     }
 }

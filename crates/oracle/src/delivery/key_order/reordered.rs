@@ -1,19 +1,17 @@
 //! Returns the changes of a transaction in a planned order.
 
 use std::collections::HashMap;
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
 
 use super::schedule::{Part, Step};
 use crate::statement::{Quoting, RowStatement, read_row};
+use crate::transaction::allowance::{Allowance, ScratchFile};
 use crate::transaction::spill::frame::{Frame, TableDictionary, encode_change};
 use crate::transaction::spill::reader::damaged;
 use crate::{Change, Changes, OracleError, Verb};
 
 /// Size in bytes above which the waiting changes are moved to a file.
-const MEMORY_BYTES: usize = if cfg!(test) { 300 } else { 8 << 20 };
+const MEMORY_BYTES: usize = if cfg!(test) { 300 } else { 1 << 20 };
 
 const PLACE: &str = "the temporary file of changes that wait for their keys";
 
@@ -24,6 +22,8 @@ pub(super) struct Reordered {
     steps: std::vec::IntoIter<Step>,
     waiting: Waiting,
     quoting: Quoting,
+    /// Keeps the memory reserved until the transaction is delivered.
+    _allowance: Allowance,
 }
 
 impl Reordered {
@@ -31,10 +31,16 @@ impl Reordered {
         changes: Changes,
         steps: Vec<Step>,
         quoting: Quoting,
-        directory: PathBuf,
+        allowance: Allowance,
     ) -> Self {
-        let waiting = Waiting { directory, ..Waiting::default() };
-        Self { changes, read: 0, steps: steps.into_iter(), waiting, quoting }
+        let waiting = Waiting {
+            file: allowance.file(),
+            written: 0,
+            memory: Vec::new(),
+            tables: TableDictionary::default(),
+            frames: HashMap::new(),
+        };
+        Self { changes, read: 0, steps: steps.into_iter(), waiting, quoting, _allowance: allowance }
     }
 
     fn take(&mut self, Step { index, part }: Step) -> Result<Change, OracleError> {
@@ -43,7 +49,7 @@ impl Reordered {
             return Ok(change);
         }
         if part == Part::Delete {
-            self.waiting.put(index, &change).map_err(|error| damaged(PLACE, error))?;
+            self.waiting.put(index, &change)?;
             change.lobs.clear();
         }
         let row = read_row(&change.sql, self.quoting).map_err(|error| damaged(PLACE, error))?;
@@ -61,7 +67,7 @@ impl Reordered {
             if self.read > index {
                 return Ok(change);
             }
-            self.waiting.put(self.read - 1, &change).map_err(|error| damaged(PLACE, error))?;
+            self.waiting.put(self.read - 1, &change)?;
         }
         self.waiting.take(index).map_err(|error| damaged(PLACE, error))
     }
@@ -90,10 +96,8 @@ impl Iterator for Reordered {
 }
 
 /// The changes that were read but not yet returned, as frames. The oldest are in an unnamed file.
-#[derive(Default)]
 struct Waiting {
-    directory: PathBuf,
-    file: Option<File>,
+    file: ScratchFile,
     /// Number of bytes in `file`. The offsets of the frames in `memory` continue from there.
     written: u64,
     memory: Vec<u8>,
@@ -103,7 +107,7 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn put(&mut self, index: u32, change: &Change) -> io::Result<()> {
+    fn put(&mut self, index: u32, change: &Change) -> Result<(), OracleError> {
         if self.frames.is_empty() {
             self.written = 0;
             self.memory.clear();
@@ -112,9 +116,7 @@ impl Waiting {
         encode_change(change, &mut self.tables, &mut self.memory);
         self.frames.insert(index, (self.written + start as u64, self.memory.len() - start));
         if self.memory.len() > MEMORY_BYTES {
-            let file =
-                self.file.take().map_or_else(|| tempfile::tempfile_in(&self.directory), Ok)?;
-            self.file.insert(file).write_all_at(&self.memory, self.written)?;
+            self.file.write_at(&self.memory, self.written)?;
             self.written += self.memory.len() as u64;
             self.memory.clear();
         }
@@ -124,11 +126,10 @@ impl Waiting {
     fn take(&mut self, index: u32) -> io::Result<Change> {
         let (offset, length) = self.frames.remove(&index).ok_or(io::ErrorKind::NotFound)?;
         let mut frame = vec![0; length];
-        match self.file.as_ref().filter(|_| offset < self.written) {
-            Some(file) => file.read_exact_at(&mut frame, offset)?,
-            None => {
-                frame.copy_from_slice(&self.memory[(offset - self.written) as usize..][..length])
-            }
+        if offset < self.written {
+            self.file.read_at(&mut frame, offset)?;
+        } else {
+            frame.copy_from_slice(&self.memory[(offset - self.written) as usize..][..length]);
         }
         match Frame::decode(&mut &frame[..], &self.tables).map_err(io::Error::other)? {
             Frame::Change(change) => Ok(change),

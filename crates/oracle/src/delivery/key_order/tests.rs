@@ -34,9 +34,36 @@ fn moved(row: usize, from: usize, to: usize) -> Change {
 }
 
 fn plan(changes: &[Change]) -> KeyPlan {
+    plan_within(changes, 16 << 20, u64::MAX).unwrap()
+}
+
+fn plan_within(changes: &[Change], memory: u64, disk: u64) -> Result<KeyPlan, OracleError> {
     let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
     let read = || Ok(changes.iter().cloned().map(Ok));
-    KeyOrder::plan(read, &layouts, Quoting::Strict, &std::env::temp_dir()).unwrap()
+    KeyOrder::plan(
+        read,
+        &layouts,
+        Quoting::Strict,
+        Allowance::sample(&std::env::temp_dir(), memory, disk),
+    )
+}
+
+#[test]
+fn the_keys_and_the_waiting_changes_count_towards_the_limits() {
+    let shift = Vec::from_iter((0..100).map(|row| moved(row, row, row + 1)));
+    let remedy = |memory, disk| plan_within(&shift, memory, disk).err().unwrap().remedy;
+    assert!(remedy(14_399, u64::MAX).contains("cdc.buffer.memory.max.bytes to at least 14400"));
+    assert!(remedy(14_400, 8_000).contains("cdc.buffer.spill.max.bytes"));
+
+    // The keys fit into this limit, but the changes that wait do not.
+    let KeyOrder { steps, quoting, allowance } =
+        plan_within(&shift, 14_400, 8_200).unwrap().order.unwrap();
+    let mut changes =
+        Reordered::new(Box::new(shift.into_iter().map(Ok)), steps, quoting, allowance);
+    assert_eq!(changes.next().unwrap().unwrap_err().code, crate::Code::BufferExhausted);
+
+    let apart = Vec::from_iter((0..100).map(|row| moved(row, row, row + 1_000)));
+    assert!(plan_within(&apart, 0, 8_200).unwrap().order.is_none());
 }
 
 /// Returns the steps of a plan that uses no file.
@@ -64,7 +91,7 @@ fn ordered(changes: &[Change]) -> (Vec<Change>, BTreeSet<u64>) {
         changes: Box::new(Vec::from(changes).into_iter().map(Ok)),
     };
     let order = plan(changes).order;
-    let inserts = order.map(|it| it.apply(&mut committed, std::env::temp_dir()));
+    let inserts = order.map(|it| it.apply(&mut committed));
     let changes: Vec<_> = committed.changes.map(Result::unwrap).collect();
     assert_eq!(changes.len() as u64, committed.count);
     (changes, inserts.unwrap_or_default())

@@ -32,6 +32,8 @@ pub(crate) enum Rewrite {
     Micros,
     /// Formats an interval as an ISO 8601 period or duration.
     IsoInterval,
+    /// Converts the text of a BOOLEAN.
+    Boolean,
 }
 
 /// Returns the type that Debezium gives a column, and the rewrite that its values need.
@@ -112,6 +114,7 @@ impl Rewrite {
                 let point = if digits == 0 && fraction.is_empty() { "" } else { "." };
                 Some(format!("{day}T{time}{point}{fraction:0<digits$}{offset}"))
             }
+            Self::Boolean => Some(if truth(text)? { "t" } else { "f" }.to_owned()),
             Self::LocalIso => Some(Self::Iso(0).apply(text)?.trim_end_matches('Z').to_owned()),
             Self::Micros => oso::micros(sign, unsigned),
             Self::IsoInterval => oso::iso_interval(sign, unsigned),
@@ -126,6 +129,15 @@ impl Rewrite {
                 fits.then(|| format!("{sign}{days} days {sign}{time}"))
             }
         }
+    }
+}
+
+/// Reads the text of a BOOLEAN.
+pub(crate) fn truth(text: &str) -> Option<bool> {
+    match text.to_ascii_uppercase().as_str() {
+        "TRUE" | "1" => Some(true),
+        "FALSE" | "0" => Some(false),
+        _ => None,
     }
 }
 

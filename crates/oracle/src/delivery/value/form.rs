@@ -16,7 +16,8 @@ use crate::statement::Literal;
 /// are decoded and written as JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Form {
-    /// Text: VARCHAR2, CHAR with its padding, NVARCHAR2, NCHAR, LONG, ROWID, UROWID.
+    /// Text: VARCHAR2, CHAR with its padding, NVARCHAR2, NCHAR, LONG, ROWID, UROWID. A BOOLEAN is
+    /// read as text too, and converted for its record.
     Text,
     /// An integer NUMBER that fits into 64 bits, written as a JSON number.
     Integer,
@@ -45,7 +46,7 @@ pub enum Form {
     Blob,
     /// An XMLTYPE value, written as text.
     Xml,
-    /// A type whose values are not read, such as BFILE, BOOLEAN, JSON, VECTOR or an object type.
+    /// A type whose values are not read, such as BFILE, JSON, VECTOR or an object type.
     Unread,
 }
 
@@ -69,9 +70,14 @@ impl Form {
     pub fn of(column: &ColumnLayout) -> Self {
         use ColumnType as T;
         match column.column_type() {
-            T::Varchar2 | T::Char | T::Nvarchar2 | T::Nchar | T::Long | T::RowId | T::Urowid => {
-                Self::Text
-            }
+            T::Varchar2
+            | T::Char
+            | T::Nvarchar2
+            | T::Nchar
+            | T::Long
+            | T::RowId
+            | T::Urowid
+            | T::Boolean => Self::Text,
             T::Number if column.is_integer() => Self::Integer,
             T::Number | T::Float => Self::Decimal,
             T::BinaryFloat | T::BinaryDouble => Self::Float,
@@ -85,7 +91,7 @@ impl Form {
             T::Clob | T::Nclob => Self::Clob,
             T::Blob => Self::Blob,
             T::XmlType => Self::Xml,
-            T::Bfile | T::Boolean | T::Json | T::Vector | T::Unknown(_) => Self::Unread,
+            T::Bfile | T::Json | T::Vector | T::Unknown(_) => Self::Unread,
         }
     }
 
@@ -247,7 +253,7 @@ mod tests {
             (Form::Clob, "CLOB,NCLOB"),
             (Form::Blob, "BLOB"),
             (Form::Xml, "XMLTYPE"),
-            (Form::Unread, "BFILE,BOOLEAN,JSON,VECTOR,SDO_GEOMETRY"),
+            (Form::Unread, "BFILE,JSON,VECTOR,SDO_GEOMETRY"),
         ] {
             for name in names.split(',') {
                 assert_eq!(Form::of(&column(name, None, None)), form_expected, "{name}");

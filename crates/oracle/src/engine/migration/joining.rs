@@ -84,6 +84,13 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
+    /// Notes that a table is no longer mined, so that it is read if a later list has it.
+    pub(super) fn note_left(&mut self, table: &TableName) {
+        self.change_joins(|joins| {
+            joins.insert(table.to_string(), Join::Left);
+        });
+    }
+
     fn joined_now(&mut self) -> Result<Join, Stopped> {
         let due = self.ask(|session| session.current_scn())?.0;
         Ok(Join::Joined { since: self.miner.cursor().scn.0, due })

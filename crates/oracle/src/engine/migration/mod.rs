@@ -5,6 +5,7 @@
 //! - `waiting` holds back a table that cannot be captured until an operator has fixed it.
 //! - `hiding` keeps the hidden columns of a table that waits, or that has no description yet.
 //! - `joining` reads the tables that a change of the configuration has added.
+//! - `listed` keeps a pipeline's renamed table captured, with the session of `unmined_names`.
 //! - `renaming` follows a table through names that the dictionary no longer has.
 //! - `renumbering` reads the tables of a transaction that a restart cannot resume with proof.
 //! - `starting_over` reports what happened while a connector had lost its position.
@@ -14,11 +15,13 @@
 
 mod hiding;
 mod joining;
+mod listed;
 mod renaming;
 mod renumbering;
 mod reread;
 mod starting_over;
 mod undecodable;
+mod unmined_names;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +33,9 @@ use highwater_connector::Hw;
 use super::output::RecordOutput;
 use super::{Engine, EngineStart, Stopped};
 use crate::{ObjectId, Scn, TableName};
+
+pub(super) use listed::Following;
+pub(super) use undecodable::PLACEHOLDER;
 
 /// Interval at which the engine asks the database about events that the redo does not show.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -57,6 +63,9 @@ pub(super) struct Migrations {
     /// The tables that cannot be captured now, each with the cause and its remedy.
     pub(super) waiting: BTreeMap<TableName, String>,
     joins: joining::Joins,
+    following: Following,
+    /// Whether a statement since the last step may have given a name to another object.
+    pub(super) has_new_names: bool,
     /// The tables that have had a gap record since their last snapshot began.
     gapped: BTreeSet<String>,
     /// The objects that have undecodable rows in the current mining step, each with the table that
@@ -72,7 +81,7 @@ pub(super) struct Migrations {
 }
 
 impl Migrations {
-    pub(super) fn new(mode: OnTableChange, start: &EngineStart) -> Self {
+    pub(super) fn new(mode: OnTableChange, start: &EngineStart, following: Following) -> Self {
         Self {
             rereads: mode == OnTableChange::Snapshot,
             is_running: false,
@@ -80,6 +89,8 @@ impl Migrations {
             has_offset: start.offset.is_some(),
             waiting: BTreeMap::new(),
             joins: joining::Joins::default(),
+            following,
+            has_new_names: false,
             gapped: BTreeSet::new(),
             undecodable: BTreeMap::new(),
             departed: BTreeMap::new(),
@@ -96,6 +107,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.lost.is_some() {
             return Ok(());
         }
+        self.end_awaited_renames();
         self.release_departed()?;
         self.read_joined()?;
         if is_urgent || self.migrations.checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL) {

@@ -172,7 +172,7 @@ impl<O: RecordOutput> Engine<O> {
     pub(in crate::engine) fn report_vanished_tables(&mut self, described: &BTreeSet<TableName>) {
         let existing = self.miner.objects().tables();
         for table in described {
-            if self.settings.tables.lists(table) && !existing.contains(table) {
+            if self.settings.tables.listed_as(table).is_some() && !existing.contains(table) {
                 let warning = format!(
                     "{table} was renamed or dropped, so its copies are no longer updated; update the \
                      name in the pipeline file, or in cdc.tables.include"

@@ -132,14 +132,16 @@ impl<O: RecordOutput> Engine<O> {
     /// Returns true if the copies of a renamed table keep their rows. They must be complete, because
     /// only a snapshot closes a gap.
     fn keeps_copies(&self, rename: &RedoRow, table: &TableName, to: &TableName) -> bool {
-        self.settings.tables.loses_listed(table, to)
+        let tables = &self.settings.tables;
+
+        (tables.follows(to) || tables.loses_listed(table, to))
             && self.miner.objects().holds(rename.object)
             && !self.is_stale(table)
             && !self.snapshots.progress.wants(&table.to_string())
     }
 
     /// Writes an empty snapshot of a table whose name ceases to exist.
-    fn empty(&mut self, row: &RedoRow, table: &TableName) -> Result<(), Stopped> {
+    pub(super) fn empty(&mut self, row: &RedoRow, table: &TableName) -> Result<(), Stopped> {
         // With deletes skipped, consumers keep such rows on purpose.
         let is_wanted = self.migrations.rereads
             && self.settings.tables.captures(table)

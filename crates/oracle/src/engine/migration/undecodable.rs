@@ -19,7 +19,7 @@ use crate::{Change, Code, Image, Operation, RedoRow, Scn, TableName, TableObject
 
 /// The SQL of a placeholder. The row's own SQL is discarded, because its hidden columns cannot be
 /// told from the others.
-pub(super) const PLACEHOLDER: &str = "(undecodable)";
+pub(in crate::engine) const PLACEHOLDER: &str = "(undecodable)";
 
 /// The parts of a change that are kept while it is delivered, in case that fails.
 struct Attempt {

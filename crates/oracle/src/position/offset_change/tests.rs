@@ -246,3 +246,33 @@ fn an_imported_offset_of_another_connector_requests_the_takeover_check() {
     assert!(!is_pending(None, &own));
     assert!(!is_pending(Some(&foreign), &foreign));
 }
+
+#[test]
+fn a_repeated_delivery_skips_only_acknowledged_commits_before_its_scn() {
+    let mut wanted = edited(stored(), at(480));
+    wanted.as_object_mut().unwrap().retain(|field, _| !ALL_FIVE.contains(&field.as_str()));
+    let available =
+        Available { log_starts: [((RedoThread(1), 0x2a), Scn(400))].into(), ..available() };
+    let moved = |wanted| {
+        let current = serde_json::from_value(stored()).ok();
+        judge(&OffsetChange { current, wanted, allow_skip: false }, &available).accepted().unwrap()
+    };
+
+    // The offset of a plan is checked again when it is stored.
+    let planned = moved(serde_json::from_value(wanted).ok());
+    assert_eq!(moved(planned.clone()), planned);
+    let position = Position::read(&planned.unwrap()).unwrap();
+    assert_eq!(position.cursor().scn, Scn(400));
+
+    let skips = |scn, rs_id| {
+        let address = crate::RedoAddress::parse(rs_id, 0).unwrap();
+        let at = crate::RedoPoint { thread: RedoThread(1), scn: Scn(scn), address };
+        position
+            .delivery_start()
+            .unwrap()
+            .skips(&crate::position::CommitPoint { key: "3:1.1.1".parse().unwrap(), at })
+    };
+    assert!(skips(479, "0x00002a.00001000.0010"));
+    assert!(!skips(480, "0x00002a.00001000.0010"));
+    assert!(!skips(479, "0x00002a.00002000.0010"), "it reached the log after the last mark");
+}

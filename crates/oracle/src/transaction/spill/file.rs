@@ -72,6 +72,10 @@ impl SpillDirectory {
         }
     }
 
+    pub(in crate::transaction) fn meter(&self) -> Meter {
+        self.used.clone()
+    }
+
     /// Returns the total size of all spill files, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.used.bytes()

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_oracle::SupplementalLogging;
+use highwater_oracle::schema::is_system_column;
 use highwater_oracle_sim::CatalogTable;
 
 use super::session::InstanceSession;
@@ -26,7 +27,7 @@ const VIEWS: [View; 9] = [
     (
         "TAB_COLS",
         "OWNER TABLE_NAME COLUMN_ID COLUMN_NAME DATA_TYPE CHAR_LENGTH DATA_LENGTH DATA_PRECISION DATA_SCALE NULLABLE \
-         HIDDEN_COLUMN VIRTUAL_COLUMN IDENTITY_COLUMN",
+         HIDDEN_COLUMN VIRTUAL_COLUMN IDENTITY_COLUMN SEGMENT_COLUMN_ID",
         columns,
     ),
     (
@@ -110,36 +111,53 @@ fn tables(table: &CatalogTable) -> Rows {
 
 /// Returns the columns in reverse order, because a view guarantees no order. Adds one hidden
 /// column.
+///
+/// `COLUMN_ID` counts virtual columns but no hidden ones, and `SEGMENT_COLUMN_ID` does the opposite.
 fn columns(table: &CatalogTable) -> Rows {
-    let columns = table.layout.columns.iter().enumerate().rev().map(|(place, column)| {
-        let characters = column.length.filter(|_| column.type_name != "RAW").unwrap_or(0);
-        let (bytes, nullable) =
-            (column.length.unwrap_or(22), if column.is_nullable { "Y" } else { "N" });
-        let (name, kind) = (&*column.name, &*column.type_name);
-        of(
-            table,
-            row![
-                place + 1,
-                name,
-                kind,
-                characters,
-                bytes,
-                column.precision,
-                column.scale,
-                nullable,
-                false,
-                false,
-                false
-            ],
-        )
-    });
     let none = None::<u32>;
-    columns
-        .chain([of(
-            table,
-            row![none, "SYS_NC00099$", "RAW", 0, 126, none, none, "Y", true, false, false],
-        )])
-        .collect()
+    let mut ids = 1_u32..;
+    let mut rows =
+        vec![row![none, "SYS_NC00099$", "RAW", 0, 126, none, none, "Y", true, false, false, 99]];
+
+    for (stored, column) in (1_usize..).zip(&table.layout.columns) {
+        let is_hidden = is_system_column(&column.name);
+        let id = if is_hidden { None } else { ids.next() };
+        let characters = column.length.filter(|_| column.type_name != "RAW").unwrap_or(0);
+        let bytes = column.length.unwrap_or(22);
+        let nullable = if column.is_nullable { "Y" } else { "N" };
+        rows.push(row![
+            id,
+            &*column.name,
+            &*column.type_name,
+            characters,
+            bytes,
+            column.precision,
+            column.scale,
+            nullable,
+            is_hidden,
+            false,
+            false,
+            stored
+        ]);
+
+        for (_, name) in table.virtual_columns.iter().filter(|(after, _)| *after == stored) {
+            rows.push(row![
+                ids.next(),
+                &**name,
+                "NUMBER",
+                0,
+                22,
+                none,
+                none,
+                "Y",
+                false,
+                true,
+                false,
+                none
+            ]);
+        }
+    }
+    rows.into_iter().rev().map(|row| of(table, row)).collect()
 }
 
 fn constraints(table: &CatalogTable) -> Rows {

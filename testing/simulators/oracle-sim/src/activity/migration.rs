@@ -14,6 +14,8 @@ use crate::storage::table::{Layout, row_id};
 pub enum Ddl {
     /// Adds a text column. A default gives existing rows a value without row redo.
     AddColumn { column: String, default: Option<String> },
+    /// Adds a virtual column, which has no place in rows or in redo.
+    AddVirtualColumn(String),
     /// Renames a column.
     RenameColumn { from: String, to: String },
     /// Drops a column.
@@ -56,6 +58,11 @@ impl Database {
                 self.redefine(number, layout.columns, &text, |row| {
                     row.iter().chain([&value]).cloned().collect()
                 });
+            }
+            Ddl::AddVirtualColumn(column) => {
+                table.virtual_columns.push((layout.columns.len(), column.clone()));
+                let text = alter(&format!("ADD ({column} AS (ID + 1))"));
+                self.redefine(number, layout.columns, &text, |row| row.into());
             }
             Ddl::RenameColumn { from, to } => {
                 let (place, text) = (place(from), alter(&format!("RENAME COLUMN {from} TO {to}")));

@@ -129,13 +129,16 @@ impl Script {
         let declared = |it: &Column| format!(", {} {}", it.name, it.layout().declared_type());
         let declared: String = columns.iter().map(declared).collect();
         let key = Column::required("ID", ColumnType::NumberOf(10, 0));
+        // On 23ai, LogMiner reports each change of a table with such a column as unsupported.
+        let has_boolean =
+            columns.iter().any(|it| matches!(it.kind, ColumnType::Declared("BOOLEAN", _)));
         let layout = Layout {
             name: TableName { pdb: None, owner: CAPTURED_OWNER.into(), table: table.into() },
             version: 1,
             columns: [vec![key], columns].concat(),
             key: vec![0],
             logging,
-            kind: Kind::Heap,
+            kind: if has_boolean { Kind::Unsupported } else { Kind::Heap },
         };
         self.act(|database| {
             let object = database.new_object(0).max(FIRST_OBJECT);

@@ -211,6 +211,20 @@ impl Session for SimSession {
         })
     }
 
+    fn storage(
+        &mut self,
+        table: &TableName,
+    ) -> Result<Option<highwater_oracle::TableStorage>, SessionError> {
+        let Some(layout) = self.layout(table)? else { return Ok(None) };
+
+        let mut storage = highwater_oracle::TableStorage::default();
+        storage.positions = (1..).zip(layout.columns.into_iter().map(|it| it.name)).collect();
+        storage.charset = "AL32UTF8".to_owned();
+        storage.national_charset = "AL16UTF16".to_owned();
+        storage.time_zone = "+00:00".to_owned();
+        Ok(Some(storage))
+    }
+
     fn scn_at(&mut self, time_us: i64) -> Result<Option<Scn>, SessionError> {
         self.call(Call::ScnAt, |database| Ok(database.clock.scn_at(time_us)))
     }

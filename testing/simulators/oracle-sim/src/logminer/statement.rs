@@ -3,7 +3,7 @@
 use highwater_oracle::{SupplementalLogging, Verb};
 
 use crate::logs::record::RowChange;
-use crate::storage::column::{Column, quoted};
+use crate::storage::column::{Column, ColumnType, quoted};
 use crate::storage::table::{Kind, Layout};
 use crate::storage::value::Value;
 
@@ -21,7 +21,9 @@ pub(crate) enum Names {
 impl RowChange {
     /// Returns true if the statement's WHERE clause has the column's old value.
     pub(crate) fn names(&self, place: usize) -> bool {
-        let is_lob = self.layout.columns.get(place).is_some_and(|column| column.kind.is_lob());
+        let is_lob = self.layout.columns.get(place).is_some_and(|it| {
+            it.kind.is_lob() || matches!(it.kind, ColumnType::Declared("CLOB", _))
+        });
         let is_wanted = match (self.verb, self.layout.logging) {
             (Verb::Update, SupplementalLogging::All) | (Verb::Delete, _) => true,
             (Verb::Update, SupplementalLogging::None) => self.set.contains(&place),
@@ -122,8 +124,11 @@ impl Writer<'_> {
                 column.kind.empty_lob().to_owned()
             }
             (Some(value), Some(column)) if self.names == Names::Known => column.kind.literal(value),
-            (Some(value), _) => format!("HEXTORAW('{}')", raw(value)),
-            (None, _) => "NULL".to_owned(),
+            (Some(value), Some(column)) => format!(
+                "HEXTORAW('{}')",
+                base16ct::lower::encode_string(&column.stored_bytes(value))
+            ),
+            _ => "NULL".to_owned(),
         }
     }
 
@@ -151,10 +156,4 @@ impl Writer<'_> {
 /// Quotes an identifier.
 pub(crate) fn name(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
-}
-
-/// Returns a value's text as hexadecimal. Oracle's internal number and date formats are not
-/// modelled, because they cannot be decoded without the dictionary.
-fn raw(value: &str) -> String {
-    value.bytes().map(|byte| format!("{byte:02x}")).collect()
 }

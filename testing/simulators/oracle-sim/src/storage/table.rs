@@ -96,6 +96,8 @@ pub(crate) struct Table {
     pub(crate) declared_key: Vec<String>,
     /// Whether a script changes the table. Its keys are then unique only between statements.
     pub(crate) is_scripted: bool,
+    /// The virtual columns, each with the number of stored columns before it.
+    pub(crate) virtual_columns: Vec<(usize, String)>,
     pub(crate) last_ddl: Scn,
     pub(crate) last_ddl_us: i64,
     pub(crate) rows: BTreeMap<u64, StoredRow>,
@@ -121,6 +123,7 @@ impl Table {
             has_key: true,
             declared_key: Vec::new(),
             is_scripted: false,
+            virtual_columns: Vec::new(),
             last_ddl: Scn(0),
             last_ddl_us: 0,
             rows: BTreeMap::new(),

@@ -1,6 +1,8 @@
 //! Migrations against a scripted database (rule R7).
 
+mod additions;
 mod hiding;
+mod listed;
 mod renaming;
 mod renumbering;
 mod replica;
@@ -58,7 +60,7 @@ fn a_plain_connector_stops_and_its_remedy_reads_only_that_table_again() {
     let script = database(false);
     let mut capture = running(&script, OnTableChange::Fail);
     script.commit(&[insert("A", 2), insert("A", 3), insert("B", 2)]);
-    script.add_column("A", "R");
+    script.define("A", &Ddl::DropColumn("Q".to_owned()));
     let Err(Stopped::Failed(error)) = capture.catch_up() else { panic!("it must stop") };
     assert_eq!(error.code, Code::DictionaryUnavailable);
     assert!(error.what.contains("SHOP.A"), "{error}");
@@ -120,7 +122,7 @@ fn nothing_is_read_again_after_a_rollback_or_with_a_dictionary() {
             true => script.commit(&[insert("A", 2)]),
             false => script.roll_back(&[insert("A", 2)]),
         }
-        script.add_column("A", "R");
+        script.define("A", &Ddl::DropColumn("Q".to_owned()));
         assert_converges(&mut capture);
         let rest = if has_dictionary { "c ddl" } else { "ddl" };
         assert_eq!(capture.operations("A"), format!("{FIRST_READ} {rest}"));

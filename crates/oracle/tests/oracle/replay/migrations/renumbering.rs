@@ -1,7 +1,7 @@
 //! Restarts inside a transaction whose changes are numbered differently afterwards.
 
 use highwater_oracle::engine::OnTableChange;
-use highwater_oracle_sim::Dml;
+use highwater_oracle_sim::{Ddl, Dml};
 
 use super::{FIRST_READ, assert_converges, database, insert, running};
 
@@ -17,7 +17,7 @@ fn interrupt(ids: &[(u64, u64)], kept: usize, stored: usize) -> String {
     script.commit(&[rekey, insert("B", 2), insert("B", 3)]);
     capture.catch_up().unwrap();
     capture.crash(kept, stored);
-    script.add_column("A", "R");
+    script.define("A", &Ddl::DropColumn("Q".to_owned()));
     assert_converges(&mut capture);
     capture.operations("B")
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use highwater_connector::{RecordKind, SourceOffset, SourceRecord};
 use highwater_oracle::engine::{Engine, EngineStart, OnTableChange, Stopped};
 use highwater_oracle::mining::table_filter::{ColumnFilter, TableFilter};
+use highwater_oracle::settings::{Settings, definition};
 use highwater_oracle::snapshot::SnapshotMode;
 use highwater_oracle_sim::Script;
 use serde_json::Value;
@@ -25,6 +26,8 @@ pub(super) struct Capture<'a> {
     pub(super) excluded: &'static str,
     /// The pattern of the excluded columns, from the next start on.
     pub(super) hidden: Option<&'static str>,
+    /// The include list of a pipeline, from the next start on.
+    pub(super) listed: Option<&'static str>,
     running: Option<(Engine<RecordCollector>, RecordCollector, tempfile::TempDir)>,
     log: Vec<SourceRecord>,
     /// The length of the log when `offset` was stored.
@@ -39,6 +42,7 @@ impl<'a> Capture<'a> {
             mode,
             excluded: "X.*",
             hidden: None,
+            listed: None,
             running: None,
             log: Vec::new(),
             stored: 0,
@@ -51,6 +55,9 @@ impl<'a> Capture<'a> {
         let mut settings = settings::engine(spill.path(), 1, Long::None);
         let excluded = [format!(r"SHOP\.({})", self.excluded)];
         settings.tables = TableFilter::new(&[r"SHOP\..*".to_owned()], &excluded, false).unwrap();
+        if let Some(list) = self.listed {
+            settings.tables = pipeline_filter(list);
+        }
         if let Some(hidden) = self.hidden {
             settings.columns = ColumnFilter::new(&[hidden.to_owned()], false).unwrap();
         }
@@ -179,6 +186,20 @@ impl<'a> Capture<'a> {
         };
         tables.map(|(name, rows)| (name.table, rows.into_iter().map(row).collect())).collect()
     }
+}
+
+fn pipeline_filter(list: &str) -> TableFilter {
+    let given = [
+        ("cdc.database.url", "127.0.0.1:1/ORCL"),
+        ("cdc.database.user", "cdc"),
+        ("cdc.database.password", "secret"),
+        ("cdc.topic.prefix", "shop"),
+        ("cdc.tables.include", list),
+    ];
+    let given = BTreeMap::from(given.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let config = definition().parse(&given, &[]).unwrap().with("recovery.policy", "manual");
+
+    Settings::new(&config).unwrap().tables.tables
 }
 
 fn text(value: &Value) -> String {

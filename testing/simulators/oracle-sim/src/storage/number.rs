@@ -12,7 +12,7 @@ const TERMINATOR: u8 = 102;
 
 /// Encodes decimal text, which may have an exponent. Returns `None` if NUMBER cannot hold the
 /// value.
-pub(crate) fn encode(text: &str) -> Option<Vec<u8>> {
+pub fn encode(text: &str) -> Option<Vec<u8>> {
     let magnitude = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (digits, point) = scientific(magnitude)?;
     if digits.is_empty() {
@@ -56,7 +56,7 @@ fn negative(head: u8, pairs: &[u8]) -> Vec<u8> {
 
 /// Decodes a NUMBER to decimal text without an exponent or redundant zeros. The leading zero of
 /// `0.5` is kept.
-pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
+pub fn decode(bytes: &[u8]) -> Option<String> {
     let (&head, rest) = bytes.split_first()?;
     if head >= ZERO {
         return magnitude(head, rest.iter().map(|byte| byte.wrapping_sub(1)));

@@ -1,0 +1,186 @@
+//! Keeps a table in its pipeline after a rename, if the include list has its exact name.
+//!
+//! The entry then stands for the new name, until another table takes the listed one. Both names are
+//! captured while the statement is applied, so the table keeps its ids and its hidden columns.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::unmined_names::{ListedObjects, UnminedNames, name_of};
+use crate::engine::output::RecordOutput;
+use crate::engine::{Engine, Stopped};
+use crate::mining::followed_names::FollowedNames;
+use crate::mining::table_filter::TableFilter;
+use crate::position::Position;
+use crate::schema::{DdlClass, LayoutVersion, Skipped, TIME_SLACK_US};
+use crate::{RedoRow, Scn, Session, SessionError, TableName};
+
+/// The engine's state for following listed tables.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Following {
+    objects: ListedObjects,
+    /// The tables that had another name at the start, each with an SCN after its rename.
+    awaited: BTreeMap<TableName, Scn>,
+}
+
+impl Following {
+    /// Finds the listed tables among the `stored` versions, and gives `filter` their names.
+    pub(in crate::engine) fn recall(
+        session: &mut dyn Session,
+        filter: &TableFilter,
+        stored: &[LayoutVersion],
+        position: &mut Position,
+        skipped: Skipped,
+    ) -> Result<Self, SessionError> {
+        filter.follow(FollowedNames::read(position.base.renamed_tables.as_deref()));
+        let mut following = Self::default();
+        let mut versions =
+            Vec::from_iter(stored.iter().filter(|it| filter.listed_as(&it.table).is_some()));
+        versions.sort_by_key(|it| it.number);
+        let numbers =
+            versions.iter().filter_map(|it| Some((it.table.clone(), it.identity.object?)));
+        following.objects.lock().extend(numbers);
+
+        let mut names = filter.followed();
+        if !versions.is_empty() {
+            let objects = session.table_objects()?;
+            for (table, present) in following.objects.renamed(filter, &objects) {
+                let last_ddl = last_ddl_scn(session, &present)?;
+                if skipped != Skipped::Nothing {
+                    // The statement may never be mined, so the table is read under its new name.
+                    names.0.extend(filter.listed_as(&table).map(|listed| (listed, present)));
+                } else if last_ddl.is_some_and(|scn| scn >= position.cursor().scn) {
+                    following.awaited.insert(table, session.current_scn()?);
+                    continue;
+                }
+                following.objects.lock().remove(&table);
+            }
+
+            if skipped != Skipped::Nothing {
+                names.0.retain(|listed, _| objects.iter().all(|it| it.table != *listed));
+            }
+        }
+
+        Arc::make_mut(&mut position.base).renamed_tables = names.write();
+        filter.follow(names);
+        Ok(following)
+    }
+
+    /// Returns the session that the engine must use.
+    pub(in crate::engine) fn wrap(
+        &self,
+        inner: Box<dyn Session>,
+        filter: &TableFilter,
+    ) -> Box<dyn Session> {
+        let listed = self.objects.clone();
+        Box::new(UnminedNames { inner, filter: filter.clone(), listed, renamed: BTreeMap::new() })
+    }
+}
+
+/// Returns an SCN after a table's last DDL, unless that was days ago.
+fn last_ddl_scn(session: &mut dyn Session, table: &TableName) -> Result<Option<Scn>, SessionError> {
+    let Some(layout) = session.layout(table)? else { return Ok(None) };
+    let sampled = session.scn_at(layout.last_ddl_us.saturating_add(TIME_SLACK_US))?;
+
+    // Without a sample of the SCN within the slack, the last one may precede the statement.
+    if sampled.is_some() && sampled == session.scn_at(layout.last_ddl_us)? {
+        return session.current_scn().map(Some);
+    }
+    Ok(sampled)
+}
+
+impl<O: RecordOutput> Engine<O> {
+    /// Notes the objects of the listed tables, before any statement has renamed them.
+    pub(in crate::engine) fn note_listed_objects(&self) {
+        let numbers = self.miner.objects().table_numbers().into_iter();
+        let listed = numbers.filter(|(table, _)| self.settings.tables.listed_as(table).is_some());
+        let mut objects = self.migrations.following.objects.lock();
+        objects.extend(listed.map(|(table, number)| (TableName::clone(&table), number)));
+    }
+
+    /// Updates the names for which the list stands, before a new statement on `table` is applied.
+    pub(in crate::engine) fn follow_listed(
+        &mut self,
+        row: &RedoRow,
+        table: &TableName,
+        class: &DdlClass,
+    ) -> Result<(), Stopped> {
+        let mut names = self.settings.tables.followed();
+        let taken = match class {
+            DdlClass::Rename { to } => to.beside(table),
+            DdlClass::Create => table.clone(),
+            _ => return Ok(()),
+        };
+
+        if let Some(left) = names.0.remove(&taken).filter(|name| name != table) {
+            self.empty(row, &left)?;
+            self.leave(&left);
+        }
+        if *class != DdlClass::Create {
+            names.0.extend(self.follow_rename(row, table, &taken)?.map(|listed| (listed, taken)));
+        }
+
+        self.migrations.has_new_names = true;
+        self.progress.base().renamed_tables = names.write();
+        self.settings.tables.follow_from(table, names);
+        Ok(())
+    }
+
+    /// Returns the listed name that stands for `to` from now on, if any.
+    fn follow_rename(
+        &mut self,
+        row: &RedoRow,
+        from: &TableName,
+        to: &TableName,
+    ) -> Result<Option<TableName>, Stopped> {
+        let Some(listed) = self.settings.tables.listed_as(from) else { return Ok(None) };
+        let objects = self.ask(|session| session.table_objects())?;
+        let following = &mut self.migrations.following;
+        following.awaited.remove(from);
+        let known = following.objects.lock().remove(from);
+        let number = Some(row.object.number).filter(|it| *it != 0).or(known).unwrap_or_default();
+
+        // After a swap, the entry stays with the name and not with the table that was set aside.
+        let Some(present) = name_of(&objects, from, number) else { return Ok(None) };
+        let is_taken =
+            |name: &TableName| name != present && objects.iter().any(|it| it.table == *name);
+        if is_taken(from) || is_taken(&listed) {
+            return Ok(None);
+        }
+
+        following.objects.lock().insert(to.clone(), number);
+        Ok(self.settings.tables.may_follow_to(to).then_some(listed))
+    }
+
+    /// Gives up the tables whose rename the redo has not shown. They had left before the start.
+    pub(super) fn end_awaited_renames(&mut self) {
+        let reached = self.miner.cursor().scn;
+        let overdue = self.migrations.following.awaited.extract_if(.., |_, due| *due < reached);
+        let overdue = BTreeSet::from_iter(overdue.map(|(table, _)| table));
+        if overdue.is_empty() {
+            return;
+        }
+
+        overdue.iter().for_each(|table| self.leave(table));
+        self.report_vanished_tables(&overdue);
+    }
+
+    fn leave(&mut self, table: &TableName) {
+        self.migrations.following.objects.lock().remove(table);
+        self.miner.objects_mut().release_table(table);
+        self.note_left(table);
+    }
+
+    /// Returns the warnings that ask for the list to be updated.
+    pub(in crate::engine) fn rename_warnings(&self) -> Vec<String> {
+        let warning = |(listed, name)| {
+            format!(
+                "table {listed} was renamed to {name}, and stays in the pipeline until another table \
+                 takes its former name; update the name in the pipeline file, or in cdc.tables.include"
+            )
+        };
+
+        let names = self.settings.tables.followed().0.into_iter();
+        names.filter(|(_, name)| self.layouts.current(name).is_some()).map(warning).collect()
+    }
+}
