@@ -31,7 +31,7 @@ use crate::model::intent::{DestinationIntent, PartIntent, PipelineIntent};
 use crate::model::pipeline::Kind;
 use crate::model::policy::EntryPolicy;
 use crate::observe::checks::topic_exists;
-use crate::observe::command::keep_valid_login;
+use crate::observe::command::{keep_valid_login, require_whole_rows};
 use crate::plan::defaults::{TrailReader, of_new_source};
 use crate::plan::steps::plan_steps;
 use crate::source::plan::{
@@ -99,7 +99,7 @@ impl Capture {
             readers.push(TrailReader { kind: Kind::Webhook, name, url: &webhook.url, settings });
         }
 
-        let defaults = of_new_source(EntryPolicy::COMMAND, engine, &readers);
+        let defaults = of_new_source(EntryPolicy::COMMAND, Some(plan.form), engine, &readers);
         plan.add_defaults(defaults);
         Ok(Self { plan, webhook })
     }
@@ -177,6 +177,7 @@ impl Capture {
             Some(stored) => sharing::share(api, &mut plan, stored, sink.as_deref()).await?,
             None => None,
         };
+        require_whole_rows(&mut plan, stored.as_ref());
         let config = checked_config(api, &mut plan, stored.as_ref()).await?;
         let stream = Client::new(api).stream(&plan.name).await?;
         let stream_trail = stream.as_ref().map(|stream| &stream["source"]["trail"]);

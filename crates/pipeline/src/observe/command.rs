@@ -6,7 +6,9 @@ use highwater_control::server::configs::{self, changed_keys};
 use serde_json::Value;
 
 use crate::model::intent::{PartDifference, PartIntent};
+use crate::plan::defaults::for_whole_rows;
 use crate::source::is_login_refused;
+use crate::source::plan::SourceConfigBuilder;
 
 /// Returns the part as unchanged if it differs only in a password whose stored value still logs in.
 /// Otherwise reports the settings that are replaced.
@@ -33,4 +35,17 @@ pub(crate) async fn keep_valid_login(
         api.operator().note(&format!("connector {}: replacing {}", part.name, changed.join(", ")));
     }
     part
+}
+
+/// Makes a `stored` source send whole rows, for a destination that cannot keep unchanged values.
+pub(crate) fn require_whole_rows(
+    plan: &mut SourceConfigBuilder,
+    stored: Option<&serde_json::Value>,
+) {
+    let setting = for_whole_rows(
+        plan.form,
+        |key| stored?.get(key)?.as_str(),
+        |key| plan.given.contains_key(key),
+    );
+    plan.given.extend(setting.map(|(key, value)| (key, value.into())));
 }

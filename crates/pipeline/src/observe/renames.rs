@@ -27,6 +27,13 @@ pub(super) async fn read(
         return Ok(TableRenames::default());
     }
 
+    // Without a catalog, any removed entry may be a rename that the source has yet to read.
+    let describes_itself =
+        catalog.is_none() && changes.form.is_some_and(|it| it.kind().has_definitions());
+    if describes_itself && !removed_tables(changes).is_empty() {
+        let _ = tokio::time::timeout(BARRIER_TIMEOUT, barrier(api, source)).await;
+    }
+
     let mut renames = described_renames(api, source).await?;
     let Some(catalog) = catalog else { return Ok(renames) };
     let names: BTreeSet<_> = catalog.tables.iter().map(|table| table.name.to_string()).collect();

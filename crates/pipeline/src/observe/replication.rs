@@ -13,7 +13,7 @@ use highwater_control::server::configs::changed_keys;
 use highwater_control::text::plain;
 use serde_json::{Value, json};
 
-use super::command::keep_valid_login;
+use super::command::{keep_valid_login, require_whole_rows};
 use super::copy::CheckedCopy;
 use crate::audit::ENABLED as AUDIT;
 use crate::membership::sink_name;
@@ -21,7 +21,7 @@ use crate::model::intent::{DestinationIntent, PartIntent, PipelineIntent};
 use crate::model::pipeline::Kind;
 use crate::model::policy::EntryPolicy;
 use crate::model::settings_of;
-use crate::plan::defaults::{TrailReader, of_new_source};
+use crate::plan::defaults::{TrailReader, keeps_unchanged, of_new_source};
 use crate::plan::direct;
 use crate::source::plan::{SourceConfigBuilder, SourceRequest, TABLES};
 use crate::source::{checked_config, sharing};
@@ -74,7 +74,7 @@ impl RequestedCopy {
         let settings = settings_of(&json!(draft.options.sink_settings));
         let reader =
             TrailReader { kind: Kind::Copy, name: &draft.sink, url: &url, settings: &settings };
-        plan.add_defaults(of_new_source(EntryPolicy::COMMAND, engine, &[reader]));
+        plan.add_defaults(of_new_source(EntryPolicy::COMMAND, Some(plan.form), engine, &[reader]));
         Ok(Self { request, plan, copy, can_copy_directly })
     }
 
@@ -89,6 +89,9 @@ impl RequestedCopy {
         draft.is_foreground = is_foreground;
         draft.stored_source = client.config(&draft.name).await?;
         draft.stored_sink = client.config(&draft.sink).await?;
+        if !keeps_unchanged(Kind::Copy, &settings_of(&json!(draft.options.sink_settings))) {
+            require_whole_rows(&mut self.plan, draft.stored_source.as_ref());
+        }
         self.update_draft()?;
 
         self.copy.derive_source_settings(api, self.plan.form).await?;

@@ -16,7 +16,7 @@ use highwater_control::text::shell_word;
 use highwater_verify::Listed;
 use serde_json::{Map, Value, json};
 
-use super::defaults::webhook_begin;
+use super::defaults::{OMIT, UNCHANGED_VALUES, for_whole_rows, keeps_unchanged, webhook_begin};
 use super::url_references::default_port;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
 use crate::file::MASK;
@@ -80,7 +80,7 @@ impl<'a> Changes<'a> {
     pub(crate) fn present_lists(&self, config: &Settings, form: Option<&dyn UrlForm>) -> Lists {
         let mut lists = Lists::of(config, form);
         for entry in lists.tables.iter_mut().chain(&mut lists.columns) {
-            *entry = self.renames.update_entry(entry);
+            *entry = present_entry(&self.renames, entry);
         }
         lists
     }
@@ -136,7 +136,27 @@ impl<'a> Changes<'a> {
                 .entry(FOLLOW_IDS_KEY.to_owned())
                 .and_modify(|it| *it = "false".to_owned());
         }
+
+        let needs_whole_rows = |it: &DestinationChange<'_>| {
+            !it.change.is_empty() && !keeps_unchanged(it.wanted.kind, &it.wanted.part.keys)
+        };
+        if let Some(form) = form
+            && changes.destinations.iter().any(needs_whole_rows)
+        {
+            let stored = |key: &str| changes.source.after.get(key).map(String::as_str);
+            let whole_rows =
+                for_whole_rows(form, stored, |key| wanted.source.keys.contains_key(key));
+            changes.source.after.extend(whole_rows);
+        }
         Ok(changes)
+    }
+
+    /// Returns true if the source stops omitting the values that an update leaves alone.
+    pub(crate) fn restores_whole_rows(&self) -> bool {
+        let omits = |config: &Settings| {
+            self.form.is_some_and(|it| setting(config, it.key(UNCHANGED_VALUES)) == OMIT)
+        };
+        self.source.before.as_ref().is_some_and(omits) && !omits(&self.source.after)
     }
 
     /// Gives a new or changed copy the configuration that its target has derived.
@@ -412,6 +432,25 @@ impl<'a> Comparison<'a, '_> {
         }
         Ok(())
     }
+}
+
+/// Returns a list's entry with its table's present name. The entries of a source without a default
+/// schema begin with patterns for the qualifiers that the file omits.
+fn present_entry(renames: &TableRenames, entry: &str) -> String {
+    let Some(qualified) = entry.strip_prefix(r"([^.]*\.)?") else {
+        return renames.update_entry(entry);
+    };
+    let (name, parts) = qualified.strip_prefix(r"[^.]*\.").map_or((qualified, 2), |it| (it, 1));
+    let shortened = |full: &str| {
+        let all = Vec::from_iter(full.split('.'));
+        all[all.len().saturating_sub(parts)..].join(".")
+    };
+
+    let mut short = TableRenames::default();
+    for (old, new) in renames.pairs() {
+        short.insert(shortened(old), shortened(new));
+    }
+    format!("{}{}", &entry[..entry.len() - name.len()], short.update_entry(name))
 }
 
 /// Returns true if a file's value means the same as the stored one.

@@ -2,6 +2,7 @@
 
 use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
+use highwater_connector::UrlForm;
 use highwater_control::kind::{Settings, setting};
 use highwater_control::text::plain;
 use highwater_verify::Engine;
@@ -20,6 +21,22 @@ pub(crate) const READ_ORDER: &str = "snapshot.read.order";
 const KEEPS_ROWS: [&str; 4] =
     ["write.mode", "insert.mode", "snapshot.delete.enabled", "connector.class"];
 
+/// The common name of the setting with which a source omits the values that an update leaves alone.
+pub(crate) const UNCHANGED_VALUES: &str = "unchanged.values.mode";
+pub(crate) const OMIT: &str = "omit";
+
+/// The settings with which a copy may write an update elsewhere than into the source's row, each
+/// with the value that does not.
+const WRITES_OTHER_ROWS: [(&str, &str); 7] = [
+    ("write.mode", "mirror"),
+    ("insert.mode", "upsert"),
+    ("primary.key.mode", "record_key"),
+    ("primary.key.fields", ""),
+    ("transforms", ""),
+    ("begin", "auto"),
+    ("connector.class", ""),
+];
+
 /// A destination, as far as it affects its source.
 pub(crate) struct TrailReader<'a> {
     pub(crate) kind: Kind,
@@ -29,10 +46,28 @@ pub(crate) struct TrailReader<'a> {
     pub(crate) settings: &'a Settings,
 }
 
+/// Returns true if a destination keeps its own value where an update has none.
+pub(crate) fn keeps_unchanged(kind: Kind, settings: &Settings) -> bool {
+    let is_plain = |(key, plain): &(&str, &str)| ["", plain].contains(&setting(settings, key));
+    kind == Kind::Copy && WRITES_OTHER_ROWS.iter().all(is_plain)
+}
+
+/// Returns the setting with which a stored source sends whole rows again, for a destination that
+/// cannot keep unchanged values. `stored` and `is_given` look up a key of the source.
+pub(crate) fn for_whole_rows<'a>(
+    form: &dyn UrlForm,
+    stored: impl Fn(&str) -> Option<&'a str>,
+    is_given: impl Fn(&str) -> bool,
+) -> Option<(String, String)> {
+    let key = form.key(UNCHANGED_VALUES);
+    (stored(key) == Some(OMIT) && !is_given(key)).then(|| (key.to_owned(), "reselect".to_owned()))
+}
+
 /// Returns the defaults of a new source with these `readers`. `engine` is `None` for a source that
 /// cannot be queried.
 pub(crate) fn of_new_source(
     policy: EntryPolicy,
+    form: Option<&dyn UrlForm>,
     engine: Option<Engine>,
     readers: &[TrailReader<'_>],
 ) -> Settings {
@@ -43,6 +78,14 @@ pub(crate) fn of_new_source(
     // Some Kafka clients lack the codec, and a trail without destinations is for such clients.
     if has_only_copies && !readers.is_empty() {
         set(COMPRESSION, CODEC);
+    }
+
+    // Only a source that must query such values has its own key for them.
+    if let Some(key) = form.map(|it| it.key(UNCHANGED_VALUES)).filter(|it| *it != UNCHANGED_VALUES)
+        && !readers.is_empty()
+        && readers.iter().all(|it| keeps_unchanged(it.kind, it.settings))
+    {
+        set(key, OMIT);
     }
 
     // In page order, any other destination would receive the rows of an interrupted table twice.

@@ -16,7 +16,7 @@ use highwater_control::text::segment;
 use serde_json::{Map, Value, json};
 
 use super::changes::shown_url;
-use super::defaults::{CODEC, COMPRESSION};
+use super::defaults::{CODEC, COMPRESSION, OMIT, UNCHANGED_VALUES};
 use super::url_references::{
     URL_LOGIN, URL_PASSWORD, USER, default_port, password_reference, resolve_url,
 };
@@ -155,10 +155,11 @@ fn with_url(
 
     let is_implied = |key: &String, value: &String| {
         let own = wanted.keys.get(key).or_else(|| wanted.defaults.get(key));
-        // The destinations decide whether the source follows ids.
+        // The destinations decide whether the source follows ids, and omits unchanged values.
         own == Some(value)
             || key == highwater_cdc::direct::SINK_KEY && !value.is_empty()
             || key == FOLLOW_IDS_KEY
+            || key == form.key(UNCHANGED_VALUES) && value == OMIT
             || key == defaults::KEY && value == "true"
     };
     rest.retain(|key, value| !is_implied(key, value));

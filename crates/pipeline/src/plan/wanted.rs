@@ -128,7 +128,13 @@ impl<'a> Wanted<'a> {
             url: &it.url,
             settings: &it.part.keys,
         });
-        source.defaults.extend(of_new_source(EntryPolicy::FILE, engine, &Vec::from_iter(readers)));
+        let form = reader.spelling.as_ref().map(|it| it.form);
+        source.defaults.extend(of_new_source(
+            EntryPolicy::FILE,
+            form,
+            engine,
+            &Vec::from_iter(readers),
+        ));
         Ok(Self { spec, source, spelling: reader.spelling, destinations })
     }
 }

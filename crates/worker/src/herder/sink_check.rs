@@ -109,7 +109,10 @@ impl Herder {
     ) -> Result<Option<String>, String> {
         let topics = self.topics_read(sink).await.unwrap_or_default();
         for (name, source) in self.sources_writing(&topics) {
-            let catalog = if omits_unchanged_lobs(source.config.text(LOB_MODE)) {
+            let lob_mode = source.config.text(LOB_MODE);
+            let omits_by_choice =
+                lob_mode == "reselect" && source.config.text("cdc.lob.unchanged.mode") == "omit";
+            let catalog = if omits_by_choice || omits_unchanged_lobs(lob_mode) {
                 self.table_versions(&source).await.as_deref().map(catalog_with_omitted_lobs)
             } else {
                 self.report_within(TIMEOUT, &name, CATALOG_REPORT).await
@@ -121,6 +124,13 @@ impl Herder {
             let mut partial = webhook.partial_tables(&catalog, &own);
             if let Some(earlier) = earlier {
                 partial.remove_stored(&earlier.partial_tables(&catalog, &own));
+            }
+            if omits_by_choice && !partial.is_empty() {
+                return Ok(Some(format!(
+                    "replaces each document with a row, but its source omits unchanged large objects; \
+                     first run: highwater connector patch {} cdc.lob.unchanged.mode=reselect",
+                    highwater_connector::text::shell_word(&source.name)
+                )));
             }
             if !partial.is_empty() {
                 return Ok(partial.problem());

@@ -29,6 +29,10 @@ pub(crate) struct Selection {
     hiding: BTreeSet<u32>,
     /// The entries of each include list that is set.
     including: BTreeMap<String, BTreeSet<u32>>,
+    /// Whether updates lack their unchanged large objects. A source stops omitting them for a
+    /// consumer that needs whole rows, which must not start at the earlier records either.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    omits_unchanged: bool,
 }
 
 impl Selection {
@@ -48,6 +52,8 @@ impl Selection {
                 selection.hiding.extend(entries());
             } else if starts(&["transforms", "predicates", "publication.name"]) {
                 selection.hiding.insert(digest(key, value));
+            } else if key == "cdc.lob.unchanged.mode" {
+                selection.omits_unchanged = value == "omit";
             }
         }
         selection
@@ -61,7 +67,9 @@ impl Selection {
         let has_lost_entry = |(key, entries): (&String, &BTreeSet<u32>)| {
             earlier.including.get(key).is_none_or(|before| !before.is_subset(entries))
         };
-        !self.hiding.is_subset(&earlier.hiding) || self.including.iter().any(has_lost_entry)
+        !self.hiding.is_subset(&earlier.hiding)
+            || self.including.iter().any(has_lost_entry)
+            || earlier.omits_unchanged && !self.omits_unchanged
     }
 }
 
@@ -134,6 +142,8 @@ mod tests {
             ("table.include.list=a", "table.include.list=b,a", false),
             ("", "table.exclude.list=a", true),
             ("", "schema.whitelist=a", true),
+            ("cdc.lob.unchanged.mode=omit", "cdc.lob.unchanged.mode=reselect", true),
+            ("", "cdc.lob.unchanged.mode=reselect", false),
             ("", "cdc.columns.exclude=A.B.C", true),
             ("cdc.tables.include=A.B,A.C", "cdc.tables.include=A.B", true),
             ("column.truncate.to.9.chars=t.a", "column.truncate.to.2.chars=t.a", true),
