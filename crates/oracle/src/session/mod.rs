@@ -14,6 +14,9 @@ use crate::{
     TransactionKey,
 };
 
+/// `NLS_DATE_FORMAT` of every session. Other masks lose the era, the century or the time of day.
+pub const DATE_MASK: &str = "SYYYY-MM-DD HH24:MI:SS";
+
 /// The class of a database error, which determines how it is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ErrorClass {

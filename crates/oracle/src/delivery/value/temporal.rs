@@ -3,8 +3,8 @@
 //! Values are never converted to another time zone. A DATE has no time zone, so it keeps its
 //! wall-clock time.
 
-/// `NLS_DATE_FORMAT` of every session. Other masks lose the era, the century or the time of day.
-pub const DATE_MASK: &str = "SYYYY-MM-DD HH24:MI:SS";
+pub use crate::session::DATE_MASK;
+
 /// `NLS_TIMESTAMP_FORMAT` of every session.
 pub const TIMESTAMP_MASK: &str = "SYYYY-MM-DD HH24:MI:SS.FF9";
 /// `NLS_TIMESTAMP_TZ_FORMAT` of every session.

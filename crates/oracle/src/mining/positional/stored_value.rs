@@ -3,10 +3,10 @@
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
 
-use crate::delivery::{Form, redo_literal};
 use crate::schema::ColumnType;
+use crate::session::DATE_MASK;
 use crate::statement::Literal;
-use crate::{ColumnLayout, ColumnValue, TableStorage};
+use crate::{ColumnLayout, TableStorage};
 
 /// The characters of the bytes 0x80 to 0x9F in Windows-1252. `?` marks an unassigned byte.
 const WINDOWS_1252: &str = "€?‚ƒ„…†‡ˆ‰Š‹Œ?Ž??‘’“”•–—˜™š›œ?žŸ";
@@ -29,7 +29,7 @@ pub(super) fn literal(
         T::Varchar2 | T::Char => text(bytes, &storage.charset),
         T::Nvarchar2 | T::Nchar => text(bytes, &storage.national_charset),
         T::Raw if column.length <= Some(2_000) => {
-            return Some(redo_literal(Form::Raw, ColumnValue::Bytes(bytes.to_vec())));
+            return Some(Literal::Raw(base16ct::lower::encode_string(bytes).into()));
         }
         T::Number | T::Float => number(bytes),
         T::BinaryFloat => Some(float(&format!("{:.8E}", f32::from_be_bytes(ieee(bytes)?)))),
@@ -44,7 +44,18 @@ pub(super) fn literal(
         T::IntervalDayToSecond => day_to_second(bytes),
         _ => None,
     };
-    Some(redo_literal(Form::of(column), ColumnValue::Text(value?)))
+
+    let value = value?.into();
+    Some(match column.column_type() {
+        T::Date => Literal::Date { value, mask: DATE_MASK.into() },
+        T::Timestamp { .. } => Literal::Timestamp { value, mask: None },
+        T::TimestampWithTimeZone | T::TimestampWithLocalTimeZone => {
+            Literal::TimestampTz { value, mask: None }
+        }
+        T::IntervalYearToMonth => Literal::YearToMonth(value),
+        T::IntervalDayToSecond => Literal::DayToSecond(value),
+        _ => Literal::Text(value),
+    })
 }
 
 fn text(bytes: &[u8], charset: &str) -> Option<String> {
@@ -207,6 +218,7 @@ mod tests {
     use highwater_cdc::{Cell, Scratch};
 
     use super::*;
+    use crate::delivery::Form;
 
     fn delivered(type_name: &str, hex: &str) -> Option<String> {
         let column = ColumnLayout {
