@@ -1,6 +1,7 @@
 //! Checks a change against the server and the databases, before anything is changed.
 
 use highwater_api::topics::TopicList;
+use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_connector::definitions::Detail;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit, listed};
@@ -111,7 +112,13 @@ impl Checks<'_> {
             if destination.is_empty() && !is_new(destination) && !(is_copy && has_other_tables) {
                 continue;
             } else if !is_copy {
-                self.sink(destination).await.map_err(|error| self.located(part, error))?;
+                match self.sink(destination).await {
+                    // The server has judged the webhook by the stored source.
+                    Err(error)
+                        if error.is_about(ReplacingWebhook::KEY)
+                            && changes.restores_whole_rows() => {}
+                    result => result.map_err(|error| self.located(part, error))?,
+                }
                 continue;
             }
             if endpoint.is_none() {
