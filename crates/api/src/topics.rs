@@ -196,3 +196,35 @@ pub struct DescribedTable {
     #[serde(default)]
     pub hidden_columns: Vec<String>,
 }
+
+/// The sizes of a source's tables, and their recent changes.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct SourceActivity {
+    /// The time of the first counted record. Null if nothing was counted, as without a trail.
+    pub counted_since: Option<String>,
+    /// The time of the last counted record, if the trail has later ones. The next request continues.
+    pub counted_until: Option<String>,
+    /// The captured tables, by name.
+    pub tables: Vec<TableActivity>,
+}
+
+/// The size of a table, and the numbers of its counted records in the trail.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct TableActivity {
+    /// Its name.
+    pub table: String,
+    /// The approximate number of its rows, from the statistics of PostgreSQL, MySQL or MariaDB.
+    pub rows_estimate: Option<String>,
+    /// The rows that a queued or running snapshot has read. Null if there is no such snapshot.
+    pub rows_read: Option<String>,
+    /// The number of inserts.
+    pub inserts: Option<String>,
+    /// The number of updates.
+    pub updates: Option<String>,
+    /// The number of deletes.
+    pub deletes: Option<String>,
+    /// The time at which the last counted change reached the trail.
+    pub changed_at: Option<String>,
+}

@@ -1,8 +1,9 @@
 //! The REST routes that report on a running server. They read the log and the connectors' statuses,
-//! never a database, and they change nothing.
+//! and they change nothing.
 //!
 //! - `overview`: the state of each connector, stream and pipeline.
 //! - `file_terms`: remedies as lines of a pipeline's file.
+//! - `activity`: the sizes and changes of a source's tables. Only this part queries a database.
 //! - `sink_target`: a sink's target, and the progress of its tables.
 //! - `topics`, `row_history`: a topic's records, and the changes of one row.
 //! - [`full_log`], [`record_text`], [`response`]: parts that the server and the commands also use.
@@ -10,6 +11,7 @@
 //!   according to the same offsets that the overview reports.
 
 mod file_terms;
+mod activity;
 pub mod full_log;
 mod overview;
 pub mod record_text;
@@ -79,6 +81,7 @@ pub fn router_with_conditions(
     let (routes, conditions) =
         overview::router(worker.clone(), streams.clone(), embedded, bootstrap);
     let routes = routes
+        .merge(activity::router(bootstrap, worker.clone(), kinds.clone()))
         .merge(topics::router(bootstrap, worker.clone()))
         .merge(row_history::router(bootstrap, worker.clone()))
         .merge(sink_target::router(bootstrap, worker.clone(), kinds.clone()));
