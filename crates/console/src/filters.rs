@@ -45,6 +45,12 @@ pub(super) fn register(environment: &mut Environment<'_>) {
     environment.add_filter("chart", |points: Vec<Value>| {
         value(&chart(&points.iter().map(number).collect::<Vec<_>>()))
     });
+    environment.add_filter("charts", |all: Vec<Value>| {
+        let numbers = |series: &Value| -> Vec<_> {
+            series.try_iter().into_iter().flatten().map(|it| number(&it)).collect()
+        };
+        value(&charts(&all.iter().map(numbers).collect::<Vec<_>>()))
+    });
     environment.add_filter("error_page", |text: &str| Value::from_safe_string(error_page(text)));
     markup::register(environment);
 }
@@ -76,6 +82,20 @@ fn change(text: &str) -> Option<Json> {
 /// `area` path and the `max` value. A `None` value leaves a gap in the chart.
 fn chart(series: &[Option<f64>]) -> Json {
     let Some(max) = series.iter().flatten().copied().reduce(f64::max) else { return Json::Null };
+    paths(series, max)
+}
+
+/// Draws several series that end at the same time on one scale. Returns null if no value is known.
+fn charts(all: &[Vec<Option<f64>>]) -> Json {
+    let values = all.iter().flatten().flatten().copied();
+    let Some(max) = values.reduce(f64::max) else { return Json::Null };
+
+    let length = all.iter().map(Vec::len).max().unwrap_or(0);
+    let padded = |series: &Vec<_>| [vec![None; length - series.len()], series.clone()].concat();
+    all.iter().map(|series| paths(&padded(series), max)).collect()
+}
+
+fn paths(series: &[Option<f64>], max: f64) -> Json {
     let (width, height) = CHART;
     let step = width / series.len().saturating_sub(1).max(1) as f64;
     let place = |(index, value): (usize, &Option<f64>)| {
@@ -144,6 +164,12 @@ mod tests {
         assert_eq!(drawn["line"], "M0.0,100.0 200.0,5.0 h0M600.0,52.5 h0");
         assert_eq!(chart(&[Some(0.0)])["line"], "M0.0,100.0 h0");
         assert_eq!(chart(&[None, None]), Json::Null);
+    }
+
+    #[test]
+    fn a_younger_series_shares_the_scale_and_the_end() {
+        let drawn = charts(&[vec![Some(0.0), Some(10.0)], vec![Some(5.0)]]);
+        assert_eq!(drawn[1]["line"], "M600.0,52.5 h0");
     }
 
     #[test]

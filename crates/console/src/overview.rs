@@ -111,7 +111,7 @@ pub(super) async fn show(visit: Visit) -> Page {
 }
 
 /// Returns the position of each item of a list, by its name.
-fn index<'a>(names: impl Iterator<Item = &'a String>) -> Value {
+pub(super) fn index<'a>(names: impl Iterator<Item = &'a String>) -> Value {
     names.enumerate().map(|(at, name)| (name, at)).collect()
 }
 
@@ -123,7 +123,7 @@ fn filtered(mut pipeline: PipelineOverview, wanted: &str) -> Value {
     let matches = |step: &Step| has_text(&step.name) || step.state == wanted;
     let is_shown = pipeline.sources.iter().chain(&pipeline.readers).any(matches)
         || pipeline.condition.as_str() == wanted
-        || pipeline.topics.iter().any(has_text);
+        || pipeline.topics.iter().chain(&pipeline.name).any(has_text);
     if pipeline.sources.iter().any(matches) {
         pipeline.sources.retain(matches);
     } else {

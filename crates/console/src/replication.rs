@@ -3,6 +3,7 @@
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
+use highwater_access::internal::operates_pipeline_of;
 use highwater_access::{Operation, Resource};
 use highwater_api::build;
 use highwater_api::snapshots::SnapshotRequest;
@@ -52,7 +53,8 @@ async fn render(visit: &Visit, failure: Option<Failure>) -> Page {
         return Ok(redirect(visit, "tables"));
     }
     let target = visit.fetch::<SinkTarget>(&own(visit, "target")).await;
-    let may_verify = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
+    let may_verify = visit.pass.allows(Operation::ClusterAction, Resource::Cluster)
+        || operates_pipeline_of(&visit.pass, visit.param("name"));
     if may_verify && target.as_ref().is_ok_and(|it| it.feeds.iter().any(|feed| feed.replication)) {
         let status = visit.fetch(&own(visit, "verify")).await;
         data["verify"] = status.map_or_else(Failure::into_part, comparison);

@@ -1,13 +1,14 @@
 """Takes the README's screenshots: `python3 -m testing.e2e.console.screenshots [FOLDER]`.
 
-A real server captures two PostgreSQL databases. One feeds a stream, a webhook and a replica; the other has lost its
-replication slot. The pictures replace those in docs/images, unless a folder is given. A folder also gets the overview
-in the dark theme and on a phone.
+A real server runs a pipeline from PostgreSQL to a stream, a webhook and a copy. A second source has lost its
+replication slot. The pictures replace those in docs/images, unless a folder is given. A folder also gets the
+pipeline's whole page in the dark theme and on a phone.
 
 Environment:
   HW_SECONDS=n  time for which changes flow before the pictures, which fills the charts (default 180)
 """
 
+import json
 import math
 import os
 import sys
@@ -28,7 +29,14 @@ from testing.support.waiting import wait_until
 
 TABLES = """CREATE TABLE customers (id bigserial PRIMARY KEY, name text);
 CREATE TABLE orders (id bigserial PRIMARY KEY, total numeric(10, 2), placed timestamptz DEFAULT now());
-INSERT INTO customers (name) SELECT 'Customer ' || n FROM generate_series(1, 500) n"""
+INSERT INTO customers (name) SELECT 'Customer ' || n FROM generate_series(1, 4800) n;
+CREATE TABLE carts (id bigserial PRIMARY KEY);
+INSERT INTO carts SELECT FROM generate_series(1, 320)"""
+CHANGES = """INSERT INTO orders (total) SELECT random() * 200 FROM generate_series(1, {rows});
+UPDATE orders SET total = total + 1 WHERE id > currval('orders_id_seq') - 4;
+UPDATE customers SET name = upper(name) WHERE id = {rows};
+INSERT INTO carts SELECT FROM generate_series(1, 3);
+DELETE FROM carts WHERE id IN (SELECT id FROM carts ORDER BY id LIMIT 2)"""
 
 
 class Stage:
@@ -69,17 +77,28 @@ class Stage:
         target = {"http.url": f"{self.receiver.origin}/hooks", "http.signing.secrets": SECRET}
         self.server.create(name, {"connector.class": "HttpSink", "topics": trail} | target)
 
-    def replica(self, name: str, trail: str) -> None:
-        self.database("reports")
-        target = {
-            "connection.url": f"postgres://127.0.0.1:{self.postgres.port}/reports",
-            "connection.username": CAPTURE,
-            "connection.password": CAPTURE_PASSWORD,
-        }
-        self.server.create(name, {"connector.class": "SqlSink", "topics": trail} | target)
+    def pipeline(self, name: str) -> None:
+        for database in (name, "reports"):
+            self.database(database)
+        self.postgres.run(f"SET ROLE {CAPTURE}; {TABLES}", name)
 
-    def stream(self, name: str, trail: str) -> None:
-        self.server.shell(f"highwater stream create {name} --trail {trail}")
+        server = f"postgres://{CAPTURE}@127.0.0.1:{self.postgres.port}"
+        source = {"url": f"{server}/{name}", "password": CAPTURE_PASSWORD}
+        destinations = {
+            "app": {"stream": {}},
+            "billing": {
+                "url": f"{self.receiver.origin}/hooks",
+                "secret": SECRET,
+                "mode": "events",
+                "tables": ["orders"],
+            },
+            "reports": {"url": f"{server}/reports", "password": CAPTURE_PASSWORD},
+        }
+        file = self.server.folder / f"{name}.yaml"
+        file.write_text(json.dumps({"name": name, "source": source, "destinations": destinations}))
+        self.server.shell(f"highwater pipeline apply {file} --yes")
+
+    def read_stream(self, name: str) -> None:
         client = processes.start(
             [self.server.binary, "stream", "tail", name], os.devnull, env=self.server.environment()
         )
@@ -94,14 +113,13 @@ class Stage:
         wait_until("the source fails", lambda: self.server.overview(name)["state"] == "failed")
 
     def keep_writing(self, database: str) -> None:
-        """Inserts orders at a rate that swells and ebbs, until the stack closes."""
+        """Changes rows at a rate that swells and ebbs, until the stack closes."""
         done = threading.Event()
 
         def write() -> None:
             while not done.wait(0.2):
                 rows = round(24 + 9 * math.sin(time.monotonic() / 14))
-                insert = f"INSERT INTO orders (total) SELECT random() * 200 FROM generate_series(1, {rows})"
-                self.postgres.run(insert, database)
+                self.postgres.run(CHANGES.format(rows=rows), database)
 
         writer = threading.Thread(target=write)
         writer.start()
@@ -109,25 +127,26 @@ class Stage:
         self.stack.callback(done.set)
 
 
-def shoot(chromium: Any, url: str, file: Path, scheme: str, width: int = 1200) -> None:
+def shoot(chromium: Any, url: str, file: Path, scheme: str, width: int = 1200, until: str = "body") -> None:
+    """Saves a page from its top to the end of the element `until`."""
     with chromium.new_context(viewport={"width": width, "height": 600}, color_scheme=scheme) as context:
         page = context.new_page()
         page.goto(url)
         # A stream's rate needs two readings.
         for _ in range(2):
             page.wait_for_event("requestfinished", lambda request: request.resource_type == "xhr")
-        page.screenshot(path=file, full_page=True)
+        box = page.locator(until).bounding_box()
+        clip = {"x": 0, "y": 0, "width": width, "height": box["y"] + box["height"] + 18}
+        page.screenshot(path=file, full_page=True, clip=clip)
     print(file)
 
 
 def main(folder: Path | None) -> None:
     with ExitStack() as stack:
         stage = Stage(stack)
-        for name in ("shop", "crm"):
-            stage.source(name)
-        stage.stream("orders", "shop")
-        stage.webhook("shop-webhook", "shop")
-        stage.replica("shop-reports", "shop")
+        stage.pipeline("shop")
+        stage.read_stream("shop-app")
+        stage.source("crm")
         stage.webhook("crm-webhook", "crm")
         stage.drop_slot("crm")
         stage.keep_writing("shop")
@@ -135,11 +154,13 @@ def main(folder: Path | None) -> None:
 
         console, images = f"{stage.server.url}/console/", folder or Path(REPOSITORY, "docs", "images")
         chromium = stack.enter_context(browser.launched())
+        pipeline = f"{console}pipelines/shop"
+        shoot(chromium, pipeline, images / "console-pipeline.png", "light", until="#tables")
         shoot(chromium, console, images / "console-overview.png", "light")
         shoot(chromium, f"{console}connectors/shop", images / "console-connector.png", "dark")
         if folder:
-            shoot(chromium, console, folder / "console-overview-dark.png", "dark")
-            shoot(chromium, console, folder / "console-overview-phone.png", "light", width=320)
+            shoot(chromium, pipeline, folder / "console-pipeline-dark.png", "dark")
+            shoot(chromium, pipeline, folder / "console-pipeline-phone.png", "light", width=320)
 
 
 if __name__ == "__main__":

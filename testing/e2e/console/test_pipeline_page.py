@@ -28,7 +28,7 @@ class PipelinePage(ConsoleTest):
         activate(page, link(page, "Back to the pipeline"))
         replica = page.locator("#destination-replica")
         expect(fact(replica, "Columns left out")).to_have_text("public.orders.note")
-        expect(fact(replica, "Audit")).to_contain_text("matched")
+        expect(page.locator("#audit-replica")).to_contain_text("matched")
         self.assertEqual(postgres().run("SELECT * FROM orders", "outlet_copy").rstrip("|"), "1")
         self.assert_accessible(page)
         exported = page.request.get("pipelines/outlet/file").text()

@@ -147,6 +147,7 @@ class WholePath(ConsoleTest):
         shop.insert("after the failure")
         self.follow("See what the receiver answered")
         expect(self.page.locator("#attempts tr", has_text="HTTP 422").first).to_contain_text("no such product")
+        expect(self.page.locator("#attempts tr", has_text="HTTP 422").first).to_contain_text("public.orders id=")
 
         self.follow("Status")
         self.follow("Use a dead-letter topic…")

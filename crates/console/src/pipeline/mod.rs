@@ -1,9 +1,15 @@
 //! A pipeline's page, and the forms that change its destinations, tables and columns.
 //!
 //! Each form ends in the server's plan, which is applied only from the page that shows it. `form`
-//! turns the fields into the request.
+//! turns the fields into the request. `watch` is the page, with its `tables` and `first_copy`, and
+//! `actions` and `repair` are its buttons.
 
+mod actions;
+mod first_copy;
 mod form;
+mod repair;
+mod tables;
+mod watch;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,21 +18,25 @@ use axum::Extension;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
+use highwater_access::internal::operates_pipeline_of;
 use highwater_access::{Operation, Resource};
-use highwater_api::lifecycle::{PipelineFile, PipelinePlan, PipelineStatus, PlanState};
-use highwater_api::overview::ServerOverview;
+use highwater_api::lifecycle::{PipelineFile, PipelinePlan, PlanState};
 use highwater_api::pipeline_edits::{EditRequest, SelectableTables};
 use highwater_connector::url_passwords;
 use highwater_control::text::segment;
 use highwater_pipeline::lifecycle::route;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use super::Routes;
 use super::drafts::{Drafts, new_id};
 use super::visit::{Failure, Page, Visit};
-use super::{Routes, overview};
 
 const MAX_DRAFTS: usize = 32;
 const DRAFT_LIFETIME: Duration = Duration::from_mins(30);
+
+const PLAN_CHANGED: &str =
+    "The pipeline has changed meanwhile, so nothing was done. This is the new plan.";
 
 /// The content that a page has shown, to which its form refers.
 #[derive(Clone)]
@@ -40,12 +50,24 @@ type SharedDrafts = Extension<Arc<Drafts<Draft>>>;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .route("/console/pipelines/{name}", get(show))
+        .route("/console/pipelines/{name}", get(watch::show))
+        .route(
+            "/console/pipelines/{name}/pause",
+            post(|visit: Visit| actions::steer(visit, "pause")),
+        )
+        .route(
+            "/console/pipelines/{name}/resume",
+            post(|visit: Visit| actions::steer(visit, "resume")),
+        )
+        .route("/console/pipelines/{name}/delete", post(actions::delete))
+        .route("/console/pipelines/{name}/recover", post(actions::recover))
+        .route("/console/pipelines/{name}/repair", get(repair::show).post(repair::act))
         .route("/console/pipelines/{name}/file", get(download))
         .route("/console/pipelines/{name}/tables", get(choose_tables))
         .route("/console/pipelines/{name}/add", get(choose_destination))
         .route("/console/pipelines/{name}/plan", post(plan))
         .route("/console/pipelines/{name}/apply", post(apply))
+        .layer(Extension(Arc::new(first_copy::CopyPaces::default())))
         .layer(Extension(Arc::new(Drafts::<Draft>::new(MAX_DRAFTS, DRAFT_LIFETIME))))
 }
 
@@ -53,14 +75,27 @@ fn path(visit: &Visit, action: &str) -> String {
     route(visit.param("name"), action)
 }
 
-async fn show(visit: Visit) -> Page {
-    let status: PipelineStatus = visit.fetch(&path(&visit, "status")).await?;
-    let overview: ServerOverview = visit.fetch(overview::route(&visit)).await?;
-    let may_change = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
-    let audits = overview.connectors.iter().filter_map(|it| Some((&it.name, it.audit.as_ref()?)));
-    let audits: Map<_, _> = audits.map(|(name, audit)| (name.clone(), json!(audit))).collect();
-    let data = json!({ "name": status.name, "pipeline": status, "audits": audits, "may_change": may_change });
-    Ok(visit.page("pipeline/page.html", &data))
+/// Returns the address of the pipeline's page, followed by `rest`.
+fn address(visit: &Visit, rest: &str) -> String {
+    format!("/console/pipelines/{}{rest}", segment(visit.param("name")))
+}
+
+/// The buttons that a visitor can use. The routes check each request themselves.
+#[derive(Serialize)]
+struct PipelineRights {
+    operate: bool,
+    /// Also covers the export.
+    verify: bool,
+    change: bool,
+}
+
+impl PipelineRights {
+    fn of(visit: &Visit) -> Self {
+        let change = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
+        let is_team = operates_pipeline_of(&visit.pass, visit.param("name"));
+        let operate = is_team || visit.pass.allows(Operation::Alter, Resource::Connector("*"));
+        Self { operate, verify: is_team || change, change }
+    }
 }
 
 async fn download(visit: Visit) -> Page {
@@ -173,11 +208,17 @@ fn show_plan(
     (request.apply, request.approve) = (true, Some(plan.hash.clone()));
     let is_pending = plan.state == PlanState::Planned;
     let id = is_pending.then(|| keep(visit, drafts, Draft::Plan(Box::new(request)))).transpose()?;
-    let mut data = json!({ "name": plan.name, "plan": plan, "draft": id, "notice": notice });
+    let mut data = plan_data(plan, notice);
+    data["draft"] = id.into();
+    Ok(visit.page("pipeline/plan.html", &data))
+}
+
+fn plan_data(plan: &PipelinePlan, notice: Option<&str>) -> Value {
+    let mut data = json!({ "name": plan.name, "plan": plan, "notice": notice });
     for (at, step) in plan.steps.iter().enumerate() {
         data["plan"]["steps"][at]["needs_consent"] = step.effect.needs_consent().into();
     }
-    Ok(visit.page("pipeline/plan.html", &data))
+    data
 }
 
 async fn apply(Extension(drafts): SharedDrafts, visit: Visit) -> Page {
@@ -188,8 +229,6 @@ async fn apply(Extension(drafts): SharedDrafts, visit: Visit) -> Page {
     // After a failure the draft stays, so that sending the form again continues the change.
     let plan: PipelinePlan = visit.post(&path(&visit, "edit"), &request).await?;
     drafts.remove(id);
-    let notice = (plan.state == PlanState::Planned).then_some(
-        "The pipeline has changed meanwhile, so nothing was done. This is the new plan.",
-    );
+    let notice = (plan.state == PlanState::Planned).then_some(PLAN_CHANGED);
     show_plan(&visit, &drafts, *request, &plan, notice)
 }

@@ -69,6 +69,11 @@ async fn requested(visit: &Visit, connector: &Value) -> Result<Offer, Failure> {
         offers.extend(own.flat_map(|finding| offers_of(name, finding)));
     }
 
+    // The connector's pipeline file would undo the change.
+    if connector["file"].is_string() {
+        offers.retain(|offer| !matches!(offer.action, Button::Patch { .. }));
+    }
+
     offers.into_iter().find(is_requested).ok_or_else(|| {
         let what = "this action is no longer part of the connector's remedy";
         let remedy = "read the connector's current status";

@@ -1,0 +1,51 @@
+//! Pauses, resumes, recovers and deletes a pipeline.
+
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse as _, Redirect};
+use highwater_api::build;
+use highwater_api::lifecycle::{DeleteRequest, PipelinePlan, PlanState, RecoverRequest, Steered};
+
+use super::{PLAN_CHANGED, address, path, plan_data};
+use crate::visit::{Page, Visit};
+
+pub(super) async fn steer(visit: Visit, action: &str) -> Page {
+    let answer = visit.call(Method::POST, &path(&visit, action), None).await?;
+    let steered: Steered = visit.decode(&answer)?;
+
+    let done = if steered.stopped.is_empty() { action } else { "partly" };
+    Ok(Redirect::to(&address(&visit, &format!("?done={done}"))).into_response())
+}
+
+/// Returns the hash of the plan that the submitted form has shown.
+fn consent(visit: &Visit) -> Option<String> {
+    Some(visit.field("approve").to_owned()).filter(|hash| !hash.is_empty())
+}
+
+/// Shows the plan of a deletion. Runs it if the form has the plan's hash and the pipeline's name.
+pub(super) async fn delete(visit: Visit) -> Page {
+    let is_named = visit.field("confirm").trim() == visit.param("name");
+    let approve = if is_named { consent(&visit) } else { None };
+    let request = build!(DeleteRequest { approve, force: !visit.field("force").is_empty() });
+    let plan: PipelinePlan = visit.post(&path(&visit, "delete"), &request).await?;
+
+    let (status, notice) = if plan.state != PlanState::Planned || consent(&visit).is_none() {
+        (StatusCode::OK, None)
+    } else if is_named {
+        (StatusCode::CONFLICT, Some(PLAN_CHANGED))
+    } else {
+        (StatusCode::BAD_REQUEST, Some("That is not the pipeline's name, so nothing was deleted."))
+    };
+    Ok(visit.page_with(status, "pipeline/delete.html", &plan_data(&plan, notice)))
+}
+
+/// Shows the plan of a recovery. Begins it if the form has the plan's hash.
+pub(super) async fn recover(visit: Visit) -> Page {
+    let request = build!(RecoverRequest { approve: consent(&visit), retry: true });
+    let plan: PipelinePlan = visit.post(&path(&visit, "recover"), &request).await?;
+    if plan.state == PlanState::Applied {
+        return Ok(Redirect::to(&address(&visit, "")).into_response());
+    }
+
+    let is_outdated = request.approve.is_some() && plan.state == PlanState::Planned;
+    Ok(visit.page("pipeline/recover.html", &plan_data(&plan, is_outdated.then_some(PLAN_CHANGED))))
+}
