@@ -10,8 +10,8 @@
 //! - [`trail_retention`]: the one part that changes the log. It keeps or frees a trail's records
 //!   according to the same offsets that the overview reports.
 
-mod file_terms;
 mod activity;
+mod file_terms;
 pub mod full_log;
 mod overview;
 pub mod record_text;

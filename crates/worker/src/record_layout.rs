@@ -1,5 +1,6 @@
 //! The facts about a source connector that a reader of its change records needs.
 
+use highwater_cdc::baseline::SourceTables;
 use highwater_cdc::columns::ColumnRules;
 use highwater_cdc::encode::ValueModes;
 use highwater_cdc::filter::Patterns;
@@ -26,6 +27,12 @@ pub struct RecordLayout {
 }
 
 impl Worker {
+    /// Returns the tables that a source captures, or `None` if it does not report them.
+    #[doc(hidden)]
+    pub async fn source_tables(&self, source: &str) -> Option<SourceTables> {
+        Box::pin(self.herder.source_tables(source)).await
+    }
+
     /// Returns the layout of a source's records. Returns `None` for a sink, and for a connector
     /// that does not exist or whose configuration is invalid.
     pub fn record_layout(&self, connector: &str) -> Option<RecordLayout> {

@@ -82,15 +82,6 @@ pub struct TrailPosition {
     pub snapshots: Value,
 }
 
-impl crate::Worker {
-    /// Returns the tables that a source captures, or `None` if it does not report them.
-    #[doc(hidden)]
-    pub async fn source_tables(&self, source: &str) -> Option<SourceTables> {
-        let report = Box::pin(self.herder.unredacted_report(source, baseline::REPORT)).await;
-        serde_json::from_value(report.ok()?.1).ok()
-    }
-}
-
 impl Herder {
     fn valid_plan(&self, name: &str) -> Result<Arc<Plan>, ConnectorError> {
         self.plan(name).map_err(|problems| unplannable(name, &problems))
@@ -163,6 +154,11 @@ impl Herder {
             reroutes: sink.conversion.rerouting().is_some(),
             feeds: feeds.into_values().collect(),
         }))
+    }
+
+    pub(crate) async fn source_tables(&self, source: &str) -> Option<SourceTables> {
+        let (_, report) = self.unredacted_report(source, baseline::REPORT).await.ok()?;
+        serde_json::from_value(report).ok()
     }
 
     /// Returns a sink's position in the trail of connector `source`.
