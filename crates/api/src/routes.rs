@@ -251,6 +251,11 @@ pub static ROUTES: &[Route] = &[
     )
     .body::<snapshots::BarrierRequest>()
     .errors(&[409]),
+    route::<topics::SourceActivity>(
+        "get",
+        "/connectors/{connector}/activity",
+        "Get the sizes of a source's tables, and count their recent changes",
+    ),
     route::<target::SinkTarget>(
         "get",
         "/connectors/{connector}/target",

@@ -42,7 +42,7 @@ MAY_USE = {
     "streams": {"access", "api", "cdc", "connector", "kafka", "net"},
     "control": {"api", "cdc", "connector", "database", "destination", "kafka", "verify"},
     "pipeline": {"api", "cdc", "connector", "control", "database", "http-sink", "verify"},
-    "reports": {"access", "api", "broker", "cdc", "connector", "control", "kafka", "log", "streams", "worker"},
+    "reports": {"access", "api", "broker", "cdc", "connector", "control", "kafka", "log", "streams", "verify", "worker"},
     "console": {"access", "api", "cdc", "connector", "control", "pipeline", "worker"},
     "file": {"connector"},
     "oracle-driver": {"connector", "net", "oracle"},
