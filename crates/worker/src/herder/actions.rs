@@ -144,8 +144,10 @@ impl Herder {
     /// Returns a source's configuration with the present names of its renamed tables. A request runs
     /// outside the task, which alone follows the renames.
     pub(super) async fn with_present_names(&self, source: &SourcePipeline) -> Config {
+        const TABLES: &str = "table.include.list";
         let config = source.config.clone();
-        let listed = ListedTables::read(&config);
+        let key = source.connector.url_form().map_or(TABLES, |form| form.key(TABLES));
+        let listed = ListedTables::read(&config.clone().with(TABLES, config.text(key)));
 
         // A source that has not started has no schema topic.
         if !listed.is_empty()
@@ -154,7 +156,7 @@ impl Herder {
             && let Ok(versions) = Box::pin(table_descriptions(&self.shared.cluster, topic)).await
             && let Some(list) = listed.updated_list(versions)
         {
-            return config.with("table.include.list", &list);
+            return config.with(key, &list);
         }
         config
     }
