@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use highwater_connector::internal::AttemptedRow;
 use highwater_connector::{Attempt, Problem};
 use highwater_net::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use highwater_net::http::{HttpError, StatusCode, client_builder};
@@ -13,6 +14,7 @@ use jiff::Timestamp;
 use percent_encoding::percent_decode_str;
 use tokio::time::timeout;
 
+use crate::encode::attempted_row;
 use crate::error::status_text;
 use crate::message::{Message, Route, hashed};
 use crate::response::{ResponseOutcome, retry_after};
@@ -30,25 +32,41 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 /// after 5 s, and a request sent at that moment would fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The number of a batch's rows that the list of attempts names.
+const NAMED_ROWS: usize = 10;
+
 /// A request's idempotency key and body, which stay the same when the request is retried.
 pub(crate) struct Request {
     pub(crate) id: String,
     pub(crate) body: Bytes,
     pub(crate) records: usize,
+    /// The rows of the first records.
+    pub(crate) rows: Vec<AttemptedRow>,
     pub(crate) route: Route,
 }
 
 impl Request {
     pub(crate) fn new(messages: &[Arc<Message>], body: Body) -> Self {
+        let named = messages.iter().take(NAMED_ROWS);
+        let rows =
+            named.filter_map(|it| attempted_row(&it.record, it.masked_key.as_deref())).collect();
+
         if let ([message], Body::Row | Body::Value | Body::Record) = (messages, body) {
             let Message { id, json, route, .. } = &**message;
-            return Self { id: id.clone(), body: json.clone(), records: 1, route: route.clone() };
+            return Self {
+                id: id.clone(),
+                body: json.clone(),
+                records: 1,
+                rows,
+                route: route.clone(),
+            };
         }
         let items: Vec<&[u8]> = messages.iter().map(|message| &*message.json).collect();
         Self {
             id: hashed("batch", messages.iter().map(|message| message.id.as_bytes())),
             body: [b"[", items.join(&b',').as_slice(), b"]"].concat().into(),
             records: messages.len(),
+            rows,
             route: Route::default(),
         }
     }

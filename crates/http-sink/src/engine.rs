@@ -177,6 +177,7 @@ impl Engine {
             let is_exhausted = settings.max_attempts.is_some_and(|limit| failures.counted >= limit);
             let is_suspect = failures.counted >= SPLIT_AFTER
                 || failures.total >= SPLIT_AFTER
+                    && !failures.lacks_path()
                     && response.attempt.status.is_some_and(may_concern_record);
             match (response.outcome, response.status, batch) {
                 (ResponseOutcome::Delivered, ..) => {
@@ -254,13 +255,22 @@ impl Engine {
 
         let signer = self.signer.current(&*self.context).await;
         let sent = self.state().health.send();
-        let response = self.client.send(request, &signer).await;
-        self.context.note_attempt(response.attempt.clone());
+        let mut response = self.client.send(request, &signer).await;
+        self.context.note_attempt_of(response.attempt.clone(), request.rows.clone());
         // Many receivers answer a wrong signature with 400, for which a good record would be skipped.
         if matches!(response.outcome, ResponseOutcome::Rejected | ResponseOutcome::Refused)
             && self.signer.has_replaced(&*self.context, &signer).await
         {
             return Response { outcome: ResponseOutcome::Retry, ..response };
+        }
+
+        // A receiver need not have the path of a notice.
+        let is_not_found = response.outcome == ResponseOutcome::Refused
+            && response.status == Some(StatusCode::NOT_FOUND)
+            && !request.route.is_notice;
+        let limit = self.client.settings.not_found_limit;
+        if failures.awaits_path(is_not_found, Instant::now(), limit) {
+            response.outcome = ResponseOutcome::Retry;
         }
 
         let mut state = self.state();

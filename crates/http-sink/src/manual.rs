@@ -48,7 +48,7 @@ impl ManualSender {
             Route { headers: vec![("highwater-operation", "test".to_owned())], ..Route::default() };
         self.client
             .send(
-                &Request { id, body: body.to_string().into(), records: 0, route },
+                &Request { id, body: body.to_string().into(), records: 0, rows: Vec::new(), route },
                 &self.client.settings.signer,
             )
             .await

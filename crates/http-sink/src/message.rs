@@ -37,6 +37,8 @@ pub(crate) struct Message {
     pub(crate) order_key: Option<u64>,
     pub(crate) json: Bytes,
     pub(crate) route: Route,
+    /// The key after the sink's masks. `None` with transforms, which may hide any column.
+    pub(crate) masked_key: Option<Bytes>,
     /// The original record, kept for the dead-letter topic.
     pub(crate) record: LogRecord,
     /// The failure of a batch that had this message and was split.
@@ -96,12 +98,14 @@ impl Message {
         }
 
         let order_key = order_key(original, hw.as_ref(), stored);
+        let record = detached(original);
         Ok(Self {
             id,
             order_key,
             json,
             route: Route::default(),
-            record: detached(original),
+            masked_key: if is_raw { record.key.clone() } else { None },
+            record,
             failed: Mutex::default(),
         })
     }

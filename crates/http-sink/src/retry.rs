@@ -1,5 +1,9 @@
 //! Decides whether a failed attempt is the record's fault or the receiver's. No I/O.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+
 /// The number of consecutive failures after which the receiver counts as down.
 const DOWN_AFTER: u64 = 64;
 
@@ -42,12 +46,34 @@ pub(crate) struct Failures {
     pub(crate) total: u64,
     /// The failures that count toward the limit of attempts.
     pub(crate) counted: u64,
+    /// The time since which every answer has been a 404 that no list of statuses covers.
+    not_found_since: Option<Instant>,
 }
 
 impl Failures {
     /// Starts the account of a request. `since` is the failure of the batch from which it was split.
     pub(crate) fn new(since: Option<Moment>) -> Self {
         Self { since, ..Self::default() }
+    }
+
+    /// Notes an answer. Returns true for a 404 that has lasted less than `limit`, as during a deployment.
+    pub(crate) fn awaits_path(
+        &mut self,
+        is_not_found: bool,
+        now: Instant,
+        limit: Duration,
+    ) -> bool {
+        if !is_not_found {
+            self.not_found_since = None;
+            return false;
+        }
+
+        now - *self.not_found_since.get_or_insert(now) < limit
+    }
+
+    /// Returns true if the latest answer was such a 404, which is not the record's fault.
+    pub(crate) const fn lacks_path(&self) -> bool {
+        self.not_found_since.is_some()
     }
 }
 
@@ -84,7 +110,9 @@ impl ReceiverHealth {
         }
         let is_doubtful = self.new_failure > self.accepted;
         let is_repeat = status.is_some() && request.own_status == status && !is_doubtful;
-        request.counted += u64::from(has_accepted && status != Some(429) || is_repeat);
+        if !request.lacks_path() {
+            request.counted += u64::from(has_accepted && status != Some(429) || is_repeat);
+        }
         request.total += 1;
     }
 
@@ -96,6 +124,24 @@ impl ReceiverHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_404_is_retried_until_it_has_lasted_for_the_limit() {
+        let start = Instant::now();
+        let mut request = Failures::default();
+        assert!(!request.awaits_path(true, start, Duration::ZERO));
+
+        for (minute, is_not_found, awaits) in
+            [(9, true, true), (9, false, false), (11, true, true), (21, true, false)]
+        {
+            let now = start + Duration::from_mins(minute);
+            assert_eq!(
+                request.awaits_path(is_not_found, now, Duration::from_mins(10)),
+                awaits,
+                "{minute}"
+            );
+        }
+    }
 
     #[test]
     fn attempts_count_only_while_the_receiver_accepts_other_requests() {

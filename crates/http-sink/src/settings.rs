@@ -38,6 +38,7 @@ const TIMEOUT: &str = "http.request.timeout.ms";
 const FIRST_BACKOFF: &str = "http.retry.initial.backoff.ms";
 const MAX_BACKOFF: &str = "http.retry.max.backoff.ms";
 pub(crate) const RETRIED: &str = "http.retry.statuses";
+const NOT_FOUND_LIMIT: &str = "http.retry.not.found.ms";
 const REJECTED: &str = "http.reject.statuses";
 pub(crate) const MAX_REJECTIONS: &str = "http.max.consecutive.rejections";
 const TLS_CA: &str = "http.tls.ca";
@@ -96,6 +97,9 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     /// HTTP statuses after which a request is retried. Retries continue until
     /// `errors.retry.timeout` expires.
     RETRIED: List, Some("408,409,425,429,500-599"), Low;
+    /// Time for which a request is retried while the answer is 404, before the task stops. It does not
+    /// apply if a list of statuses has 404. A pipeline gives its new webhooks 600000.
+    NOT_FOUND_LIMIT: Int { min: 0, max: 86_400_000 }, Some("0"), Low;
     /// HTTP statuses that mark a record as bad, so that `errors.tolerance` applies. This list takes
     /// precedence over `http.retry.statuses`. A failure status in neither list stops the task.
     REJECTED: List, Some("400,413,422"), Low;
@@ -168,6 +172,7 @@ pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     pub(crate) backoff: Backoff,
     pub(crate) statuses: StatusRules,
+    pub(crate) not_found_limit: Duration,
     pub(crate) max_rejections: u64,
 }
 
@@ -242,6 +247,7 @@ impl Settings {
             backoff: Backoff::new(config.millis(FIRST_BACKOFF), config.millis(MAX_BACKOFF))
                 .with_jitter(Jitter::Half),
             statuses: StatusRules { retried: statuses(RETRIED)?, rejected: statuses(REJECTED)? },
+            not_found_limit: config.millis(NOT_FOUND_LIMIT),
             max_rejections: config.int(MAX_REJECTIONS).try_into().unwrap_or(u64::MAX),
         })
     }

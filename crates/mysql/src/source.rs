@@ -170,7 +170,8 @@ impl DatabaseSource for MySqlSource {
         tracker.catalog.close_if_idle();
         tracker.update_warnings(cx);
         monitor.update_warnings(&mut cx.warnings, std::mem::take(&mut tracker.has_seen_ddl));
-        monitor.warn_of_cascades(&mut cx.warnings, &tracker.cascading);
+        let repeated = tracker.repeated_cascades(cx);
+        monitor.warn_of_cascades(&mut cx.warnings, &tracker.cascading, &repeated);
         cx.warnings.replace("locked tables", schedule.lock_notice());
         let at = &log.progress.at;
         let age = cx.offset.time.map(|time| (now_us() / 1_000_000 - time).max(0));

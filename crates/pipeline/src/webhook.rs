@@ -9,6 +9,10 @@ pub(crate) const WEBHOOK_MODE: &str = "http.mode";
 pub(crate) const WEBHOOK_SECRET: &str = "http.signing.secrets";
 pub(crate) const WEBHOOK_RULES: &str = "http.rules";
 
+/// A new webhook retries a 404 for ten minutes, because proxies answer so during a deployment.
+pub(crate) const NOT_FOUND_KEY: &str = "http.retry.not.found.ms";
+pub(crate) const NOT_FOUND_MS: &str = "600000";
+
 /// The parts of a webhook's URL that an allow-list compares.
 pub(crate) struct Address {
     pub(crate) origin: String,

@@ -148,7 +148,9 @@ impl PostgresTask {
             (Phase::Snapshot(opened), _) => {
                 let first =
                     opened.first.as_ref().map(|first| Status::new(first.activity(), first.facts()));
-                first.unwrap_or_default().with_warnings(Vec::new(), checks)
+                let mut status = first.unwrap_or_default().with_warnings(Vec::new(), checks);
+                status.facts.extend(opened.delivery.warnings.events());
+                status
             }
             (Phase::Streaming(stream), Some(watch)) => {
                 Status::new(stream.activity(watch), [stream.facts(), watch.facts()].concat())

@@ -176,6 +176,11 @@ class Postgres(RecoverTest):
             self.wait("the pipeline recovers", self.reasons)
         self.assertEqual(self.reasons(), ["automatic recovery: PG_SLOT_LOST"])
         self.assertEqual(self.count("gap"), 1)
+        status = self.server.rest("GET", "/highwater/v1/pipelines/shop/status")
+        [recovery] = [event for event in status["events"] if event["kind"] == "recovery"]
+        self.assertIn("PG_SLOT_LOST", recovery["what"])
+        self.assertIn('recoveries_total{connector="shop"} 1', self.server.request("GET", "/metrics").body)
+        self.assertNotIn("a snapshot replaces", self.command("highwater connector show shop"))
         # The count of its recoveries must not keep a deleted pipeline in the list.
         self.command("highwater connector delete shop-sink && highwater connector delete shop")
         self.wait("the pipeline is gone", lambda: not self.server.rest("GET", "/highwater/v1/pipelines")["pipelines"])

@@ -83,7 +83,7 @@ class FullLog(RetentionTest):
         self.insert("a", 1, 40_000)
         with ThreadPoolExecutor() as pool:
             writes = pool.submit(self.insert, "b", 1, 2000)
-            self.assertIn("trail.retention.policy=time", self.replicate())
+            self.assertIn("trail.retention.policy=time", self.replicate("--until-caught-up --verbose"))
             writes.result()
         self.wait("the copy is equal", self.is_equal)
 

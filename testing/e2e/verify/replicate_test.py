@@ -40,7 +40,7 @@ class ReplicateTest(unittest.TestCase):
         self, source: Schema | str, target: Schema | str, flags: str = "--until-caught-up", exit_code: int = 0
     ) -> str:
         urls = [it if isinstance(it, str) else it.url() for it in (source, target)]
-        printed = self.shell(f"highwater replicate {urls[0]} {urls[1]} {flags}", exit_code)
+        printed = self.shell(f"highwater replicate {urls[0]} {urls[1]} --verbose {flags}", exit_code)
         self.assertNotIn(PASSWORD, printed)
         return printed
 

@@ -231,7 +231,7 @@ class Copies(Pipeline):
         self.assertIn("reading 1 of the source's tables again", self.catch_up())
         self.verify()
 
-    def test_a_finished_snapshot_is_not_announced_again(self) -> None:
+    def test_a_second_read_is_no_warning(self) -> None:
         self.start("postgres postgres", USERS, "--set consumers.apply.defaults=false")
-        self.assertIn("is read in a snapshot", self.catch_up("ALTER TABLE u ADD n int NOT NULL DEFAULT 7"))
-        self.assertNotIn("is read in a snapshot", self.catch_up())
+        self.assertNotIn("is read in a snapshot", self.catch_up("ALTER TABLE u ADD n int NOT NULL DEFAULT 7"))
+        self.verify()

@@ -12,8 +12,6 @@ open_enum! {
         Handled = "handled",
         /// The pipeline has begun a recovery without a person.
         Recovery = "recovery",
-        /// A person has moved a connector's position.
-        Move = "move",
     }
 }
 

@@ -96,7 +96,7 @@ impl Api {
         Ok(Self {
             headers,
             tls,
-            terminal: Terminal(cli.output),
+            terminal: Terminal::of(cli),
             is_used: AtomicBool::new(false),
             ..Self::new(url, authority)
         })
@@ -115,7 +115,7 @@ impl Api {
             is_silent: AtomicBool::new(false),
             probe_timeout: PROBE_TIMEOUT,
             response_timeout: RESPONSE_TIMEOUT,
-            terminal: Terminal(output::Output::Text),
+            terminal: Terminal::new(output::Output::Text),
         }
     }
 

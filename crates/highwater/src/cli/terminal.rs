@@ -6,19 +6,42 @@ use highwater_control::error::CommandError;
 use highwater_control::operator::{Event, Operator, Progress};
 use highwater_control::text::safe;
 use highwater_pipeline::capture::SECRET_VARIABLE;
+use highwater_verify::internal::WAITING_STEP;
 
+use super::args::pipeline::PipelineCommand;
+use super::args::{Cli, Command};
 use crate::output::{self, Output};
 
 /// The most characters of a progress line, which must not wrap.
 const PROGRESS_WIDTH: usize = 70;
 
 /// The process's environment and standard streams, with the format of its results.
-pub(super) struct Terminal(pub(super) Output);
+pub(super) struct Terminal {
+    format: Output,
+    is_verbose: bool,
+}
 
 impl Terminal {
+    /// Returns a terminal that prints every detail.
+    pub(super) const fn new(format: Output) -> Self {
+        Self { format, is_verbose: true }
+    }
+
+    /// Returns the terminal of a command. Those that create a pipeline are brief without `--verbose`.
+    pub(super) fn of(cli: &Cli) -> Self {
+        let is_verbose = match &cli.command {
+            Command::Capture(arguments) => arguments.verbose,
+            Command::Replicate(arguments) => arguments.verbose || arguments.dry_run,
+            Command::Run(arguments) => arguments.verbose,
+            Command::Pipeline { command: PipelineCommand::Apply { verbose, .. } } => *verbose,
+            _ => true,
+        };
+        Self { format: cli.output, is_verbose }
+    }
+
     /// Prints text for people: on standard output, or on standard error if that is kept for JSON.
     pub(super) fn print(&self, text: &str) -> std::io::Result<()> {
-        match self.0 {
+        match self.format {
             Output::Text => output::line(text)?,
             Output::Json => output::note(text),
         }
@@ -32,6 +55,7 @@ impl Operator for Terminal {
             (Event::SigningSecret(secret), _) => output::note(&format!(
                 "The receiver's signing secret is shown only now:\n{SECRET_VARIABLE}={secret}\n"
             )),
+            (Event::Detail(_), _) if !self.is_verbose => {}
             // A closed pipe must not end a cut-over halfway.
             (Event::StepDone { .. }, Some(message)) => drop(self.print(&message.text)),
             (_, Some(message)) => output::note(&message.to_string()),
@@ -41,6 +65,10 @@ impl Operator for Terminal {
 
     fn is_local(&self) -> bool {
         true
+    }
+
+    fn is_verbose(&self) -> bool {
+        self.is_verbose
     }
 
     fn variable(&self, name: &str) -> Option<String> {
@@ -67,12 +95,28 @@ impl Operator for Terminal {
     }
 
     fn progress(&self) -> Box<dyn Progress + '_> {
-        Box::new(output::Progress::new())
+        Box::new(StepDisplay {
+            line: output::Progress::new(),
+            explains_wait: self.format == Output::Text,
+        })
     }
 }
 
-impl Progress for output::Progress {
+/// The progress line, which only a terminal shows.
+struct StepDisplay {
+    line: output::Progress,
+    /// Whether the next wait of a comparison gets a line of its own, so that a log shows it too.
+    explains_wait: bool,
+}
+
+impl Progress for StepDisplay {
     fn say(&mut self, text: &str) {
-        Self::say(self, &output::cut(safe(text), PROGRESS_WIDTH));
+        if self.explains_wait && text.contains(WAITING_STEP) {
+            self.explains_wait = false;
+            self.line.end();
+            output::note(&safe(text));
+        }
+
+        self.line.say(&output::cut(safe(text), PROGRESS_WIDTH));
     }
 }

@@ -38,6 +38,17 @@ pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), Comma
     }
 }
 
+fn first_key(attempt: &Attempt) -> String {
+    let Some(key) = attempt.rows.first().and_then(|row| row.key.as_ref()) else {
+        return "-".to_owned();
+    };
+
+    match attempt.records {
+        0 | 1 => safe(key),
+        count => format!("{} and {} more", safe(key), count - 1),
+    }
+}
+
 fn table(attempts: &[Attempt]) -> String {
     let row = |attempt: &Attempt| {
         vec![
@@ -47,12 +58,14 @@ fn table(attempts: &[Attempt]) -> String {
             attempt.records.to_string(),
             or_dash(&attempt.status),
             attempt.duration_ms.to_string(),
+            safe(attempt.rows.first().map_or("-", |row| &row.table)),
+            first_key(attempt),
             attempt
                 .status
                 .map_or_else(|| safe(or_dash(&attempt.error)), |_| safe(&attempt.response)),
         ]
     };
-    let headings = ["TIME", "ID", "METHOD", "RECORDS", "STATUS", "MS", "RESPONSE"];
+    let headings = ["TIME", "ID", "METHOD", "RECORDS", "STATUS", "MS", "TABLE", "KEY", "RESPONSE"];
     output::table(
         &headings,
         &attempts.iter().map(row).collect::<Vec<_>>(),

@@ -4,7 +4,8 @@
 //! `schemas` reads table descriptions, `rewrite` applies masks and typed values, and `row` builds
 //! the requests that stand for one row. `drift` warns of what those requests cannot express, and
 //! `omitted` finds the values that they lack.
-//! `events` and `selection` hold the decisions of the two values of `http.mode`.
+//! `events` and `selection` hold the decisions of the two values of `http.mode`. `subject` names
+//! the row of an attempt.
 
 mod cascades;
 mod drift;
@@ -14,6 +15,7 @@ mod rewrite;
 mod row;
 mod schemas;
 mod selection;
+mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -38,6 +40,7 @@ use events::MissedChanges;
 use omitted::PartialRows;
 use schemas::Schemas;
 use selection::{Selected, Selection};
+pub(crate) use subject::attempted_row;
 
 const MAX_WARNINGS: usize = 20;
 

@@ -47,6 +47,7 @@ fn message(partition: i32, offset: i64, order_key: Option<u64>, bytes: usize) ->
         order_key,
         json: vec![0; bytes].into(),
         route: Default::default(),
+        masked_key: None,
         failed: Default::default(),
         record,
     }

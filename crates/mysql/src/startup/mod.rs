@@ -69,6 +69,10 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
         }
         (opened, _) => opened?,
     };
+    if offset.is_first && stored.as_ref().is_some_and(|stored| !stored.is_first) {
+        cx.warnings.note_recovery();
+    }
+
     let is_resumed = !offset.is_first && skipped_to.is_none();
     let doubt = stored.as_ref().filter(|_| is_resumed).and_then(|stored| log.doubt(stored));
     let is_suspect =

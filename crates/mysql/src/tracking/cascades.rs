@@ -45,9 +45,19 @@ pub(crate) fn forget_cascades(cx: &mut Context, name: &TableName) {
 }
 
 impl Tracker {
-    /// Lists the tables that a foreign key action may have changed since their last snapshot.
-    pub(crate) fn cascade_fact(&self, cx: &Context) -> Option<Fact> {
-        // The changes of an uncaptured table are not read, so its descendants are always listed.
+    /// Returns the tables whose foreign key actions every consumer repeats. A copy does so if the
+    /// trail has the parent's changes, and has its own warning if it cannot.
+    pub(crate) fn repeated_cascades(&self, cx: &Context) -> BTreeSet<&TableName> {
+        if !cx.shared().follows_ids || cx.settings.needs_events {
+            return BTreeSet::new();
+        }
+
+        let orphans = self.orphans(cx);
+        self.cascading.iter().filter(|name| !orphans.contains(name)).collect()
+    }
+
+    /// Returns the tables that the foreign key actions of an uncaptured table can reach.
+    fn orphans(&self, cx: &Context) -> BTreeSet<&TableName> {
         let mut tables = BTreeSet::new();
         loop {
             let known = tables.len();
@@ -59,9 +69,15 @@ impl Tracker {
                 }
             }
             if tables.len() == known {
-                break;
+                return tables;
             }
         }
+    }
+
+    /// Lists the tables that a foreign key action may have changed since their last snapshot.
+    pub(crate) fn cascade_fact(&self, cx: &Context) -> Option<Fact> {
+        // The changes of an uncaptured table are not read, so its descendants are always listed.
+        let mut tables = self.orphans(cx);
 
         let ids = &cx.state.header().own.cascaded;
         if !ids.is_empty() {

@@ -16,14 +16,17 @@ impl Tracker {
         name: &TableName,
         known: Option<&mut Known>,
     ) {
-        let was_cascading = self.cascading.remove(name);
+        let was_missed =
+            self.cascading.contains(name) && !self.repeated_cascades(cx).contains(name);
+        self.cascading.remove(name);
+
         let Some(Known::Exact(table) | Known::Later(table)) = known else { return };
         if self.catalog.logs_cascades {
             table.foreign_keys.clear();
         }
         if !table.foreign_keys.is_empty() {
             self.cascading.insert(name.clone());
-        } else if was_cascading {
+        } else if was_missed {
             // The key may have come and gone while the connector was stopped.
             let text = format!(
                 "{}: until it was dropped, a foreign key could change rows of {name} without logging them",

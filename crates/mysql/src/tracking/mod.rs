@@ -44,7 +44,7 @@ pub(crate) struct Tracker {
     era: Era,
     maps: maps::Cache,
     /// The temporary tables of online schema change tools, such as gh-ost, that currently exist and
-    /// are skipped.
+    /// are skipped, and no event has named them yet.
     work_tables: BTreeSet<TableName>,
     /// The captured tables whose rows a foreign key can change without row events.
     pub(crate) cascading: BTreeSet<TableName>,
@@ -84,7 +84,10 @@ impl Tracker {
 
     /// Raises and clears the warnings about tables.
     pub(crate) fn update_warnings(&mut self, cx: &mut Context) {
-        cx.warnings.replace("work tables", work_table_notice(&self.work_tables));
+        if let Some(notice) = work_table_notice(std::mem::take(&mut self.work_tables)) {
+            cx.warnings.note(notice);
+        }
+
         let renamed = renames::warnings(cx);
         cx.warnings.replace("renamed tables", renamed);
 
@@ -94,7 +97,7 @@ impl Tracker {
         }
     }
 
-    /// Remembers `name` for a status warning if the table is skipped because an online schema
+    /// Remembers `name` for an event if the table is skipped because an online schema
     /// change tool, such as gh-ost, created it.
     fn note_work_table(&mut self, cx: &Context, name: &TableName) {
         self.work_tables.extend(cx.settings.filter.is_left_out(name).then(|| name.clone()));

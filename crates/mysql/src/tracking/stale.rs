@@ -160,7 +160,12 @@ impl Tracker {
         cx.jobs.change_job(name, restart);
         match stale.handling {
             _ if is_withheld(cx, name) => return Ok(()),
-            ChangeHandling::Snapshot => queue_again(cx, name, &stale.reason),
+            ChangeHandling::Snapshot => {
+                queue_again(cx, name, &stale.reason);
+                cx.warnings
+                    .note(format!("{name} gets a new snapshot: {} ({})", stale.reason, stale.code));
+                return Ok(());
+            }
             ChangeHandling::Warn => cx.jobs.mark_stale(name, stale.reason),
             ChangeHandling::Fail => return Err(stale.into_error()),
         }
@@ -277,7 +282,11 @@ impl Tracker {
         }
 
         let text = format!("{}: {}; consumers keep its rows", stale.code, stale.what);
-        self.notice(cx, stale.code, name, text);
+        if has_marks {
+            self.notice(cx, stale.code, name, text);
+        } else {
+            cx.warnings.note(text);
+        }
         Ok(())
     }
 

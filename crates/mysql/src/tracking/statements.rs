@@ -106,14 +106,7 @@ impl Tracker {
     fn follow_work_tables(&mut self, cx: &Context, name: &TableName, effect: &Effect) {
         match effect {
             Effect::Create { .. } => self.note_work_table(cx, name),
-            Effect::Drop => drop(self.work_tables.remove(name)),
-            Effect::DropDatabase => {
-                self.work_tables.retain(|table| table.database != name.database)
-            }
-            Effect::RenameTo(to) => {
-                self.work_tables.remove(name);
-                self.note_work_table(cx, to);
-            }
+            Effect::RenameTo(to) => self.note_work_table(cx, to),
             _ => {}
         }
     }

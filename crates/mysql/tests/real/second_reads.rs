@@ -137,16 +137,17 @@ async fn an_online_schema_change_delivers_no_excluded_value() {
         let mut left_out_after = async |sql: &str| {
             pipeline.db.run(sql);
             pipeline.sync().await.unwrap();
-            let warnings = pipeline.fact("warnings");
+            assert!(!pipeline.fact("warnings").contains("work tables"));
+            let events = pipeline.fact("events");
             let names = ["_t_old", "_t_gho", "_t_del", "_kept_new"];
-            names.into_iter().filter(|name| warnings.contains(name)).collect::<Vec<_>>()
+            names.into_iter().filter(|name| events.contains(name)).collect::<Vec<_>>()
         };
         let copy = "CREATE TABLE _t_gho LIKE t; ALTER TABLE _t_gho ADD n INT DEFAULT 5; \
                     INSERT INTO _t_gho (id, card) SELECT * FROM t";
         assert_eq!(left_out_after(copy).await, ["_t_old", "_t_gho"]);
         let swap = "RENAME TABLE t TO _t_del, _t_gho TO t; INSERT INTO t VALUES (2, 'secret', 6)";
-        assert_eq!(left_out_after(swap).await, ["_t_old", "_t_del"]);
-        assert_eq!(left_out_after("DROP TABLE _t_del, _t_old").await, [""; 0]);
+        assert_eq!(left_out_after(swap).await, ["_t_old", "_t_gho", "_t_del"]);
+        assert_eq!(left_out_after("DROP TABLE _t_del, _t_old").await.len(), 3);
         pipeline.assert_copied("t", &["id", "n"]);
         pipeline.assert_copied("_kept_new", &["id"]);
         let log = pipeline.store.0.lock().unwrap();

@@ -21,8 +21,8 @@ use crate::model::intent::{DestinationIntent, PartIntent};
 use crate::model::pipeline::Kind;
 use crate::plan::defaults::webhook_begin;
 use crate::webhook::{
-    Address, WEBHOOK_MODE as MODE, WEBHOOK_RULES as RULES, WEBHOOK_SECRET as SECRETS,
-    WEBHOOK_URL as URL, has_mode,
+    Address, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_MODE as MODE, WEBHOOK_RULES as RULES,
+    WEBHOOK_SECRET as SECRETS, WEBHOOK_URL as URL, has_mode,
 };
 
 /// The variable with a webhook's signing secret.
@@ -174,6 +174,10 @@ impl Webhook {
         config[URL] = url.as_str().into();
         if let Some(secret) = api.operator().variable(SECRET_VARIABLE) {
             config[SECRETS] = secret.into();
+        }
+
+        if stored.is_none() && Client::new(api).plugin_has_key("HttpSink", NOT_FOUND_KEY).await {
+            config[NOT_FOUND_KEY] = NOT_FOUND_MS.into();
         }
 
         for (key, value) in request.parsed_settings()? {

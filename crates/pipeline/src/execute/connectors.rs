@@ -78,11 +78,14 @@ async fn settle(api: &dyn Server, watch: &Watch<'_>) -> Result<Option<CommandErr
         if let Some(status) = watch.settled().await? {
             return Ok(failure(watch.name, &status, RETRY));
         }
-        api.operator().note(&format!(
-            "connector {}: {}",
-            watch.name,
-            doing(&watch.status().await?)
-        ));
+
+        // The sender of a request reads this only after the wait has ended.
+        let activity = format!("connector {}: {}", watch.name, doing(&watch.status().await?));
+        if api.operator().is_local() {
+            api.operator().note(&activity);
+        } else {
+            api.operator().detail(&activity);
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
+use highwater_api::events::PipelineEvent;
 use highwater_connector::{AllowedPaths, Problem, Routing};
 use highwater_control::error::CommandError;
 use highwater_control::internal::LogInspector;
@@ -75,6 +76,14 @@ pub trait Platform {
         Ok(None)
     }
 
+    /// Returns the recent events of these connectors, newest first. By default there are none.
+    fn events(&self, _connectors: &[&str]) -> Vec<PipelineEvent> {
+        Vec::new()
+    }
+
+    /// Adds the beginning of an automatic recovery to a pipeline's events.
+    fn note_recovery(&self, _name: &str, _what: &str) {}
+
     /// Deletes a topic. Succeeds if it does not exist.
     async fn delete_topic(&self, topic: &str) -> Result<(), CommandError>;
 
@@ -115,21 +124,40 @@ pub const fn with_log_inspector<'a>(
 
 /// An operator without secrets, who collects the messages of a request.
 #[derive(Default)]
-pub struct Notes(RefCell<Vec<String>>);
+pub struct Notes {
+    all: RefCell<Vec<String>>,
+    details: RefCell<Vec<String>>,
+}
 
 impl Notes {
     /// Returns the messages, each once.
     pub fn take(&self) -> Vec<String> {
-        self.0.take()
+        self.all.take()
+    }
+
+    /// Returns those messages that are details.
+    pub fn details(&self) -> Vec<String> {
+        self.details.borrow().clone()
     }
 }
 
 impl Operator for Notes {
     fn report(&self, event: Event<'_>) {
-        let mut notes = self.0.borrow_mut();
-        let note = event.message().map(|message| message.to_string().trim().to_owned());
-        if let Some(note) = note.filter(|note| notes.len() < MAX_NOTES && !notes.contains(note)) {
-            notes.push(note);
+        let Some(message) = event.message() else { return };
+        let note = message.to_string().trim().to_owned();
+        let mut all = self.all.borrow_mut();
+        let mut details = self.details.borrow_mut();
+
+        // Details have their own limit, so that they displace no warning.
+        let is_detail = matches!(event, Event::Detail(_));
+        let count = if is_detail { details.len() } else { all.len().saturating_sub(details.len()) };
+        if count >= MAX_NOTES || all.contains(&note) {
+            return;
         }
+
+        if is_detail {
+            details.push(note.clone());
+        }
+        all.push(note);
     }
 }

@@ -39,7 +39,7 @@ pub(crate) fn setting(
     if key == MODE || !may_change_source || config.contains_key(key) || omits_snapshots {
         return None;
     }
-    operator.note(&format!(
+    operator.detail(&format!(
         "If DDL makes a table's changes undecodable, that table is read again and the trail gets a gap \
          record for them. To stop instead, set {key}=fail."
     ));

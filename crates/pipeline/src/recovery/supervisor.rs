@@ -182,6 +182,7 @@ async fn begin(context: Context<'_>, pipeline: &Pipeline) -> Result<Option<Recov
         store(context, name, None, Some(recovery)).await?;
         let code = &recovery.code;
         context.api.operator().warn(&format!("pipeline {name} recovers from {code} by itself"));
+        context.platform.note_recovery(name, &format!("began to recover from {code} by itself"));
     }
     Ok(recovery)
 }

@@ -421,7 +421,7 @@ pub(crate) fn tables_of(list: &str) -> String {
 /// Tells the operator if the sinks of a new source connector will drive its trail's retention.
 pub(crate) fn note_retention(operator: &dyn Operator, config: &Value) {
     if config[RETENTION_POLICY] == "readers" {
-        operator.note(&format!(
+        operator.detail(&format!(
             "when the embedded log is nearly full, it deletes the changes that all destinations have \
              confirmed, unless a stream, a hold or a Kafka group reads them; to keep them, set \
              {RETENTION_POLICY}=time"

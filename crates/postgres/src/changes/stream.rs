@@ -590,16 +590,12 @@ impl Stream {
     }
 
     pub(crate) fn facts(&self) -> Vec<Fact> {
-        let Delivery { notices, tracker, omitted_columns, .. } = &self.engine.delivery;
+        let Delivery { warnings, omitted_columns, .. } = &self.engine.delivery;
         let mut facts = self.incremental.facts(&self.engine.delivery);
         if !omitted_columns.is_empty() {
             facts.push(("generated_columns_omitted", omitted_columns.join(", ")));
         }
-        if notices.iter().any(|notice| notice.snapshot.is_some()) {
-            let outdated = notices.iter().filter(|notice| tracker.is_outdated(notice));
-            let lines: Vec<_> = outdated.map(|notice| notice.text.as_str()).collect();
-            facts.push(("outdated_warnings", lines.join("\n")));
-        }
+        facts.extend(warnings.events());
         facts
     }
 
@@ -609,7 +605,7 @@ impl Stream {
         let Delivery { notices, warnings, output, .. } = &self.engine.delivery;
         notices
             .iter()
-            .map(|notice| notice.text.clone())
+            .cloned()
             .chain(warnings.texts())
             .chain(output.shared.topics.warnings())
             .chain(self.heartbeat.as_ref().and_then(Heartbeat::warning))

@@ -68,8 +68,8 @@ pub(crate) struct Delivery {
     /// The status warnings about excluded or masked columns, and about rows that are delivered
     /// twice.
     pub(crate) warnings: Warnings,
-    /// Messages about recently changed tables, for the task's status.
-    pub(crate) notices: VecDeque<Notice>,
+    /// The warnings about recently changed tables.
+    pub(crate) notices: VecDeque<String>,
     pub(crate) described: Described,
     /// The generated columns that no record carries, as of the last catalog check.
     pub(crate) omitted_columns: Vec<String>,
@@ -121,9 +121,15 @@ impl Delivery {
         self.must_store = true;
     }
 
-    /// Adds a sentence about a table change to those that the status shows.
+    /// Adds a sentence about a table change to the recent events or to the warnings.
     pub(crate) fn note(&mut self, notice: Notice) {
-        self.notices.push_back(notice);
+        match notice {
+            Notice::Handled(text) => self.warnings.note(text),
+            Notice::Warning(text) => {
+                self.notices
+                    .push_back(format!("{text}; a restart of the connector ends this warning"));
+            }
+        }
         self.notices.drain(..self.notices.len().saturating_sub(NOTICES));
     }
 

@@ -22,6 +22,7 @@ use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::schema::identity::{dropped_ids, root_of};
 use crate::schema::table_schema::{Definition, TableFacts};
+use crate::tracking::Notice;
 use crate::tracking::checked::{CheckedColumns, number_released};
 use crate::tracking::state::TableState;
 
@@ -280,7 +281,12 @@ impl Delivery {
             self.mark(&table, op, &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
         }
         tracing::warn!(code = crate::error::code::TABLE_CHANGED, "{what}");
-        self.note(crate::tracking::Notice { text: what, snapshot: None });
+
+        // After a lost slot, the snapshot makes a copy whole. Any other consumer has missed events.
+        let settings = &self.output.settings;
+        let has_only_copies = settings.follows_ids && !settings.needs_events;
+        let is_handled = has_only_copies && self.tracker.offset.has_lost_changes();
+        self.note(if is_handled { Notice::Handled(what) } else { Notice::Warning(what) });
         Ok(())
     }
 

@@ -126,7 +126,8 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
 
     let mut findings = Vec::from_iter(work_table_notice(work_tables).map(|what| {
         let reason = "a work table holds another table's rows, without that table's column rules";
-        warning(what, reason, "nothing, if a rebuild tool created these tables")
+        let remedy = "nothing, if a rebuild tool created these tables";
+        Finding::new(Severity::Note, code::NOT_PUBLISHED, what, reason, remedy)
     }));
     findings.extend(children.into_iter().take(10).map(|(parent, names)| {
         warning(

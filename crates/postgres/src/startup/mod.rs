@@ -141,6 +141,10 @@ pub(crate) async fn open(
     }
 
     let was_interrupted = stored.as_ref().is_some_and(StoredOffset::has_lost_changes);
+    // With `snapshot.mode=always`, every start replaces the slot.
+    let is_recovery = is_first
+        && settings.snapshot == SnapshotMode::WhenNeeded
+        && stored.as_ref().is_some_and(|it| it.state == State::Streaming);
     let replaces = is_first && stored.is_some_and(|it| it.state != State::Intent);
     let has_delivered = output.shared.history.tables().next().is_some();
     starter.has_lost_changes = replaces
@@ -168,6 +172,10 @@ pub(crate) async fn open(
     restore_topics(&mut output, &tracker, &inventory)?;
     let mut delivery = Delivery::new(output, tracker);
     doubt.into_iter().for_each(|notice| delivery.note(notice));
+    if is_recovery {
+        delivery.warnings.note_recovery();
+    }
+
     let joining = starter.resume(&mut delivery, &mut inventory, &plan, is_first).await?;
     starter.finish(delivery, inventory, &joining).await.map(Some)
 }

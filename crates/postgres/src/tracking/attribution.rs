@@ -249,6 +249,12 @@ impl Tracker {
         let is_followed = is_captured
             && state.published_as == published_as
             && self.can_follow(&state, output, commit.lsn);
+        if !is_captured || state.published_as != published_as || self.settings.is_per_table {
+            state.delivered_names.retain(|other| other != output);
+        } else if is_other && !is_followed && state.other_names.iter().all(|(it, _)| it != output) {
+            state.delivered_names.push(output.clone());
+        }
+
         if is_other && !is_followed && !state.other_names.contains(&(output.clone(), commit)) {
             // The latest mark of a name is kept until a comparison has seen all that preceded it.
             state.other_names.retain(|(other, _)| other != output);

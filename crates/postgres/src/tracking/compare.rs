@@ -371,8 +371,12 @@ impl Comparer<'_> {
         }
 
         for (other, commit) in &old.other_names {
+            let is_delivered = old.delivered_names.contains(other);
             if !visibility.sees(*commit) {
                 new.other_names.push((other.clone(), *commit));
+                if is_delivered {
+                    new.delivered_names.push(other.clone());
+                }
             } else if Some(other) != new.output.as_ref() {
                 let reason = format!(
                     "changes of {} were temporarily published under the name {other}",
@@ -380,7 +384,9 @@ impl Comparer<'_> {
                 );
                 self.lose(other, reason.clone(), DriftKind::Removed)?;
                 if let Some(output) = &new.output {
-                    self.result.omissions.insert(output.clone(), reason.clone());
+                    if !is_delivered {
+                        self.result.omissions.insert(output.clone(), reason.clone());
+                    }
                     self.lose(output, reason, DriftKind::Changed)?;
                 }
             }

@@ -73,7 +73,7 @@ impl Tracker {
         self.header_mut().id_prefix = prefix;
         let text = "the database may have been restored, but its tables keep their ids, which a renamed \
                     hidden column depends on; compare the copies with highwater verify";
-        (is_broken && needs_ids).then(|| Notice { text: text.to_owned(), snapshot: None })
+        (is_broken && needs_ids).then(|| Notice::Warning(text.to_owned()))
     }
 }
 

@@ -20,23 +20,16 @@ use crate::settings::ChangeHandling;
 /// values. Above this limit, the whole table is read again.
 const REPAIRS: usize = 100;
 
-/// A sentence about a table change, for the task's status.
+/// A sentence about a table change.
 #[derive(Debug)]
-pub(crate) struct Notice {
-    pub(crate) text: String,
-    /// The table whose snapshot the sentence announces.
-    pub(crate) snapshot: Option<TableName>,
+pub(crate) enum Notice {
+    /// The connector has done all that its settings ask for.
+    Handled(String),
+    /// Some consumer lacks changes, or a person must decide.
+    Warning(String),
 }
 
 impl Tracker {
-    /// Returns true if the notice announces a snapshot that has since completed.
-    pub(crate) fn is_outdated(&self, notice: &Notice) -> bool {
-        notice.snapshot.as_ref().is_some_and(|name| {
-            let report = self.jobs.tables().get(name).and_then(|table| table.report(name));
-            report.is_none_or(|report| report.state == "completed")
-        })
-    }
-
     /// Stores the new table state from `comparison`, and queues a snapshot or logs a warning for
     /// each table that changed without row events.
     ///
@@ -87,7 +80,10 @@ impl Tracker {
             false => DriftKind::Changed,
         };
         let reason = format!("{name} no longer exists");
-        self.respond(&Drift { name, scope: Scope::Empty, reason, kind }, false);
+        let drift = Drift { name, scope: Scope::Empty, reason, kind };
+        if let Some(Notice::Handled(text)) = self.respond(&drift, false) {
+            tracing::info!("{text}");
+        }
     }
 
     pub(super) fn forget_unused_names(&mut self) {
@@ -137,6 +133,8 @@ impl Tracker {
             (Scope::Partition(_), true) => "that partition is read".to_owned(),
             (_, true) => format!("{name} is read in a snapshot"),
         };
+        let is_kept_on_purpose =
+            settings.skipped.delete || settings.is_per_table && *kind == DriftKind::Removed;
         let cursor = JobCursor { has_merged, ..JobCursor::new(scope.clone()) };
         match (is_read, scope) {
             (true, _) => self
@@ -148,12 +146,14 @@ impl Tracker {
             (false, _) => self.jobs.mark_stale(name, reason.clone()),
         }
 
-        tracing::warn!(code = code::TABLE_CHANGED, "{reason}; {response}");
-        let is_whole = !matches!(scope, Scope::Empty | Scope::Partition(_));
-        let snapshot = (is_read && is_whole).then(|| name.clone());
+        let text = format!("{reason}; {response}");
+        if is_read || *scope == Scope::Empty && is_kept_on_purpose {
+            return Some(Notice::Handled(format!("{text} ({})", code::TABLE_CHANGED)));
+        }
+
+        tracing::warn!(code = code::TABLE_CHANGED, "{text}");
         // A stale table is reported for as long as it is stale.
-        (is_read || *scope == Scope::Empty)
-            .then(|| Notice { text: format!("{reason}; {response}"), snapshot })
+        (*scope == Scope::Empty).then_some(Notice::Warning(text))
     }
 
     /// Ends a table's current job. `failure` is the cause if the job did not complete.

@@ -165,6 +165,9 @@ pub(crate) struct TableState {
     /// Other table names under which this table's rows were streamed since the last catalog check,
     /// each with its commit.
     pub(crate) other_names: Vec<(TableName, Commit)>,
+    /// Those of `other_names` under which every row reached the trail.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) delivered_names: Vec<TableName>,
     /// The table's parent and partition bounds at each level of `ancestors`. Highwater 0.2.0 did
     /// not store them.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -466,6 +466,12 @@ impl Rig {
             .unwrap()
     }
 
+    /// Returns the events that the task has reported as handled.
+    pub(crate) fn handled(&self) -> String {
+        let facts = self.task.as_ref().unwrap().facts();
+        facts.into_iter().filter(|(name, _)| *name == "events").map(|it| it.1).collect()
+    }
+
     /// Returns the warnings in the task's status.
     pub(crate) fn warnings(&self) -> String {
         let facts = self.task.as_ref().unwrap().facts();

@@ -71,7 +71,7 @@ async fn each_kind_of_change_is_named_and_the_table_is_read_again() {
         while_stopped(&mut rig, statements).await;
         rig.assert_converges(&["t", "u"], statements).await;
         assert_eq!(rig.count("t", "snapshot_end"), reads, "{statements}");
-        assert!(rig.warnings().contains(reason), "{statements}: {}", rig.warnings());
+        assert!(rig.handled().contains(reason), "{statements}: {}", rig.handled());
     }
 }
 
@@ -128,11 +128,7 @@ async fn an_attached_partition_is_read_alone() {
             usize::from(name == "m"),
             "a part of a table has no marks"
         );
-        assert!(
-            rig.warnings().contains("public.m3 was attached to public.m"),
-            "{}",
-            rig.warnings()
-        );
+        assert!(rig.handled().contains("public.m3 was attached to public.m"), "{}", rig.handled());
     }
 }
 
@@ -314,9 +310,9 @@ async fn a_partition_that_returns_is_not_emptied_by_a_job_that_was_waiting() {
     holder.batch_execute("begin; lock table a").await.unwrap();
     rig.until("the job", |rig| rig.task.as_ref().unwrap().activity().contains("snapshot of")).await;
     rig.sql("drop table m1").await;
-    rig.until("the notice", |rig| rig.warnings().contains("public.m1 was dropped")).await;
+    rig.until("the notice", |rig| rig.handled().contains("public.m1 was dropped")).await;
     rig.run("create table m1 partition of m for values in (3);; insert into m values (3, 3)").await;
-    rig.until("the notice", |rig| rig.warnings().contains("public.m1 now names another")).await;
+    rig.until("the notice", |rig| rig.handled().contains("public.m1 now names another")).await;
     holder.batch_execute("commit").await.unwrap();
     rig.assert_converges(&["t", "u", "m1", "m2"], "").await;
 }

@@ -139,6 +139,7 @@ impl Herder {
         }
         if self.configs().properties(name).is_none() {
             self.forget_evidence(name).await.map_err(Refusal::Source)?;
+            Box::pin(self.forget_events(name)).await;
         }
         let topic = &self.config.configs_topic;
         let tasks = wanted_tasks(target, &plan);
@@ -182,7 +183,17 @@ impl Herder {
             Box::pin(self.note_sink_offsets(&plan)).await;
         }
         Box::pin(self.forget_health(name)).await;
+        Box::pin(self.forget_events(name)).await;
         Ok(())
+    }
+
+    /// Deletes a connector's events, so that a later connector of its name does not show them.
+    async fn forget_events(&self, name: &str) {
+        for tombstone in self.shared.events.forget(name).await {
+            if let Err(error) = self.write_status(tombstone).await {
+                return tracing::warn!(%error, connector = name, "its recent events were not deleted");
+            }
+        }
     }
 
     /// Sets a connector's target state. For a stop, waits up to a timeout until the tasks have

@@ -3,7 +3,8 @@
 use axum::Json;
 use axum::extract::State;
 use highwater_api::build;
-use highwater_api::delivery::{Attempt, Attempts};
+use highwater_api::delivery::{Attempt, AttemptRow, Attempts};
+use highwater_connector::internal::AttemptedRow;
 
 use super::request::Segments;
 use super::{Answer, App};
@@ -22,7 +23,9 @@ pub(crate) async fn list(
         || Refusal::Unknown(ResourceKind::Task, format!("Connector {name} has no task {task}"));
     let meter = herder.shared.meters.of(&name, task).ok_or_else(missing)?;
     let attempts = meter.attempts.lock().newest_first();
-    Ok(Json(build!(Attempts { attempts: attempts.into_iter().map(body).collect() })))
+    Ok(Json(build!(Attempts {
+        attempts: attempts.into_iter().map(|(sent, rows)| body(sent, rows)).collect()
+    })))
 }
 
 pub(crate) async fn test(State(herder): App, Segments(name): Segments<String>) -> Answer<Attempt> {
@@ -32,10 +35,13 @@ pub(crate) async fn test(State(herder): App, Segments(name): Segments<String>) -
     let attempt = sent.map_err(|error| Refusal::Connector(sink.redactor.error(error)))?;
     let attempt =
         attempt.ok_or_else(|| Refusal::BadRequest(format!("Connector {name} is not a webhook")))?;
-    Ok(Json(body(shortened(sink.redactor.attempt(attempt)))))
+    Ok(Json(body(shortened(sink.redactor.attempt(attempt)), Vec::new())))
 }
 
-fn body(sent: highwater_connector::Attempt) -> Attempt {
+fn body(sent: highwater_connector::Attempt, rows: Vec<AttemptedRow>) -> Attempt {
+    let rows =
+        rows.into_iter().map(|AttemptedRow { table, key }| build!(AttemptRow { table, key }));
+
     build!(Attempt {
         at: sent.at,
         id: sent.id,
@@ -44,6 +50,7 @@ fn body(sent: highwater_connector::Attempt) -> Attempt {
         status: sent.status,
         error: sent.error,
         duration_ms: sent.duration_ms,
-        response: sent.response
+        response: sent.response,
+        rows: rows.collect()
     })
 }

@@ -4,6 +4,7 @@
 //! Dependency rule: this module may import `storage` and the modules in lower layers.
 
 mod dead_letters;
+pub(crate) mod events;
 mod fencing;
 pub(crate) mod fill;
 pub(crate) mod hidden_history;

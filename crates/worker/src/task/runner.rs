@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use highwater_cdc::internal::HandledEvent;
 use highwater_connector::{ConnectorError, ErrorKind, Fact, Retry, SourceOffset};
 use jiff::Timestamp;
 use tokio::sync::{oneshot, watch};
@@ -271,6 +272,17 @@ impl Runner {
         self.enter_with(state, enter).await;
     }
 
+    /// Moves the failures of a task that works again from its status to the recent events.
+    fn end_restarts(&self) {
+        let mut restarts = None;
+        self.status.send_modify(|status| restarts = status.restarts.take());
+        let Some(Restarts { error, .. }) = restarts else { return };
+
+        // The error's text can quote a row.
+        let what = format!("task {} was restarted after {}, and runs again", self.task, error.code);
+        self.shared.events.add(&self.name, &self.task.to_string(), HandledEvent::now(&what));
+    }
+
     /// Runs the task until it exits, fails, or is stopped for a new desired state.
     async fn until_ended(&mut self, plan: &TaskPlan) -> Result<(), ConnectorError> {
         let (stop, stopped) = watch::channel(None);
@@ -286,9 +298,7 @@ impl Runner {
             let is_recovering = is_open.is_terminated() && self.status.borrow().restarts.is_some();
             tokio::select! {
                 ended = &mut task => return joined(ended),
-                () = tokio::time::sleep_until(recovered), if is_recovering => {
-                    self.status.send_modify(|status| status.restarts = None);
-                }
+                () = tokio::time::sleep_until(recovered), if is_recovering => self.end_restarts(),
                 () = self.changed() => {
                     let Some(paused) = self.is_steered(plan) else { break };
                     self.paused = paused;

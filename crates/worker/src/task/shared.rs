@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
+use super::events::EventStore;
 use super::fencing::{self, Fences};
 use super::fill::SharedFill;
 use super::hidden_history::HiddenHistory;
@@ -150,6 +151,7 @@ pub(crate) struct Shared {
     pub(crate) journal: Journal,
     pub(crate) active_topics: Arc<ActiveTopics>,
     pub(crate) audits: Audits,
+    pub(crate) events: Arc<EventStore>,
     /// The worker's settings.
     pub(crate) worker: WorkerConfig,
     pub(crate) retention_probe: RetentionProbe,

@@ -3,27 +3,35 @@
 use std::collections::VecDeque;
 
 use highwater_connector::Attempt;
+use highwater_connector::internal::AttemptedRow;
 
 const KEPT: usize = 25;
 const RESPONSE_BYTES: usize = 512;
+const KEY_BYTES: usize = 200;
 
 /// Keeps failures apart from successes, so that a busy task does not displace them.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
-    succeeded: VecDeque<Attempt>,
-    failed: VecDeque<Attempt>,
+    succeeded: VecDeque<(Attempt, Vec<AttemptedRow>)>,
+    failed: VecDeque<(Attempt, Vec<AttemptedRow>)>,
 }
 
 impl Attempts {
-    pub(crate) fn add(&mut self, attempt: Attempt) {
+    pub(crate) fn add(&mut self, attempt: Attempt, mut rows: Vec<AttemptedRow>) {
+        for key in rows.iter_mut().filter_map(|row| row.key.as_mut()) {
+            if key.len() > KEY_BYTES {
+                *key = format!("{}…", &key[..key.floor_char_boundary(KEY_BYTES)]);
+            }
+        }
+
         let kept = if attempt.error.is_some() { &mut self.failed } else { &mut self.succeeded };
         kept.truncate(KEPT - 1);
-        kept.push_front(shortened(attempt));
+        kept.push_front((shortened(attempt), rows));
     }
 
-    pub(crate) fn newest_first(&self) -> Vec<Attempt> {
+    pub(crate) fn newest_first(&self) -> Vec<(Attempt, Vec<AttemptedRow>)> {
         let mut all: Vec<_> = self.succeeded.iter().chain(&self.failed).cloned().collect();
-        all.sort_by(|one, other| other.at.cmp(&one.at));
+        all.sort_by(|(one, _), (other, _)| other.at.cmp(&one.at));
         all
     }
 }

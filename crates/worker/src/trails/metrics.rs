@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use jiff::Timestamp;
 
 use crate::status::{Freshness, FreshnessBook};
+use crate::task::events::{RECOVERIES, RECOVERIES_MEANING};
 use crate::telemetry::escaped_label;
 
 struct Gauge {
@@ -70,6 +71,7 @@ const GAUGES: [Gauge; 8] = [
 /// Registers the descriptions of the worker's metrics with the recorder.
 pub fn describe_metrics() {
     crate::telemetry::counters::describe_metrics();
+    metrics::describe_counter!(RECOVERIES, RECOVERIES_MEANING);
     for Gauge { name, meaning, .. } in &GAUGES {
         metrics::describe_gauge!(*name, *meaning);
     }

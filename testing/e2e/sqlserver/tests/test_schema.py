@@ -57,7 +57,7 @@ class AnyServer(SourceTest):
         preview = self.command("replicate", self.url, target.url(), *flags, "--dry-run")
         self.assertIn("ON DELETE CASCADE", preview)
         self.assertIn("START WITH 500", preview)
-        printed = self.command("replicate", self.url, target.url(), *flags, "--until-caught-up")
+        printed = self.command("replicate", self.url, target.url(), *flags, "--until-caught-up", "--verbose")
         self.assertNotIn("left out, because", printed)
         for listed in (
             r"Left out .*dbo.Invoices",
@@ -97,7 +97,7 @@ source: {{url: '{self.url}'}}
 destinations:
   copy: {{url: '{target.url()}', schema: full}}
 """)
-        printed = self.command("pipeline", "apply", str(file), "--yes")
+        printed = self.command("pipeline", "apply", str(file), "--yes", "--verbose")
         self.assertRegex(printed, r"(?s)dbo.Invoices.*dbo.Orders.Doubled.*GRANT VIEW DEFINITION")
         indexes = partial(target.run, "SELECT indexname FROM pg_indexes WHERE tablename = 'Orders'")
         wait_until("the sink builds the index", lambda: "Orders_ByCustomer" in indexes(), 120, every=0.5)

@@ -76,6 +76,9 @@ pub(crate) struct CaptureArguments {
     /// Exit after this many records. With 0, exit as soon as the connector runs.
     #[arg(long)]
     pub(crate) count: Option<u64>,
+    /// Also print what needs no action, such as the lists of tables and of objects that are left out.
+    #[arg(long)]
+    pub(crate) verbose: bool,
     #[command(flatten)]
     pub(crate) foreground: ForegroundArguments,
 }

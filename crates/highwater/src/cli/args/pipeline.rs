@@ -33,6 +33,9 @@ pub(crate) struct RunArguments {
     /// With --recover, also send what the lost pipeline hid, or may have hidden.
     #[arg(long, requires = "recover")]
     pub(crate) reveal_missing: bool,
+    /// Also print what needs no action, such as the lists of tables and of objects that are left out.
+    #[arg(long)]
+    pub(crate) verbose: bool,
     #[command(flatten, next_help_heading = "Server")]
     pub(crate) server: ServerFlags,
 }
@@ -81,6 +84,9 @@ pub(crate) enum PipelineCommand {
         /// With --recover, also send what the lost pipeline hid, or may have hidden.
         #[arg(long, requires = "recover")]
         reveal_missing: bool,
+        /// Also print what needs no action, such as the lists of tables and of objects that are left out.
+        #[arg(long)]
+        verbose: bool,
     },
     /// List the pipelines, including those of capture, replicate and connector files.
     List,

@@ -128,6 +128,9 @@ pub(crate) struct ReplicateArguments {
     /// committed before this command.
     #[arg(long)]
     pub(crate) until_caught_up: bool,
+    /// Also print what needs no action, such as the lists of tables and of objects that are left out.
+    #[arg(long)]
+    pub(crate) verbose: bool,
     #[command(flatten)]
     pub(crate) foreground: ForegroundArguments,
 }

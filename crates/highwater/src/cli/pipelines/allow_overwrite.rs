@@ -15,7 +15,7 @@ pub(crate) async fn run(
     arguments: &AllowOverwriteArguments,
     registry: &Registry,
 ) -> Result<(), CommandError> {
-    let terminal = Terminal(cli.output);
+    let terminal = Terminal::of(cli);
     let url = &arguments.target;
     let mut target = registry.kinds.target(url)?.target(url, &terminal)?;
     target.allow_overwrite(&terminal, arguments.confirm.as_deref()).await?;

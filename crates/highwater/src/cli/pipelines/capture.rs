@@ -23,7 +23,7 @@ pub(crate) async fn run(
     arguments: &CaptureArguments,
     registry: &Registry,
 ) -> Result<(), CommandError> {
-    let terminal = Terminal(cli.output);
+    let terminal = Terminal::of(cli);
     let capture =
         Capture::new(&registry.kinds, &terminal, &source(arguments)?, webhook(arguments))?;
     if arguments.print {

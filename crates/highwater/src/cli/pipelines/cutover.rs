@@ -32,7 +32,7 @@ pub(crate) async fn run(
     options.accept = arguments.accept.clone();
     options.apply_changes = arguments.apply_changes;
     options.statement_timeout = arguments.statement_timeout;
-    let terminal = Terminal(cli.output);
+    let terminal = Terminal::of(cli);
     let log = CutoverLog::new(&terminal);
     let kinds = &registry.kinds;
     let urls = [&*arguments.urls.source, &arguments.urls.target];

@@ -1,11 +1,12 @@
 //! Reads a pipeline file, prints its plan, and asks for consent.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
 use highwater_api::build;
-use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
+use highwater_api::lifecycle::{Effect, FileRequest, PipelinePlan, PlanState, PlanStep};
 use highwater_api::overview::{ConnectorHealth, ConnectorOverview};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator as _;
@@ -20,6 +21,10 @@ use crate::cli::terminal::Terminal;
 use crate::output;
 
 const WAITING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The most steps of a new pipeline, and names in a step, that are listed without `--verbose`.
+const BRIEF_STEPS: usize = 6;
+const BRIEF_NAMES: usize = 5;
 
 /// Reads and parses a file, so that a mistake in it is found without a server.
 pub(super) fn read_file(file: &Path) -> Result<(FileRequest, PipelineSpec), CommandError> {
@@ -49,6 +54,41 @@ pub(super) fn text(plan: &PipelinePlan) -> String {
     format!("{verb} pipeline {name}\n{}", facts(&steps.collect::<Vec<_>>()))
 }
 
+/// Returns a plan without its details. If it has created a pipeline, long lists become counts.
+fn brief(plan: &PipelinePlan) -> PipelinePlan {
+    let mut brief = plan.clone();
+    brief.notes.retain(|note| !plan.details.contains(note));
+
+    let creates_source = |it: &PlanStep| it.effect == Effect::Create && it.part == plan.name;
+    if plan.state != PlanState::Applied || !plan.steps.iter().any(creates_source) {
+        return brief;
+    }
+
+    for step in &mut brief.steps {
+        let count = step.names.len();
+        if step.part != plan.name || count <= BRIEF_NAMES {
+            continue;
+        }
+
+        match step.effect {
+            Effect::Read => step.sentence = format!("Read {count} tables, and follow the changes."),
+            Effect::Hide => step.sentence = format!("Leave out {count} columns everywhere."),
+            _ => {}
+        }
+    }
+
+    if brief.steps.len() > BRIEF_STEPS {
+        let is_routine = |it: &mut PlanStep| it.part != plan.name && !it.effect.needs_consent();
+        let parts: BTreeSet<_> = brief.steps.extract_if(.., is_routine).map(|it| it.part).collect();
+        if !parts.is_empty() {
+            let sentence =
+                format!("Add {} destinations, which highwater pipeline show lists.", parts.len());
+            brief.steps.push(build!(PlanStep { effect: Effect::Create, sentence }));
+        }
+    }
+    brief
+}
+
 /// Prints the notes of a plan that are not among those `printed` before.
 pub(super) fn print_notes(plan: &PipelinePlan, printed: &[String]) {
     plan.notes.iter().filter(|note| !printed.contains(note)).for_each(|note| output::note(note));
@@ -76,8 +116,9 @@ pub(super) async fn confirmed<T: Serialize>(
     let mut plan = send(request).await?;
     let mut printed = Vec::new();
     loop {
-        terminal.print(&text(&plan))?;
-        print_notes(&plan, &printed);
+        let shown = if api.operator().is_verbose() { plan.clone() } else { brief(&plan) };
+        terminal.print(&text(&shown))?;
+        print_notes(&shown, &printed);
         if plan.state != PlanState::Planned
             || terminal.confirm("Run the steps marked with !?")? != Some(true)
         {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use highwater_control::connector::Connectors;
 use highwater_control::error::CommandError;
+use highwater_control::server::Server as _;
 use highwater_control::text::printable;
 use highwater_control::units::{self, grouped};
 use highwater_pipeline::replicate::{
@@ -51,7 +52,7 @@ pub(super) async fn show(
         error = supervise(api, names.sink, &mut sink_warnings) => Err(error),
     }?;
     progress.end();
-    if format == Output::Text {
+    if lists_tables(api, format) {
         first_copy.conclude().iter().try_for_each(|line| output::line(line))?;
     }
 
@@ -88,7 +89,7 @@ async fn follow(
         tokio::time::sleep(POLL_INTERVAL).await;
         let mut state = progress_of(api, names).await?;
         let finished = first_copy.update(api, names.source, &mut state).await;
-        if format == Output::Text && !finished.is_empty() {
+        if lists_tables(api, format) && !finished.is_empty() {
             progress.end();
             output::line(&finished.join("\n"))?;
         }
@@ -106,6 +107,11 @@ async fn follow(
             (last_line, printed) = (line, Instant::now());
         }
     }
+}
+
+/// Returns true if each table gets a line when it has been read.
+fn lists_tables(api: &Api, format: Output) -> bool {
+    format == Output::Text && api.operator().is_verbose()
 }
 
 fn sentence(state: &Value) -> String {

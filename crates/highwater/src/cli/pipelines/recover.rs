@@ -19,7 +19,7 @@ pub(super) async fn run(
     name: &str,
     yes: bool,
 ) -> Result<(), CommandError> {
-    let terminal = Terminal(format);
+    let terminal = Terminal::new(format);
     let show = |plan: &PipelinePlan| {
         terminal.print(&plans::text(plan))?;
         plan.notes.iter().try_for_each(|note| terminal.print(note))?;

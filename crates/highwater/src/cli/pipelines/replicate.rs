@@ -23,7 +23,7 @@ pub(crate) async fn run(
     arguments: &ReplicateArguments,
     registry: &Registry,
 ) -> Result<(), CommandError> {
-    let terminal = Terminal(cli.output);
+    let terminal = Terminal::of(cli);
     let mut replication = Replication::new(
         &registry.kinds,
         &terminal,

@@ -11,7 +11,7 @@ use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
 use highwater_control::kind::origin;
 use highwater_control::operator::Operator as _;
 use highwater_control::server::{Server, fetch, url_flag};
-use highwater_control::text::{safe, shell_word};
+use highwater_control::text::{facts, safe, shell_word};
 use highwater_pipeline::file::{MISTAKE, PipelineSpec, References};
 use highwater_pipeline::internal::is_taken_over;
 use highwater_pipeline::lifecycle::route;
@@ -39,7 +39,7 @@ pub(crate) async fn run(
     arguments: &RunArguments,
     registry: &Registry,
 ) -> Result<(), CommandError> {
-    let terminal = Terminal(cli.output);
+    let terminal = Terminal::of(cli);
     let mut request = plans::read_request(&arguments.file)?;
     request.yes = arguments.yes;
     request.unattended = true;
@@ -84,10 +84,15 @@ pub(crate) async fn run(
 
         let needs_file = needs_file.as_deref();
         let run = FileRun { client, api: &api, terminal: &terminal, registry, needs_file };
+        let is_new = !run.is_stored(&request).await;
         let is_done = run.apply(&request).await?;
         let status = run.status(&request).await?;
         let note = "Ctrl-C stops the server. The source must keep the changes until you run this command again.";
-        terminal.print(&format!("\n{}\n\n{note}", pipeline::show(&api, &status)))?;
+        if is_new && !arguments.verbose && status.needs_attention == Some(false) {
+            terminal.print(&format!("{}\n{note}", next_steps(&api, &status)))?;
+        } else {
+            terminal.print(&format!("\n{}\n\n{note}", pipeline::show(&api, &status)))?;
+        }
 
         let retrying = async {
             if !is_done {
@@ -190,6 +195,19 @@ impl FileRun<'_> {
     }
 }
 
+/// Returns what the plan of a new pipeline has not said: its first stream's address, and how to see more.
+fn next_steps(api: &dyn Server, status: &PipelineStatus) -> String {
+    let stream = status.destinations.iter().find(|it| it.kind == "stream");
+    let address = stream.and_then(|it| it.place.as_ref());
+
+    let mut lines = Vec::from_iter(address.map(|address| ("WebSocket", safe(address))));
+    lines.push((
+        "Status",
+        format!("highwater pipeline show {}{}", shell_word(&status.name), url_flag(api)),
+    ));
+    facts(&lines)
+}
+
 /// Prints each change of the pipeline's condition. Never returns.
 async fn supervise(api: &dyn Server, name: &str) {
     let mut printed = String::new();
@@ -198,6 +216,9 @@ async fn supervise(api: &dyn Server, name: &str) {
         let status = fetch::<PipelineStatus>(api, &route(name, "status")).await;
         let advice = status.as_ref().ok().and_then(pipeline::advice);
         let line = match status {
+            Ok(status) if status.needs_attention == Some(false) && !api.operator().is_verbose() => {
+                status.condition.to_string()
+            }
             Ok(status) => format!(
                 "{}{}",
                 status.condition,

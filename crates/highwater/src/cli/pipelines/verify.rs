@@ -30,7 +30,7 @@ pub(crate) async fn run(
         table_format: arguments.table_format.clone(),
         ignored_columns: arguments.ignore_columns.clone(),
     });
-    let terminal = Terminal(cli.output);
+    let terminal = Terminal::of(cli);
     let urls = [&*arguments.urls.source, &arguments.urls.target];
     let verification =
         Box::pin(Verification::run(&registry.kinds, &terminal, || Api::of(cli), urls, options))

@@ -92,7 +92,9 @@ impl State {
                 }
                 json!({ "response": self.streams.get(*name)? })
             }
-            ("GET", ["connector-plugins", _, "config"]) => json!([{ "name": "recovery.policy" }]),
+            ("GET", ["connector-plugins", _, "config"]) => {
+                json!([{ "name": "recovery.policy" }, { "name": "http.retry.not.found.ms" }])
+            }
             _ => panic!("unexpected request {method} {path}"),
         })
     }

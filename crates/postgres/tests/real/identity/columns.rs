@@ -36,7 +36,7 @@ async fn a_replaced_column_gets_a_new_id_although_the_stream_looks_the_same() {
     let statements = "update t set b = 21;; alter table t drop b;; alter table t add b int;; insert into t values (2, 1, 2)";
     rig.migrate_while_stopped(statements).await;
     assert_eq!(rig.schema_changes(), ["t column_dropped column_added"]);
-    assert!(rig.warnings().contains("column b was renamed or replaced"), "{}", rig.warnings());
+    assert!(rig.handled().contains("column b was renamed or replaced"), "{}", rig.handled());
     rig.assert_copied(statements).await;
 }
 

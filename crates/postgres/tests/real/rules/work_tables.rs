@@ -20,7 +20,7 @@ async fn a_work_table_is_neither_captured_nor_published_and_the_status_names_it(
         let mut rig = streaming(&schema, &settings).await;
         run(&mut rig, LOG).await;
         assert_no_leak(&rig, &settings);
-        assert!(rig.warnings().contains("repack.table_1, repack.log_16384"), "{}", rig.warnings());
+        assert!(rig.handled().contains("repack.table_1, repack.log_16384"), "{}", rig.handled());
         let listed = "select count(*)::text from pg_publication_rel where prrelid::regclass::text like 'repack.%'";
         assert_eq!(rig.ask(listed).await.unwrap(), "0");
     }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
+use highwater_connector::internal::AttemptedRow;
 use highwater_connector::internal::{RebuildEdit, RebuildLedger, RebuildStore, SourceReads};
 use highwater_connector::{
     Attempt, Config, ConnectorError, ErrorKind, LogRecord, Receipt, RemovalEvidence,
@@ -183,7 +184,11 @@ impl SinkContext for WorkerSinkContext {
     }
 
     fn note_attempt(&self, attempt: Attempt) {
-        self.meter.attempts.lock().add(attempt);
+        self.note_attempt_of(attempt, Vec::new());
+    }
+
+    fn note_attempt_of(&self, attempt: Attempt, rows: Vec<AttemptedRow>) {
+        self.meter.attempts.lock().add(attempt, rows);
     }
 
     async fn current_config(&self) -> Option<Config> {

@@ -24,6 +24,7 @@ use super::record_writer::RecordWriter;
 use super::row_skipper::{SKIPPED_ROWS, unconverted, unconverted_gap};
 use crate::config::or_tolerated;
 use crate::status::{Held, Status, add_warning};
+use crate::task::events::EventCollector;
 use crate::task::shared::StopSignal;
 use crate::telemetry::TaskMetrics;
 
@@ -54,6 +55,8 @@ pub(crate) struct Running {
     /// The connector's name, which is inserted into the commands suggested in the task's status.
     pub(crate) name: String,
     pub(crate) meter: Arc<TaskMetrics>,
+    /// Without it, the events stay among the facts.
+    pub(crate) events: Option<EventCollector>,
     pub(crate) unreported: Unreported,
     pub(crate) barrier: BarrierPhase,
     /// Whether this is the task's only poll loop. A task with several poll loops sums their gauges.
@@ -86,6 +89,10 @@ impl Running {
         let skipped = self.meter.skipped.total();
         let name = shell_word(&self.name);
         facts.iter_mut().for_each(|(_, text)| *text = text.replace(CONNECTOR_NAME, &name));
+        if let Some(events) = &self.events {
+            events.take_from(&mut facts);
+        }
+
         facts.extend((skipped > 0).then(|| (SKIPPED_ROWS, skipped.to_string())));
         for warning in self.merged_topics.iter().flat_map(MergedTopics::warnings) {
             add_warning(&mut facts, warning);

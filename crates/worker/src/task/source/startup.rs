@@ -25,6 +25,7 @@ use crate::plan::SourcePipeline;
 use crate::secrets::redacting_task;
 use crate::status::Status;
 use crate::storage::{Cluster, StoredOffset, UsedTopics, log_error, offset_store, topics};
+use crate::task::events::EventCollector;
 use crate::task::hidden_history;
 use crate::task::schema_topic::table_descriptions;
 use crate::task::shared::{Shared, StopSignal};
@@ -189,7 +190,7 @@ async fn task_topics(
 
 async fn start(
     pipeline: &SourcePipeline,
-    Shared { cluster, worker, baselines, active_topics, .. }: &Shared,
+    Shared { cluster, worker, baselines, active_topics, events, .. }: &Shared,
     start_at: StartPosition,
     record_writer: RecordWriter,
     stop: StopSignal,
@@ -255,6 +256,7 @@ async fn start(
         status,
         meter,
         name,
+        events: Some(EventCollector::new(events, &pipeline.name, pipeline.task)),
         unreported: Unreported::default(),
         barrier: BarrierPhase::None,
         is_only_reader: true,

@@ -147,6 +147,7 @@ fn bench_under(contract: Contract, polls: Vec<Poll>) -> Bench {
         status: watch::Sender::new(Status::unassigned()),
         name: "shop".to_owned(),
         meter: Arc::default(),
+        events: None,
         unreported: Unreported::default(),
         barrier: BarrierPhase::None,
         is_only_reader: true,
