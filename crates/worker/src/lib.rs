@@ -49,6 +49,7 @@ mod connectors_dir;
 mod dead_letters;
 mod distributed;
 mod doctor;
+mod events;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod group_support;
@@ -101,6 +102,7 @@ pub use worker::{Worker, WorkerError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::audits::note_extra_rows;
+    pub use crate::events::{note_recovery, note_repair, recent_events};
     pub use crate::group_support::{
         files_of_leader, member_id, pipeline_file_findings, share_files, share_streams,
         streams_of_peers,

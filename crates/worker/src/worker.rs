@@ -188,7 +188,9 @@ impl Worker {
     /// Returns the metrics of all local tasks in Prometheus' text format.
     pub fn metrics(&self) -> String {
         let shared = &self.herder.shared;
-        shared.meters.text() + &metrics::text(&shared.freshness.lock(), Timestamp::now())
+        self.recovery_metric()
+            + &shared.meters.text()
+            + &metrics::text(&shared.freshness.lock(), Timestamp::now())
     }
 
     /// Returns the doctor's findings about the connectors and their sources.

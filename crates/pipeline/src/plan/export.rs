@@ -29,6 +29,7 @@ use crate::model::selection::{
 use crate::model::{Context, StoredConnector};
 use crate::source::plan::{name_for, tables_of};
 use crate::source::spelling::Spelling;
+use crate::webhook::{NOT_FOUND_KEY, NOT_FOUND_MS};
 
 /// Returns the file of a pipeline that has its source connector.
 pub(crate) fn spec(
@@ -300,6 +301,8 @@ impl Exporter<'_> {
         if mode.is_some() {
             rest.remove("begin");
         }
+        rest.retain(|key, value| key != NOT_FOUND_KEY || value != NOT_FOUND_MS);
+
         let secret = rest.remove(WEBHOOK_SECRET).map(Text::from);
         let selection = self.take_rules(&mut rest, WEBHOOK_KEYS, &|list| Some(list));
         let part = PartSpec { url, selection, ..settings_only(rest) };

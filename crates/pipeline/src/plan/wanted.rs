@@ -26,6 +26,7 @@ use crate::source::DEFAULT_POLICY;
 use crate::source::plan::{MAX_NAME, SourceConfigBuilder, SourceRequest, name_for};
 use crate::source::spelling::Spelling;
 use crate::webhook::Address;
+use crate::webhook::{NOT_FOUND_KEY, NOT_FOUND_MS};
 pub(crate) use crate::webhook::{WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL};
 
 pub(crate) const CLASS: &str = "connector.class";
@@ -408,6 +409,7 @@ impl<'a> Reader<'a, '_> {
             }
         }
         part.defaults.insert(CLASS.to_owned(), "HttpSink".to_owned());
+        part.defaults.insert(NOT_FOUND_KEY.to_owned(), NOT_FOUND_MS.to_owned());
         Ok(())
     }
 }

@@ -11,8 +11,9 @@ pub(crate) mod survey;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::internal::{HandledEvent, RecentEvents};
 use highwater_cdc::source::Warnings;
-use highwater_connector::{ConnectorError, Fact, Finding, Hold, TaskStore};
+use highwater_connector::{ConnectorError, Fact, Finding, Hold, Severity, TaskStore};
 use highwater_database::Address;
 use highwater_database::internal::SessionKeeper;
 use parking_lot::Mutex;
@@ -40,6 +41,9 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 struct Shared {
     /// The requests to update the names of renamed tables in the include list.
     renamed: Warnings,
+    /// The current findings that need no action.
+    notes: Vec<String>,
+    events: RecentEvents,
     /// The slot's WAL retention; `None` if the slot does not exist.
     holding: Option<WalRetention>,
     /// The time at which the slot's retained WAL rose above the warning threshold.
@@ -64,7 +68,14 @@ struct Shared {
 
 impl Shared {
     /// Replaces the current warnings with `findings`, and logs the ones that are new.
-    fn warn(&mut self, findings: Vec<Finding>) {
+    /// A new note becomes an event.
+    fn warn(&mut self, mut findings: Vec<Finding>) {
+        let notes = findings.extract_if(.., |finding| finding.severity == Severity::Note);
+        let earlier = std::mem::replace(&mut self.notes, notes.map(|note| note.what).collect());
+        for note in self.notes.iter().filter(|note| !earlier.contains(note)) {
+            self.events.add(HandledEvent::now(note));
+        }
+
         let mut warnings = Vec::new();
         for finding in findings {
             let sentence = sentence(&finding);
@@ -200,7 +211,9 @@ impl Watch {
     pub(crate) fn facts(&self) -> Vec<Fact> {
         let shared = self.shared.lock();
         let slot = shared.holding.iter().flat_map(|holding| holding.facts(&self.settings.slot));
-        slot.chain(shared.stall.as_ref().map(|_| ("source_stalled", "true".to_owned()))).collect()
+        slot.chain(shared.events.fact())
+            .chain(shared.stall.as_ref().map(|_| ("source_stalled", "true".to_owned())))
+            .collect()
     }
 }
 

@@ -18,6 +18,7 @@ use crate::storage::{
     ActiveTopics, Audits, Cluster, ConfigState, OffsetTopics, PeerReports, Replay, ReportKey,
     StoredStatuses, TargetState, config_records, journal, status_store, topics,
 };
+use crate::task::events::EventStore;
 use crate::task::{Fences, RetentionProbe, Shared};
 use crate::telemetry::MeterRegistry;
 
@@ -49,8 +50,9 @@ pub(crate) async fn restore(
 
     let active_topics = Arc::new(ActiveTopics::new(&cluster, config));
     let audits = Audits::default();
+    let events = EventStore::new(journal(&cluster), &config.status_topic);
     let (book, peers, status_tail) =
-        read_statuses(&cluster, &config.status_topic, &active_topics, &audits).await?;
+        read_statuses(&cluster, &config.status_topic, &active_topics, &audits, &events).await?;
     let plans = plans(&configs, plugins, config).await;
     let (configs, seen) = watch::channel(configs);
     let assignment = watch::Sender::new(match config.sharing {
@@ -62,6 +64,7 @@ pub(crate) async fn restore(
     let shared = Shared {
         offsets: OffsetTopics::open(&cluster, &config.offsets_topic).await?,
         journal: journal(&cluster),
+        events,
         active_topics,
         audits,
         worker: config.clone(),
@@ -164,6 +167,7 @@ async fn read_statuses(
     topic: &str,
     active_topics: &ActiveTopics,
     audits: &Audits,
+    events: &EventStore,
 ) -> Result<(StoredStatuses, PeerReports, Replay), KafkaError> {
     let mut reports = BTreeMap::new();
     let mut book = StoredStatuses::new();
@@ -172,6 +176,7 @@ async fn read_statuses(
         status_store::apply(&mut book, record.key.as_deref(), record.value.as_deref());
         active_topics.apply(record.key.as_deref(), record.value.is_some());
         audits.apply(record.key.as_deref(), record.value.as_deref());
+        events.logs.lock().apply(record.key.as_deref(), record.value.as_deref());
         if let Some(key) = ReportKey::parse(record.key.as_deref()) {
             reports.insert(key, record.value);
         }

@@ -114,6 +114,7 @@ impl Herder {
             }
 
             self.shared.statuses.send_modify(|book| status_store::apply(book, key, value));
+            self.shared.events.logs.lock().apply(key, value);
             active_topics.apply(key, value.is_some());
             self.shared.audits.apply(key, value);
         };

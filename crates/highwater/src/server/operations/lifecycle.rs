@@ -215,8 +215,9 @@ async fn planned(
     work: impl AsyncFnOnce(Context<'_>) -> Result<PipelinePlan, CommandError> + Send + 'static,
 ) -> Result<PipelinePlan, CommandError> {
     authorise(&caller)?;
-    let finish = |mut plan: PipelinePlan, notes: Vec<String>, platform: &LocalPlatform<'_>| {
-        plan.notes = notes.iter().map(|note| platform.redact(note)).collect();
+    let finish = |mut plan: PipelinePlan, notes: &Notes, platform: &LocalPlatform<'_>| {
+        plan.details = notes.details().iter().map(|note| platform.redact(note)).collect();
+        plan.notes = notes.take().iter().map(|note| platform.redact(note)).collect();
         plan
     };
     perform_and(pool, caller, work, finish).await
@@ -242,7 +243,7 @@ async fn perform_and<T: Send + 'static>(
     pool: Pool,
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,
-    finish: fn(T, Vec<String>, &LocalPlatform<'_>) -> T,
+    finish: fn(T, &Notes, &LocalPlatform<'_>) -> T,
 ) -> Result<T, CommandError> {
     let operations = Arc::clone(&caller.operations);
     let run = async move || {
@@ -254,7 +255,7 @@ async fn perform_and<T: Send + 'static>(
         let context = Context::new(&api, &platform, kinds, &host.allowed_paths);
         let context = with_log_inspector(context, &log);
         match within(TIME_LIMIT, work(context)).await {
-            Ok(answer) => Ok(finish(answer, notes.take(), &platform)),
+            Ok(answer) => Ok(finish(answer, &notes, &platform)),
             Err(mut error) => {
                 error.what = platform.redact(&error.what);
                 error.remedy = platform.redact(&error.remedy);

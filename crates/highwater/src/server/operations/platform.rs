@@ -7,6 +7,7 @@ use std::path::Path;
 use async_trait::async_trait;
 use highwater_access::{Operation, Resource};
 use highwater_api::build;
+use highwater_api::events::PipelineEvent;
 use highwater_connector::Problem;
 use highwater_control::cluster::change_failure;
 use highwater_control::error::{CommandError, not_done};
@@ -14,6 +15,7 @@ use highwater_control::kind::Settings;
 use highwater_control::operator::Operator;
 use highwater_control::text::plain;
 use highwater_pipeline::lifecycle::{Context, Platform, StoredConnector};
+use highwater_worker::internal::{note_recovery, recent_events};
 use highwater_worker::{ConnectorSummary, ResolvedSettings, Worker};
 use serde_json::Value;
 
@@ -121,6 +123,14 @@ impl Platform for LocalPlatform<'_> {
         let described =
             described.map_err(|error| change_failure(&error, "highwater topic list"))?;
         Ok(described.map(|it| it.id.to_string()))
+    }
+
+    fn events(&self, connectors: &[&str]) -> Vec<PipelineEvent> {
+        recent_events(&self.caller.operations.worker, connectors)
+    }
+
+    fn note_recovery(&self, name: &str, what: &str) {
+        note_recovery(&self.caller.operations.worker, name, what);
     }
 
     async fn delete_topic(&self, topic: &str) -> Result<(), CommandError> {
