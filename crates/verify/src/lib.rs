@@ -74,6 +74,9 @@ pub use streamed_target::{StreamedColumn, StreamedTarget};
 pub mod internal {
     pub use crate::catalog::list_tables;
     pub use crate::database::session_of;
+
+    /// The label of the progress reports in which a comparison waits for replication.
+    pub const WAITING_STEP: &str = "waiting to check again";
 }
 
 // Former names.

@@ -136,6 +136,8 @@ pub struct EngineProgress {
     pub snapshot: Option<String>,
     /// Problems that do not stop the task.
     pub warnings: Vec<String>,
+    /// The fact that lists what the task has handled.
+    pub(crate) events: Option<highwater_connector::Fact>,
     /// The tables whose rows were changed by DDL without change records. Consumers have outdated
     /// rows for these tables until a snapshot is taken.
     pub(crate) stale_tables: Vec<StaleTable>,
@@ -295,6 +297,7 @@ impl<O: RecordOutput> Engine<O> {
             is_lost: self.lost.is_some(),
             has_tables: !self.miner.objects().is_empty(),
             snapshot: self.snapshots.progress.explain().or_else(|| self.explain_held()),
+            events: self.warnings.events(),
             warnings: self
                 .warnings
                 .texts()

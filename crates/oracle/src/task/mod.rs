@@ -316,6 +316,8 @@ impl SourceTask for OracleTask {
             ("spilled_bytes", progress.spilled_bytes.to_string()),
         ];
         facts.extend(progress.is_snapshot_paused.then(|| ("snapshot_paused", "true".to_owned())));
+        facts.extend(progress.events);
+
         // A waiting table has its own warning, with another remedy.
         let mut stale = progress.stale_tables;
         stale.retain(|stale| !progress.waiting_tables.contains(&stale.table));

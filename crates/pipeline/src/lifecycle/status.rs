@@ -33,7 +33,12 @@ pub async fn list(context: Context<'_>) -> Result<PipelineList> {
 pub async fn show(context: Context<'_>, name: &str) -> Result<PipelineStatus> {
     let observed = Observed::read(context).await?;
     let overview = fetch(context.api, OVERVIEW).await?;
-    Ok(status(context, observed.named(name)?, &overview))
+    let pipeline = observed.named(name)?;
+    let connectors: Vec<_> = pipeline.connectors().map(|it| it.name.as_str()).collect();
+
+    let mut status = status(context, pipeline, &overview);
+    status.events = context.platform.events(&connectors);
+    Ok(status)
 }
 
 /// Returns a pipeline as a file.

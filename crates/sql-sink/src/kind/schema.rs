@@ -10,7 +10,7 @@ use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{DefinitionReader, SchemaLevel};
-use highwater_control::operator::Operator;
+use highwater_control::operator::{Event, Operator};
 use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::{Narrowing, is_bookkeeping, selected};
@@ -370,7 +370,7 @@ impl Schema {
     ) -> Result<(), CommandError> {
         let preview = copier.prepare().await.map_err(failed)?;
         if !preview.sql.is_empty() {
-            operator.note(
+            operator.detail(
                 "Creating the tables in the target. Their indexes are built after the first copy.",
             );
         }
@@ -456,6 +456,10 @@ impl Schema {
 
         omissions.sort();
         omissions.dedup();
+        if let Some(summary) = summary_of(&omissions) {
+            operator.note(&summary);
+        }
+
         for group in omissions.chunk_by(|first, second| first.reason == second.reason) {
             let heading = match &group[0].reason {
                 Reason::NeedsFull => "Left out of the target; --schema full adds them:".to_owned(),
@@ -475,26 +479,54 @@ impl Schema {
                     format!("left out, because {}:", printable(show_row_data(error).as_bytes()))
                 }
             };
-            match group[0].reason {
-                Reason::Rejected(_) => operator.warn(&heading),
-                _ => operator.note(&heading),
-            }
+            let is_rejected = matches!(group[0].reason, Reason::Rejected(_));
+            operator.report(if is_rejected {
+                Event::Warning(&heading)
+            } else {
+                Event::Detail(&heading)
+            });
 
-            for kinds in group.chunk_by(|first, second| first.kind == second.kind) {
-                lines(kinds, is_by_hand)
-                    .iter()
-                    .for_each(|line| operator.note(&format!("  {}", printable(line.as_bytes()))));
+            let kinds = group.chunk_by(|first, second| first.kind == second.kind);
+            for line in kinds.flat_map(|kinds| lines(kinds, is_by_hand)) {
+                let line = format!("  {}", printable(line.as_bytes()));
+                operator.report(if is_rejected {
+                    Event::Note(&line)
+                } else {
+                    Event::Detail(&line)
+                });
             }
 
             if let Some(grant) =
                 self.grant.as_ref().filter(|_| group[0].reason == Reason::AtCutover)
             {
-                operator.note(&format!(
-                    "  To get them earlier, let an administrator run {grant}; then {RETRY} with --sink-set foreign.key.checks=false"
+                operator.detail(&format!(
+"  To get them earlier, let an administrator run {grant}; then {RETRY} with --sink-set foreign.key.checks=false"
                 ));
             }
         }
     }
+}
+
+/// Counts the objects that are left out on purpose, by kind.
+fn summary_of(omissions: &[Omission]) -> Option<String> {
+    let mut kinds: Vec<_> = omissions
+        .iter()
+        .filter(|it| !matches!(it.reason, Reason::Rejected(_)))
+        .map(|it| &it.kind)
+        .collect();
+    kinds.sort();
+
+    let counts: Vec<_> =
+        kinds.chunk_by(PartialEq::eq).map(|same| format!("{} ({})", same[0], same.len())).collect();
+    let needs_full = omissions.iter().any(|it| it.reason == Reason::NeedsFull);
+    let more = if needs_full { "; --schema full adds more" } else { "" };
+
+    (!counts.is_empty()).then(|| {
+        format!(
+            "Not created in the target: {}{more}. --verbose lists such objects.",
+            counts.join(", ")
+        )
+    })
 }
 
 /// Returns a digest of the definitions that a source connector with this `config` captures.

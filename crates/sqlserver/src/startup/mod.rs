@@ -58,6 +58,7 @@ impl SqlServer {
             Err(error) if is_lost_position(&settings, &error) => {
                 tracing::warn!("starting over with a new snapshot, because {}", error.what);
                 source.begin(true).await?;
+                source.context.warnings.note_recovery();
             }
             Err(error) => return Err(error),
         }

@@ -195,8 +195,12 @@ impl SqlServer {
         } else {
             "its last changes may be missing, and consumers keep its rows"
         };
-        let warning = format!("{name} was dropped or renamed; {result}");
-        self.context.warnings.raise(DEPARTED, name, warning);
+        let text = format!("{name} was dropped or renamed; {result}");
+        if is_emptied {
+            self.context.warnings.note(text);
+        } else {
+            self.context.warnings.raise(DEPARTED, name, text);
+        }
         Ok(())
     }
 }

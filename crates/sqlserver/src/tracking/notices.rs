@@ -325,6 +325,8 @@ impl SqlServer {
         if condition.is_some() && !self.settings.is_signal_table(name) {
             self.leave_stale(name, reason.clone());
         }
+        self.context.warnings.note(format!("{name} gets a new snapshot: {reason}"));
+
         let job = Job { reason: Some(reason), condition, cursor, ..Job::default() };
         self.context.jobs.change_table(name, |table| queue_repair(table, job));
     }

@@ -23,6 +23,7 @@ pub use self::range::Cursor;
 pub(crate) use self::range::RangeLimits;
 pub use self::rows::compare_rows;
 pub use self::streamed::compare_streamed;
+use crate::internal::WAITING_STEP;
 use crate::pair::{Key, Pair, Selection, Side};
 use crate::partitions::{self, Subject};
 use crate::read::{Hashes, NO_LIMIT, both, count, differing_keys, look_up, lookup_keys, texts};
@@ -181,7 +182,7 @@ impl<D: Sides> Comparison<'_, D> {
             return false;
         }
         let target = &self.reports[at].target;
-        (self.progress)(&format!("waiting for {target} and its columns in the target"));
+        (self.progress)(&format!("{WAITING_STEP}: the target lacks {target} or a column of it"));
         tokio::time::sleep(CATALOG_INTERVAL).await;
         true
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use highwater_database::Fields;
 
 use super::{Comparison, Open, Sides};
+use crate::internal::WAITING_STEP;
 use crate::pair::{Key, natural};
 use crate::suspect::{Observation, Suspect};
 use crate::{Difference, DifferenceKind, Error};
@@ -76,6 +77,9 @@ impl<D: Sides> Comparison<'_, D> {
             let is_changing = observed.contains(&Observation::Changing);
             pause = if is_changing { MIN_PAUSE } else { (pause * 2).min(MAX_PAUSE) };
             if self.suspects().next().is_some() {
+                let seconds = window.as_secs();
+                (self.progress)(&format!("{WAITING_STEP}: a difference must last {seconds} s"));
+
                 // Rechecks keep a connection busy for at most a third of the time.
                 tokio::time::sleep(pause.max((now - round) * 2).min(window)).await;
             }

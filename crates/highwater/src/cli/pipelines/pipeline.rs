@@ -42,7 +42,7 @@ pub(crate) async fn run(cli: &Cli, command: &PipelineCommand) -> Result<(), Comm
 }
 
 async fn perform(api: &Api, format: Output, command: &PipelineCommand) -> Result<(), CommandError> {
-    let terminal = Terminal(format);
+    let terminal = Terminal::new(format);
     let report = match command {
         PipelineCommand::Schema => return Ok(output::line(JSON_SCHEMA.trim_end())?),
         PipelineCommand::Plan { file } => {
@@ -53,7 +53,7 @@ async fn perform(api: &Api, format: Output, command: &PipelineCommand) -> Result
                 if plan.needs_consent { "\nThe steps marked with ! need consent." } else { "" };
             Report::new(json!(plan), plans::text(&plan) + consent)
         }
-        PipelineCommand::Apply { file, yes, recover, reveal_missing } => {
+        PipelineCommand::Apply { file, yes, recover, reveal_missing, .. } => {
             let (mut request, spec) = plans::read_file(file)?;
             request.yes = *yes;
             if *recover {
@@ -179,7 +179,7 @@ async fn carry_out(
     plans: &[(String, RepairPlan)],
     yes: bool,
 ) -> Result<(), CommandError> {
-    let terminal = Terminal(format);
+    let terminal = Terminal::new(format);
 
     // The operator must see the rows before agreeing to their removal.
     if !plans.is_empty() {

@@ -35,7 +35,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Responds to a table whose rows have changed without change records.
     pub(in crate::engine) fn outdate(&mut self, table: &TableName, cause: &str) {
         if self.migrations.rereads {
-            tracing::warn!("{table} is read again: {cause}");
+            self.warnings.note(format!("{table} is read again: {cause}"));
             self.reread(table);
         } else {
             tracing::warn!("{table} is stale: {cause}");
