@@ -157,7 +157,9 @@ impl AuditServer for SinkView<'_> {
         captured: &SourceTables,
         repair: &Repair,
     ) -> Result<(), Hindrance> {
-        self.worker.request_repair(captured, repair).await.map_err(failed)
+        self.worker.request_repair(captured, repair).await.map_err(failed)?;
+        highwater_worker::internal::note_repair(self.worker, &repair.sink, &repair.table);
+        Ok(())
     }
 
     async fn trail_end(&self, trail: &str) -> Result<u64, CommandError> {
