@@ -97,9 +97,16 @@ impl Monitor {
     /// events.
     ///
     /// The list combines `tracked`, the tables known from logged DDL, with those that the preflight
-    /// checks found.
-    pub(crate) fn warn_of_cascades(&self, warnings: &mut Warnings, tracked: &BTreeSet<TableName>) {
-        let notice = cascade_notice(self.findings.borrow().cascading.union(tracked));
+    /// checks found. It omits the tables whose actions are `repeated` by all consumers.
+    pub(crate) fn warn_of_cascades(
+        &self,
+        warnings: &mut Warnings,
+        tracked: &BTreeSet<TableName>,
+        repeated: &BTreeSet<&TableName>,
+    ) {
+        let notice = cascade_notice(
+            self.findings.borrow().cascading.union(tracked).filter(|it| !repeated.contains(it)),
+        );
         warnings.replace("cascades", notice.map(|what| format!("{}: {what}", code::CASCADE)));
     }
 }
