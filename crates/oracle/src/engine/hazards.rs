@@ -1,5 +1,7 @@
 //! Status warnings about conditions that do not stop the task, but can make consumers' rows wrong.
 
+use highwater_cdc::filter::work_table_notice;
+
 use super::Engine;
 use super::output::RecordOutput;
 use crate::snapshot::SnapshotMode;
@@ -11,6 +13,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Replaces the warnings about the database's settings. If the query fails, they are kept, and
     /// a lost connection is left to the next mining step.
     pub(crate) fn check_hazards(&mut self) {
+        self.note_work_tables();
         if self.settings.snapshot.mode == SnapshotMode::Only || self.lost.is_some() {
             return;
         }
@@ -23,6 +26,16 @@ impl<O: RecordOutput> Engine<O> {
             format!("{}: {}; {}", finding.what, finding.reason, finding.remedy.replace('\n', " "))
         });
         self.warnings.replace(HAZARD, warnings);
+    }
+
+    fn note_work_tables(&mut self) {
+        let notice = work_table_notice(self.miner.objects().work_tables());
+        if notice != self.migrations.work_tables
+            && let Some(text) = &notice
+        {
+            self.warnings.note(text);
+        }
+        self.migrations.work_tables = notice;
     }
 
     /// Warns if the offset has fields that this release does not know.

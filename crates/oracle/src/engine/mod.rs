@@ -34,7 +34,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_cdc::filter::work_table_notice;
 use highwater_cdc::source::Warnings;
 use highwater_connector::{SourceRecord, StaleTable};
 use thiserror::Error;
@@ -298,12 +297,7 @@ impl<O: RecordOutput> Engine<O> {
             has_tables: !self.miner.objects().is_empty(),
             snapshot: self.snapshots.progress.explain().or_else(|| self.explain_held()),
             events: self.warnings.events(),
-            warnings: self
-                .warnings
-                .texts()
-                .chain(self.rename_warnings())
-                .chain(work_table_notice(self.miner.objects().work_tables()))
-                .collect(),
+            warnings: self.warnings.texts().chain(self.rename_warnings()).collect(),
             stale_tables: self.stale_tables(),
             is_snapshot_paused: self.snapshots.progress.is_running() && !self.snapshots.is_active(),
             waiting_tables: self.migrations.waiting.keys().map(ToString::to_string).collect(),

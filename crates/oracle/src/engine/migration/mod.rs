@@ -55,6 +55,8 @@ pub enum OnTableChange {
 pub(super) struct Migrations {
     /// Whether the mode is [`OnTableChange::Snapshot`].
     pub(super) rereads: bool,
+    /// The latest event about work tables, while they exist.
+    pub(super) work_tables: Option<String>,
     /// False during the start of a connector, which rejects most tables that cannot be captured.
     pub(super) is_running: bool,
     /// Whether the connector has run before, even if it has lost its offset.
@@ -84,6 +86,7 @@ impl Migrations {
     pub(super) fn new(mode: OnTableChange, start: &EngineStart, following: Following) -> Self {
         Self {
             rereads: mode == OnTableChange::Snapshot,
+            work_tables: None,
             is_running: false,
             has_run: start.offset.is_some() || !start.tables.is_empty(),
             has_offset: start.offset.is_some(),
