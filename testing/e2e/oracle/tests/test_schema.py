@@ -73,7 +73,7 @@ class Definitions(PipelineTest):
 
     def copy(self, engine, table):
         target = Schema.create(engine)
-        printed = self.replicate(target, "--schema", "full", "--lower-case-names")
+        printed = self.replicate(target, "--schema", "full", "--lower-case-names", "--verbose")
         self.assertNotIn("left out, because", printed)
         for listed in (
             r"Left out .*SHOP.ORDERS.GROSS",
