@@ -6,6 +6,7 @@
 import json
 import re
 from urllib.parse import urlsplit
+from uuid import UUID
 
 from testing.e2e.sqlserver.tests.harness import PASSWORD, READER, URL, SourceTest, new_folder
 from testing.e2e.verify.engines import Schema
@@ -20,7 +21,7 @@ TABLES = {
 }
 
 
-class AnyServer(SourceTest):
+class KeyTest(SourceTest):
     def setUp(self):
         super().setUp()
         self.use_own_server()
@@ -34,10 +35,34 @@ class AnyServer(SourceTest):
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
+
+class Switched(KeyTest):
+    def test_a_later_table_changes_the_type_of_an_identity(self):
+        # Oracle allows such keys. SQL Server does not, but only its simulator takes DDL.
+        self.table("a", "id int IDENTITY(1, 1) PRIMARY KEY, boss int REFERENCES a (id)", "(1)")
+        target = Schema.create("postgres")
+        replicate = "replicate", self.url, target.url(), "--schema", "full", "--until-caught-up"
+        keys = "SELECT count(*) FROM pg_constraint WHERE contype = 'f'"
+        self.command(*replicate)
+
+        target.run("CREATE VIEW own AS SELECT id FROM dbo.a")
+        self.table("b", "id int PRIMARY KEY, a numeric(20) REFERENCES a (id)", "(1, 1)")
+        self.assertIn("used by a view", self.command(*replicate))
+        self.assertEqual(target.run(keys), "1")
+
+        target.run("DROP VIEW own")
+        self.assertNotIn("left out, because", self.command(*replicate))
+        self.assertEqual(target.run(keys), "2")
+        target.run(re.search(r"SELECT setval.*", self.command("cutover", self.url, target.url(), code=3))[0])
+        self.assertEqual(target.run("INSERT INTO dbo.a (boss) VALUES (1) RETURNING id"), "2")
+
+
+class AnyServer(KeyTest):
     def check_move(self, engine, start):
         for name, columns in TABLES.items():
             self.table(name, columns)
-        self.sql(f"INSERT INTO days VALUES ({DAY}); INSERT INTO blogs (url) VALUES ('a'), ('b')")
+        self.sql(f"INSERT INTO days VALUES ({DAY})")
+        self.sql(f"INSERT INTO blogs (url, token) VALUES ('a', '{UUID(int=1)}'), ('b', '{UUID(int=2)}')")
         self.sql(f"INSERT INTO posts (blog, url, day) VALUES (10, 'orphan', {DAY})")
         self.sql("ALTER TABLE posts WITH NOCHECK ADD CONSTRAINT by_url FOREIGN KEY (url) REFERENCES blogs (url)")
         target = Schema.create(engine)

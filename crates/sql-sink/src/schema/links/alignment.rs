@@ -10,6 +10,7 @@ use crate::schema::model::{Catalog, ObjectKind};
 use crate::schema::runner::Runner;
 use crate::schema::store::Managed;
 use crate::schema::wanted::Translator;
+use crate::types::Engine;
 
 /// Gives each group of connected columns the best type that its rows fit.
 ///
@@ -27,15 +28,44 @@ pub(in crate::schema) async fn align(
     for choices in translator.type_choices(&target.tables) {
         for choice in choices {
             if is_allowed(target, &records, &choice) && keeps_values(runner, &choice).await? {
-                chosen.extend(choice);
+                chosen.push(choice);
                 break;
             }
         }
     }
 
-    for change in statements(target, &records, &chosen) {
+    if target.engine == Engine::Postgres {
+        let groups = chosen
+            .iter()
+            .filter(|it| !it.is_empty())
+            .map(|it| statements(target, &records, it))
+            .collect();
+        return run_atomically(runner, groups).await;
+    }
+
+    let all: Vec<_> = chosen.into_iter().flatten().collect();
+    for change in statements(target, &records, &all) {
         if let Some(error) = runner.attempt(&change.sql(), None).await? {
             runner.reject(&change, &error);
+        }
+    }
+    Ok(())
+}
+
+/// Runs each group of statements in one transaction. If a view blocks the change of one column, the
+/// others keep their types and their foreign keys.
+async fn run_atomically(runner: &mut Runner<'_>, groups: Vec<Vec<Change>>) -> Result<()> {
+    // The removal of a composite key is in several groups.
+    let mut done = BTreeSet::<String>::new();
+    for mut changes in groups {
+        let pending: Vec<_> =
+            changes.iter().map(Change::sql).filter(|sql| !done.contains(sql)).collect();
+        let Some(last) = changes.pop() else { continue };
+
+        let whole = Change::new(&last.kind, &last.name, pending.join("; "));
+        match runner.attempt(&whole.text, None).await? {
+            Some(error) => runner.reject(&whole, &error),
+            None => done.extend(pending),
         }
     }
     Ok(())

@@ -61,14 +61,31 @@ impl Table {
 }
 
 impl Editor<'_> {
-    /// Returns the statement for those of the `changes` that concern this table.
+    /// Returns the SQL for those of the `changes` that concern this table.
     pub(in crate::schema) fn retype(&self, changes: &[Retyping<'_>]) -> Option<Change> {
-        let own = changes.iter().filter(|change| change.table.name == self.table.name);
-        // The column keeps its sequence, so no statement needs to attach that again.
-        let clauses = own.flat_map(|it| {
-            self.alter_column(it.old, &Column { sequence: String::new(), ..it.new.clone() })
-        });
-        clauses.reduce(|all, next| Change { text: format!("{}, {}", all.text, next.text), ..all })
+        let mut preparation = String::new();
+        let mut clauses = Vec::new();
+        for change in changes.iter().filter(|change| change.table.name == self.table.name) {
+            let mut old = change.old.clone();
+            // PostgreSQL checks an identity's new type before it runs any clause of the statement.
+            if self.target.engine == Engine::Postgres {
+                old.identity.clone_from(&change.new.identity);
+                preparation
+                    .extend(self.alter_column(change.old, &old).iter().map(|it| it.sql() + "; "));
+            }
+
+            // The column keeps its sequence, so no statement needs to attach that again.
+            let new = Column { sequence: String::new(), ..change.new.clone() };
+            clauses.extend(self.alter_column(&old, &new));
+        }
+
+        let text = clauses.iter().map(|it| it.text.as_str()).collect::<Vec<_>>().join(", ");
+        let first = clauses.first()?;
+        Some(Change::new(
+            "type of column",
+            &first.name,
+            format!("{preparation}{}{text}", first.start),
+        ))
     }
 }
 
