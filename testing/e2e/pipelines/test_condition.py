@@ -9,6 +9,7 @@ from typing import Any
 
 from testing.e2e.pipelines.unattended import UnattendedTest
 from testing.support.health import assert_views_agree
+from testing.support.waiting import wait_until
 
 INDENTED = re.compile(r"^( +)([\w.-]+):(?: (.+))?$")
 
@@ -54,6 +55,18 @@ class Condition(UnattendedTest):
         self.expect("orders", "1|old order\n3|next")
         self.assertIn("dead letters", self.agree("degraded")["sentence"])
         self.highwater("status")
+
+    def test_the_lines_that_run_prints_repair_a_source(self) -> None:
+        self.write({"copy": self.login("copy")}, settings={"table.change.handling.mode": "fail"})
+        self.run_file()
+        self.expect("orders", "1|old order")
+
+        self.sql("ALTER TABLE orders ALTER note TYPE varchar(20) USING upper(note); INSERT INTO orders VALUES (2, 'b')")
+        wait_until("run prints the remedy", lambda: "then run" in self.log(), details=self.log)
+        self.assertNotIn("connector patch", self.log())
+        self.follow_lines(self.log())
+        self.expect("orders", "1|OLD ORDER\n2|b")
+        self.agree("running")
 
     def test_missing_and_resting_parts(self) -> None:
         self.serve()
