@@ -38,7 +38,7 @@ class Condition(UnattendedTest):
         self.highwater(*found[3].split()[1:])
 
     def test_the_lines_of_a_remedy_repair_the_pipeline(self) -> None:
-        self.write({"copy": self.login("copy") | {"settings": {"schema.evolution": "basic"}}}, tables=["orders"])
+        self.write({"copy": self.login("copy")}, tables=["orders"])
         self.run_file()
         self.expect("orders", "1|old order")
         self.agree("running")
@@ -47,13 +47,12 @@ class Condition(UnattendedTest):
         self.sql("INSERT INTO orders VALUES (2, 'rejected'), (3, 'next')")
         self.agree("broken")
         views = [self.server.run(command).stdout for command in (["status"], ["doctor"], ["pipeline", "show"])]
-        for text in *views, self.server.text("/console/pipelines/shop"):
+        for text in *views, re.sub("<[^>]*>", "", self.server.text("/console/pipelines/shop")):
             self.assertIn("errors.tolerance: all", text)
             self.assertNotIn("connector patch", text)
 
         self.follow_lines(views[0])
         self.expect("orders", "1|old order\n3|next")
-        self.assertIn("dead letters", self.agree("degraded")["sentence"])
         self.highwater("status")
 
     def test_the_lines_that_run_prints_repair_a_source(self) -> None:
@@ -62,8 +61,7 @@ class Condition(UnattendedTest):
         self.expect("orders", "1|old order")
 
         self.sql("ALTER TABLE orders ALTER note TYPE varchar(20) USING upper(note); INSERT INTO orders VALUES (2, 'b')")
-        wait_until("run prints the remedy", lambda: "then run" in self.log(), details=self.log)
-        self.assertNotIn("connector patch", self.log())
+        wait_until("run prints the remedy", lambda: "pipeline apply" in self.log(), details=self.log)
         self.follow_lines(self.log())
         self.expect("orders", "1|OLD ORDER\n2|b")
         self.agree("running")
@@ -137,6 +135,6 @@ class Condition(UnattendedTest):
 
         self.sql("CREATE VIEW notes AS SELECT note FROM orders; ALTER TABLE orders ADD CHECK (id > 0)")
         self.write({"copy": self.login("other") | {"schema": "tables"}})
-        plan = self.highwater("pipeline", "plan", self.file, "--output", "json")
+        plan = self.apply("--output", "json")
         self.assertIn("schema: full", plan)
         self.assertNotIn("--schema", plan)

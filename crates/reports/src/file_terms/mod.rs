@@ -2,10 +2,12 @@
 //!
 //! A connector advises an [`Action`], and does not know where its settings come from. The same
 //! action is written here as lines for the file, because the file's next version could undo a patch.
-//! `lines` writes the settings, and `flags` handles the advice of the checks before a change.
+//! `lines` writes the settings, `mentions` finds those that only a sentence advises, and `flags`
+//! handles the advice of the checks before a change.
 
 mod flags;
 mod lines;
+mod mentions;
 #[cfg(test)]
 mod tests;
 
@@ -55,11 +57,31 @@ impl FileTerms {
 
     /// Words the remedy of a finding about the pipeline's file or connectors.
     pub fn reword_finding(&self, finding: &mut Finding) {
-        finding.remedy = if finding.subject.strip_prefix("file ") == Some(&self.path) {
-            self.plan_advice(&finding.remedy)
-        } else {
-            self.remedy(&finding.remedy)
+        finding.remedy = match finding.subject.split_once(' ') {
+            Some(("file", path)) if path == self.path => self.plan_advice(&finding.remedy),
+            Some(("connector", name)) if self.connectors.contains_key(name) => {
+                self.remedy_of(name, &finding.remedy)
+            }
+            _ => self.remedy(&finding.remedy),
         };
+    }
+
+    /// Words a connector's remedy, and appends the lines for each setting that a sentence advises.
+    fn remedy_of(&self, connector: &str, text: &str) -> String {
+        let mut remedy = self.remedy(text);
+        for mention in mentions::find(text) {
+            let owner = if mention.is_of_source { self.pipeline.as_str() } else { connector };
+            let keys =
+                Vec::from_iter(mention.settings.iter().map(|it| it.key.as_str())).join(" and ");
+            if let Some(edit) = self.edit(owner, &Action::Patch(mention.settings)) {
+                remedy += &format!("{NEXT_LINE}to set {keys}, {edit}{}", self.apply_step());
+            }
+        }
+        remedy
+    }
+
+    fn apply_step(&self) -> String {
+        format!("then run highwater pipeline apply {}", shell_word(&self.path))
     }
 
     /// Words all remedies of a connector, if the file has it.
@@ -69,20 +91,20 @@ impl FileTerms {
         }
 
         entry.file = Some(self.path.clone());
-        self.reword_object(&mut entry.error);
-        self.reword_object(&mut entry.hold);
+        self.reword_object(&entry.name, &mut entry.error);
+        self.reword_object(&entry.name, &mut entry.hold);
 
         let tables = entry.audit.iter_mut().flat_map(|audit| &mut audit.tables);
         for text in tables.flat_map(|table| &mut table.remedy).chain(&mut entry.warnings) {
-            *text = self.remedy(text);
+            *text = self.remedy_of(&entry.name, text);
         }
     }
 
     /// Words the member `do` of an object whose other members are not known.
-    fn reword_object<T: Serialize + DeserializeOwned>(&self, object: &mut T) {
+    fn reword_object<T: Serialize + DeserializeOwned>(&self, connector: &str, object: &mut T) {
         let mut members = json!(object);
         let Some(Value::String(remedy)) = members.get_mut("do") else { return };
-        *remedy = self.remedy(remedy);
+        *remedy = self.remedy_of(connector, remedy);
 
         if let Ok(reworded) = serde_json::from_value(members) {
             *object = reworded;
@@ -163,10 +185,7 @@ impl FileTerms {
         } else if let Some(before) = result.strip_suffix(" with ") {
             *result = format!("{before}: ");
         }
-        result.push_str(&format!(
-            "{edit}then run highwater pipeline apply {}",
-            shell_word(&self.path)
-        ));
+        result.push_str(&(edit + &self.apply_step()));
     }
 
     /// Returns the instruction that takes an action in the file, up to the step that follows it.
