@@ -15,6 +15,7 @@ use highwater_api::lifecycle::{DeleteRequest, FileRequest, PipelinePlan};
 use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
+use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::internal::with_log_inspector;
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
 use highwater_reports::internal::FileTerms;
@@ -92,7 +93,7 @@ async fn apply(caller: Caller, body: Bytes) -> Response {
 /// Returns the wording for the file of a request, if that can be parsed.
 fn terms_of(body: &[u8]) -> Option<FileTerms> {
     let FileRequest { text, path, .. } = parsed(body).ok()?;
-    let spec = highwater_pipeline::file::PipelineSpec::read(&text, &path).ok()?;
+    let spec = PipelineSpec::read(&text, &path).ok()?;
     Some(FileTerms::new(spec.name(), if path.is_empty() { "FILE" } else { &path }, BTreeMap::new()))
 }
 
@@ -108,7 +109,9 @@ fn reworded(
         error
     })?;
 
-    plan.notes.iter_mut().for_each(|note| *note = file.plan_advice(note));
+    for note in plan.notes.iter_mut().chain(&mut plan.details) {
+        *note = file.plan_advice(note);
+    }
     Ok(plan)
 }
 
