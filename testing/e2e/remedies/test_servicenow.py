@@ -47,6 +47,16 @@ class Source(ServiceNowTest):
         self.create()
         self.recover("SNOW_REFUSED", "grant the user a role", self.switch)
 
+    def test_basic_login_restricted(self) -> None:
+        self.switch(restricts_basic_auth=True)
+        self.create()
+        self.recover("SNOW_LOGIN_REFUSED", "snc_basic_auth_api_access", self.switch)
+
+    def test_query_denied(self) -> None:
+        self.switch(unranged_columns=["incident.sys_updated_on"], unmatched_columns=["incident.sys_id"])
+        self.create()
+        self.recover("SNOW_REFUSED", "query_range and query_match", self.switch)
+
     def test_query_ignored(self) -> None:
         self.create({"snow.table.incident.query": "stat!=9"})
         self.recover("SNOW_QUERY_IGNORED", "correct the column name", patch={"snow.table.incident.query": "state!=9"})
