@@ -140,7 +140,8 @@ groups:
           summary: "Source {{ $labels.connector }} sends nothing, and has not proved that it has nothing to send."
           do: "highwater doctor"
       - alert: HighwaterSourceNearPurge
-        expr: highwater_source_purge_left_seconds < 6 * 3600
+        # A database that keeps its log for less than six hours is near a purge only if the source is behind.
+        expr: highwater_source_purge_left_seconds < 6 * 3600 unless highwater_source_purge_left_seconds > 24 * highwater_source_staleness_seconds
         for: 5m
         keep_firing_for: 5m
         labels: {severity: critical}

@@ -122,6 +122,10 @@ QUIET = {
     "a paused pipeline": {'highwater_pipeline_condition{condition="paused",needs_attention="false"}': ONE},
     "a paused connector": {WANTED: ZERO, RUNNING: ZERO, STALENESS: "901x90"},
     "a slot within half of its limit": {WAL_LIMIT: "100x90"},
+    "a current source whose database keeps one hour": {
+        'highwater_source_purge_left_seconds{connector="shop"}': "3570x90",
+        'highwater_source_staleness_seconds{connector="shop"}': "30x90",
+    },
     "a short restart": {RUNNING: "1x87 0x2"},
     "a connector that moved": {WANTED: ENDED, 'highwater_connector_wanted{connector="shop",instance="b"}': BEGUN},
     "a sink that has every record": {LAG: "301x90", 'highwater_sink_lag_records{connector="shop"}': ZERO},
