@@ -25,6 +25,8 @@ SOURCES_AND_DESTINATIONS = [
     "copies/sql-sink.md",
     "copies/iceberg.md",
     "copies/iceberg-production.md",
+    "connectors/files.md",
+    "applications/kafka-client.md",
     "applications/webhooks.md",
     "applications/websocket-client.md",
 ]
