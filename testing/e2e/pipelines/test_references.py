@@ -93,7 +93,7 @@ class References(ShopTest):
 
         for name, user, password in (
             ("shop", "database.user", "database.password"),
-            ("shop-copy", "connection.username", "connection.password"),
+            ("shop-replica", "connection.username", "connection.password"),
         ):
             patch = ["connector", "patch", name, f"{user}=fourth"]
             self.assertIn(f"set {password} too", self.server.run(patch).stderr)
