@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use highwater_database::Address;
+use highwater_database::internal::{Keepable, SessionKeeper, SessionLease};
 use highwater_database::mysql::Connection;
 
 use super::dictionary::{definitions, listed_definition, load_charsets};
@@ -24,8 +26,17 @@ const IDLE: Duration = Duration::from_secs(10);
 /// it.
 const EXPIRED: Duration = Duration::from_mins(1);
 
+/// A connection from [`Endpoint::reader`].
+struct CatalogConnection(Connection);
+
+impl Keepable for CatalogConnection {
+    async fn first_fields(&mut self, sql: &str) -> Option<Vec<String>> {
+        self.0.first_fields(sql).await
+    }
+}
+
 struct Session {
-    connection: Connection,
+    lease: SessionLease<CatalogConnection>,
     last_use: Instant,
 }
 
@@ -36,6 +47,7 @@ pub(crate) struct Catalog {
     /// Whether the server logs row events for cascading foreign key actions.
     pub(crate) logs_cascades: bool,
     session: Option<Session>,
+    keeper: SessionKeeper,
     lookahead: Lookahead,
 }
 
@@ -44,12 +56,25 @@ impl Catalog {
         let mut lookahead = Lookahead::default();
         load_charsets(connection, &mut lookahead.charsets, Vec::new()).await?;
         let logs_cascades = logs_cascades(connection).await?;
-        Ok(Self { endpoint, logs_cascades, session: None, lookahead })
+        Ok(Self {
+            endpoint,
+            logs_cascades,
+            session: None,
+            keeper: SessionKeeper::for_task(),
+            lookahead,
+        })
     }
 
     /// Returns the connection, and opens it if necessary.
     pub(crate) async fn session(&mut self) -> Result<&mut Connection> {
-        open(&mut self.session, &self.endpoint).await
+        open(&mut self.session, &self.keeper, &self.endpoint).await
+    }
+
+    /// Keeps the connection for the next barrier, which an idle pipeline passes twice a minute.
+    pub(crate) async fn keep_session(&mut self) {
+        if let Some(session) = self.session.take() {
+            self.keeper.keep(session.lease).await;
+        }
     }
 
     pub(crate) fn close_if_idle(&mut self) {
@@ -82,7 +107,7 @@ impl Catalog {
         name: &TableName,
         start: &Start,
     ) -> Result<Option<Outlook>> {
-        let session = open(&mut self.session, &self.endpoint).await?;
+        let session = open(&mut self.session, &self.keeper, &self.endpoint).await?;
         self.lookahead.outlook(&self.endpoint, session, name, start).await
     }
 
@@ -100,7 +125,7 @@ impl Catalog {
         names: &[&TableName],
         start: &Start,
     ) -> Result<HashMap<TableName, Outlook>> {
-        let session = open(&mut self.session, &self.endpoint).await?;
+        let session = open(&mut self.session, &self.keeper, &self.endpoint).await?;
         self.lookahead.outlooks(&self.endpoint, session, names, start).await
     }
 
@@ -111,7 +136,7 @@ impl Catalog {
         database: &str,
         from: &Location,
     ) -> Result<String> {
-        let session = open(&mut self.session, &self.endpoint).await?;
+        let session = open(&mut self.session, &self.keeper, &self.endpoint).await?;
         self.lookahead.database_charset(&self.endpoint, session, database, from).await
     }
 
@@ -157,18 +182,23 @@ impl Catalog {
         if names.iter().all(|name| self.charsets().get(name).is_some()) {
             return Ok(());
         }
-        let session = open(&mut self.session, &self.endpoint).await?;
+        let session = open(&mut self.session, &self.keeper, &self.endpoint).await?;
         load_charsets(session, &mut self.lookahead.charsets, names).await
     }
 }
 
 async fn open<'s>(
     slot: &'s mut Option<Session>,
+    keeper: &SessionKeeper,
     endpoint: &Endpoint,
 ) -> Result<&'s mut Connection> {
-    let connection = match slot.take().filter(|session| session.last_use.elapsed() < EXPIRED) {
-        Some(session) => session.connection,
-        None => endpoint.reader().await?,
+    let lease = match slot.take().filter(|session| session.last_use.elapsed() < EXPIRED) {
+        Some(session) => session.lease,
+        None => {
+            let address = Address::MySql(endpoint.settings.login.clone(), endpoint.server.clone());
+            let connect = async { endpoint.reader().await.map(CatalogConnection) };
+            Box::pin(keeper.lease(&address, connect)).await?
+        }
     };
-    Ok(&mut slot.insert(Session { connection, last_use: Instant::now() }).connection)
+    Ok(&mut slot.insert(Session { lease, last_use: Instant::now() }).lease.session.0)
 }
