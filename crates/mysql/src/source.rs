@@ -157,6 +157,7 @@ impl DatabaseSource for MySqlSource {
             self.check_purged(&purged)?;
         }
         self.tracker.check_all(&mut self.cx, &self.log.progress.at).await?;
+        self.tracker.catalog.keep_session().await;
         Ok(end)
     }
 
