@@ -80,7 +80,7 @@ impl Pace {
     /// planning. It grows with the budget, which short steps could not use up.
     pub(super) fn step_time(self, setup: Duration, is_displaced: bool) -> Duration {
         let usual = Duration::from_millis(50) * self.percent.max(5);
-        let worthwhile = if is_displaced { LONG_STEP } else { LONG_STEP.min(setup * 4) };
+        let worthwhile = if is_displaced { LONG_STEP } else { worthwhile_after(setup) };
         usual.max(worthwhile).max(setup)
     }
 
@@ -107,6 +107,11 @@ impl Pace {
     pub(super) fn recheck(self) -> Duration {
         self.interval.min(RECHECK)
     }
+}
+
+/// Returns the time for comparing that justifies this time for preparing.
+pub(super) fn worthwhile_after(setup: Duration) -> Duration {
+    LONG_STEP.min(setup * 4)
 }
 
 /// The time of a sink's next step. It is not stored, because a restart also restarts the connectors.

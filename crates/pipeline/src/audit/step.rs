@@ -18,7 +18,7 @@ use super::ledger::{Difference, Gap, RangeResult, Row, RowKind, Table, Work};
 use super::meter::BusyMeter;
 use super::plan::AuditPlan;
 use super::progress::AuditSpeed;
-use super::schedule::{Pace, Reads, watch_pause};
+use super::schedule::{Pace, Reads, watch_pause, worthwhile_after};
 use super::sessions::{AuditPool, AuditSessions};
 use super::{AuditServer, Hindrance, Ledger, Observation, Schedule, scope};
 use crate::verify::advice::advice;
@@ -400,6 +400,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
     ) -> Result<(), Interruption> {
         let name = qualified(table.source());
         let entry = ledger.table(&name);
+        let began = self.meter.busy();
         match self.sessions.matching(table, &plan.options).await? {
             Matching::Comparable(pair) if work == Work::Recheck => {
                 let mut suspects = Suspects::new(entry.known_keys(&pair.key_columns()));
@@ -407,7 +408,12 @@ impl<S: AuditServer> AuditStep<'_, S> {
                 self.reread(&pair, &mut suspects).await?;
                 entry.note_recheck(|key| suspects.contains(key));
             }
-            Matching::Comparable(pair) => self.scan(&name, &pair, ledger, until).await?,
+            Matching::Comparable(pair) => {
+                // With a distant database, reading the definitions could use up most of a step.
+                let busy = self.meter.busy();
+                let until = until.max(busy + worthwhile_after(busy.saturating_sub(began)));
+                self.scan(&name, &pair, ledger, until).await?;
+            }
             Matching::Lacking { columns, has_values: true } => {
                 let known = entry.difference.as_ref().and_then(|it| it.lacking.as_ref());
                 if known != Some(&columns) {
