@@ -13,7 +13,7 @@ FULL = "--until-caught-up --schema full"
 POSTGRES = """
 CREATE DOMAIN age AS int CHECK (VALUE >= 0); CREATE SEQUENCE person_id;
 CREATE TABLE person (id bigint PRIMARY KEY DEFAULT nextval('person_id'), slug text UNIQUE, age age, facts jsonb,
-    a varchar(255), b varchar(255), c varchar(255), d varchar(255), UNIQUE (a, b, c, d),
+    a varchar(255), b varchar(255), c varchar(255), d varchar(255), UNIQUE (a, b, c, d), mail text UNIQUE,
     seen timestamptz NOT NULL DEFAULT now(), utc timestamp DEFAULT (now() AT TIME ZONE 'utc'),
     tags text[] NOT NULL DEFAULT ARRAY[]::text[], until date DEFAULT 'infinity');
 CREATE INDEX person_facts ON person (facts); CREATE INDEX person_letters ON person (d, c, b, a);
@@ -95,7 +95,7 @@ class Translation(ReplicateTest):
             SELECT TIMESTAMPDIFF(HOUR, seen, UTC_TIMESTAMP()), TIMESTAMPDIFF(HOUR, utc, UTC_TIMESTAMP()), tags
             FROM person WHERE slug = 'y'""")
         self.assertEqual(row.split(), ["0", "0", "{}"])
-        self.assertIn("`person_slug_key_lookup` (`slug`(191))", target.run("SHOW CREATE TABLE person"))
+        self.assertIn("`person_mail_key_lookup` (`mail`(191))", target.run("SHOW CREATE TABLE person"))
 
     def test_from_mysql_to_postgres(self) -> None:
         source, target = Schema.create("mysql"), Schema.create("postgres")

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from decimal import Decimal
 from typing import Any
 
 from .context import Context
@@ -101,9 +102,10 @@ class Writer:
 def initial(context: Context, table: Table, column: Column) -> Callable[[], Any]:
     """Returns the source of a column's value when an INSERT leaves it out."""
 
-    def identity() -> int:
+    def identity() -> int | Decimal:
         table.identity += 1
-        return column.seed + (table.identity - 1) * column.increment
+        number = column.seed + (table.identity - 1) * column.increment
+        return Decimal(number) if column.type.name in ("decimal", "numeric") else number
 
     if column.default and column.default[0] == "next_value":
         return context.database.sequences[column.default[1]].next
