@@ -129,6 +129,9 @@ class Long(Case):
     def test_a_wider_selection_delivers_earlier_entries(self) -> None:
         self.write("i", comments="comment", work_notes="note")
         self.write("p", "problem", comments="problem")
+        with self.assertRaisesRegex(AssertionError, "entries of its own tables"):
+            self.apply({"copy": {"url": self.target, "tables": [JOURNAL]}}, tables=["incident", JOURNAL])
+
         narrow = {"copy": {"url": self.target, "exclude_columns": ["incident.work_notes"]}}
         self.apply(narrow, tables=["incident", JOURNAL])
         self.assertEqual(self.entries(), ["comment"])
@@ -192,6 +195,8 @@ class Long(Case):
         self.write("updated", state="2", sys_mod_count="1")
         self.verify()
         self.assertEqual(self.cell("kept", "state, u_old"), "2|value")
+        self.sql("DELETE FROM incident WHERE sys_id = 'kept'")
+        self.highwater("pipeline", "repair", "itsm", "--destination", "copy", "--recheck", "0s", "--yes")
         self.assertNotRegex(self.highwater("status"), "SNOW_COLUMN_HIDDEN|completely|incomplete")
 
     def test_the_plan_names_what_each_table_lacks(self) -> None:

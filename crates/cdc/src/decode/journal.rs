@@ -4,11 +4,9 @@
 //! exclusions and masks (rule R10), whichever columns the row itself has.
 
 use std::fmt;
-use std::sync::Arc;
 
 use super::{ChangeEvent, Image};
 use crate::filter::{NameFilter, Patterns};
-use crate::rules::Aliases;
 
 /// The field to which a journal entry belongs. Its text, `FIELD,TABLE,...`, is a stored format.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,17 +66,6 @@ impl JournalField {
         };
         self.tables.iter().any(|table| tables.accepts(table))
             && !self.tables.iter().any(is_excluded)
-    }
-
-    /// Returns a record's aliases. For a journal entry, they let the field's masks match its text.
-    #[inline]
-    pub fn aliases(change: &ChangeEvent<'_>, own: Option<Arc<Aliases>>) -> Option<Arc<Aliases>> {
-        let Some(field) = Self::of(change) else { return own };
-
-        let mut aliases = Arc::unwrap_or_clone(own.unwrap_or_default());
-        aliases.tables.extend(field.tables);
-        aliases.columns.entry(Self::VALUE.to_owned()).or_default().insert(field.name);
-        Some(Arc::new(aliases))
     }
 }
 

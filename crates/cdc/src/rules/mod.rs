@@ -11,6 +11,7 @@ mod condition;
 pub mod fields;
 pub(crate) mod filter;
 mod followed;
+mod journal;
 mod late_columns;
 mod lineage;
 mod masks;

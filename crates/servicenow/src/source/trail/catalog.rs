@@ -22,7 +22,7 @@ use crate::source::table::Table;
 use crate::source::validation::TableValidator;
 
 pub(super) const UPDATED: &str = "sys_updated_on";
-const CREATED: &str = "sys_created_on";
+pub(super) const CREATED: &str = "sys_created_on";
 
 /// The field of `sys_audit_delete` that has the class of the deleted row.
 pub(super) const DELETED_CLASS: &str = "tablename";

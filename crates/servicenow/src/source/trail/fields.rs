@@ -1,7 +1,7 @@
 //! The columns of a table, their types, and the conversion of the instance's values. No I/O.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use highwater_cdc::schema::LogicalType;
@@ -10,6 +10,7 @@ use highwater_cdc::{Cell, Scratch, ValueError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::catalog::CREATED;
 use super::settings::TEXT_FIELDS;
 use crate::clock::Second;
 use crate::dictionary::Definition;
@@ -193,8 +194,19 @@ pub(super) struct Image<'a> {
     pub(super) row: &'a Row,
     /// The cell of a field that the row lacks.
     pub(super) missing: Cell<'static>,
-    /// The inactive fields, without which a row is complete.
-    pub(super) inactive: &'a BTreeSet<String>,
+    /// The inactive fields, each with the table's position when that was noticed.
+    pub(super) inactive: &'a BTreeMap<String, Second>,
+}
+
+impl Image<'_> {
+    fn lacking_cell(&self, field: &Field) -> Cell<'static> {
+        let Some(since) = self.inactive.get(&field.name) else { return self.missing };
+
+        // A copy keeps the value of an earlier row. A later row has none, and must be complete even
+        // if its first record is an update.
+        let created = self.row.text(CREATED).and_then(Second::parse);
+        if created > Some(*since) { Cell::Null } else { Cell::Absent }
+    }
 }
 
 impl highwater_cdc::Row for Image<'_> {
@@ -203,11 +215,7 @@ impl highwater_cdc::Row for Image<'_> {
     fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, ValueError> {
         let Some(field) = self.fields.get(index) else { return Ok(Cell::Absent) };
         let Some(cell) = self.row.0.get(&field.name) else {
-            return Ok(if self.inactive.contains(&field.name) {
-                Cell::Absent
-            } else {
-                self.missing
-            });
+            return Ok(self.lacking_cell(field));
         };
         Ok(match field.value(cell)? {
             None => Cell::Null,

@@ -58,7 +58,7 @@ pub(super) fn warn(
 /// Returns the delivered, active fields that some of the rows lack.
 fn lacking(polled: &Polled, rows: &[Row]) -> Result<Vec<String>> {
     let columns = polled.schema()?.columns().iter().filter(|column| !column.is_excluded);
-    let active = columns.map(|column| &column.name).filter(|it| !polled.inactive.contains(*it));
+    let active = columns.map(|column| &column.name).filter(|it| !polled.inactive.contains_key(*it));
     Ok(active.filter(|it| rows.iter().any(|row| !row.0.contains_key(*it))).cloned().collect())
 }
 
@@ -207,10 +207,15 @@ impl Trail {
         polled.omitted.retain(|field| observed.omits(field, settings));
         self.context.state.change_table(&polled.name, |it| it.omitted.clone_from(&polled.omitted));
 
+        let before = std::mem::take(&mut polled.inactive);
+        for name in observed.inactive() {
+            let since = before.get(&name).copied().unwrap_or(polled.read_until);
+            polled.inactive.insert(name, since);
+        }
+
         // Rows that were written while a field was inactive lack its value.
-        let before = std::mem::replace(&mut polled.inactive, observed.inactive());
         let mut others = polled.fields.clone();
-        others.retain(|it| !(before.contains(&it.name) && observed.shown.contains(&it.name)));
+        others.retain(|it| !(before.contains_key(&it.name) && observed.shown.contains(&it.name)));
         let condition = fields::outdated_rows(&others, &polled.fields);
         self.read_again(polled, condition, "a field is active again");
     }

@@ -1,6 +1,6 @@
 //! Polls one table in rounds: its definition, its future rows, its changes, and its deletes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ pub(super) struct Polled {
     pub(super) name: QualifiedName,
     pub(super) table: Table,
     pub(super) fields: Vec<Field>,
-    pub(super) inactive: BTreeSet<String>,
+    pub(super) inactive: BTreeMap<String, Second>,
     /// The fields that are left out because of their type.
     pub(super) omitted: BTreeSet<String>,
     /// The fields that rows have lacked, for which the dictionary was already asked.
@@ -133,7 +133,7 @@ impl Polled {
         Self {
             name,
             fields: state.fields.clone(),
-            inactive: BTreeSet::new(),
+            inactive: BTreeMap::new(),
             omitted: state.omitted.clone(),
             lacking: BTreeSet::new(),
             journal: None,
