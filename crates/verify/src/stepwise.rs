@@ -12,8 +12,9 @@ use crate::scan::RangeLimits;
 use crate::suspect::{Observation, Row, Suspect};
 use crate::{CopyOptions, Cursor, Database, DifferenceKind, Engine, Error, Listed, TableName};
 
+/// A shorter time would shrink the ranges of a distant or busy server to little but round trips.
 const LIMITS: RangeLimits =
-    RangeLimits { rows: 10_000, statement_time: Duration::from_millis(100) };
+    RangeLimits { rows: 10_000, statement_time: Duration::from_millis(400) };
 
 /// The number of rows in which values are sought that the target has no place for.
 const SAMPLE_ROWS: u64 = 10_000;

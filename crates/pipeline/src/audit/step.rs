@@ -247,10 +247,8 @@ impl<S: AuditServer> AuditStep<'_, S> {
             return Err(Hindrance::Obstacle(format!("there are more than {MAX_TABLES} tables")));
         }
 
-        // The source may not have noticed a new table yet. A barrier makes it look.
-        let is_known =
-            |name: &String| ledger.tables.get(name).is_some_and(|it| it.gap == Some(Gap::Uncopied));
-        if !plan.uncopied().all(is_known) {
+        // The source may not have noticed a new or corrected table yet. A barrier makes it look.
+        if plan.uncopied().next().is_some() {
             if let Err(Interruption::Step(hindrance)) = self.pass_barrier(None).await {
                 return Err(hindrance);
             }
@@ -274,15 +272,18 @@ impl<S: AuditServer> AuditStep<'_, S> {
         let pace = self.pace;
         ledger.begin_round(pace, now());
 
-        let until = self.meter.busy() + time / STEP_PARTS;
+        let began = self.meter.busy();
+        let until = began + time / STEP_PARTS;
         while self.meter.busy() < until
             && let Some((name, work)) = ledger.next(pace, now())
         {
             self.visit(plan, ledger, &name, work, until).await?;
         }
 
-        // An overrun of the first part lengthens the rest, and takes nothing from the large tables.
-        let until = self.meter.busy() + (time - time / STEP_PARTS);
+        // One table can overrun the first part. The second grows with it, which keeps the shares.
+        let busy = self.meter.busy();
+        let matched = worthwhile_after(busy.saturating_sub(began));
+        let until = busy + matched.max(time - time / STEP_PARTS);
         while self.meter.busy() < until {
             let by_size = ledger.next_by_size(pace, now()).map(|name| (name, Work::Scan));
             let Some((name, work)) = by_size.or_else(|| ledger.next(pace, now())) else { break };
