@@ -14,7 +14,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::overview::ConnectorOverview;
-use highwater_connector::remedy::{Action, Command, Kind, NEXT_STEP, Setting, pieces};
+use highwater_connector::remedy::{Action, Command, Kind, NEXT_STEP, Setting, pieces, steps};
 use highwater_connector::{CONNECTOR_NAME, Finding};
 use highwater_control::text::shell_word;
 use serde::Serialize;
@@ -141,19 +141,16 @@ impl FileTerms {
         commands: &[Command<'_>],
         occasion: Occasion,
     ) {
-        let mut bounds = vec![0];
-        bounds.extend(text.match_indices("; highwater ").map(|(at, _)| at + NEXT_STEP.len()));
-        // A quoted value imitates a command.
-        if bounds.len() != commands.len() {
+        // A quoted value contains the separator.
+        if steps(text).count() != commands.len() {
             return result.push_str(text);
         }
-        bounds.push(text.len());
 
-        for (command, bounds) in commands.iter().zip(bounds.windows(2)) {
-            let written = &text[bounds[0]..bounds[1]];
-            let own = written.strip_suffix(NEXT_STEP).unwrap_or(written);
-            self.add_command(result, own, command, occasion);
-            result.push_str(&written[own.len()..]);
+        for (index, (command, written)) in commands.iter().zip(steps(text)).enumerate() {
+            if index > 0 {
+                result.push_str(NEXT_STEP);
+            }
+            self.add_command(result, written, command, occasion);
         }
     }
 
