@@ -15,6 +15,14 @@ use super::tables::count;
 const PACE_WINDOW: Duration = Duration::from_mins(1);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The rough cost of beginning another table, in rows. Without it, hundreds of small tables would
+/// seem to take no time.
+const TABLE_COST: u64 = 5_000;
+
+const fn work(rows: u64, tables: u64) -> u64 {
+    rows.saturating_add(tables.saturating_sub(1) * TABLE_COST)
+}
+
 #[derive(Default, Serialize)]
 pub(super) struct CopyProgress {
     /// `None` for the source's own read.
@@ -101,12 +109,17 @@ impl CopyProgress {
         self.lacks_sizes |= size.is_none();
     }
 
+    const fn work_left(&self) -> u64 {
+        work(self.rows_left, self.tables - self.tables_done)
+    }
+
     fn with_percent(mut self) -> Self {
         self.rows = self.rows.max(self.rows_left);
         let percent = if self.lacks_sizes {
             (self.tables_done * 100).checked_div(self.tables)
         } else {
-            (self.rows - self.rows_left).saturating_mul(100).checked_div(self.rows)
+            let total = work(self.rows, self.tables);
+            (total - self.work_left()).saturating_mul(100).checked_div(total)
         };
 
         // The sizes are estimates, and the copy is known to be unfinished.
@@ -115,7 +128,7 @@ impl CopyProgress {
     }
 }
 
-/// The recent numbers of remaining rows, by connector. A connector's own rate does not suffice,
+/// The recent amounts of remaining work, by connector. A connector's own rate does not suffice,
 /// because it includes changes, and lacks the rows of a direct copy.
 #[derive(Default)]
 pub(super) struct CopyPaces(Mutex<HashMap<String, VecDeque<(Instant, u64)>>>);
@@ -131,18 +144,24 @@ impl CopyPaces {
     ) -> CopyProgress {
         let is_halted = |it: &ConnectorOverview| it.at_rest || it.state <= ConnectorHealth::Blocked;
         progress.is_halted = is_halted(source) || is_halted(writer);
-        if progress.is_halted || progress.lacks_sizes || progress.rows_left == 0 {
+        let left = progress.work_left();
+        if progress.is_halted || progress.lacks_sizes || left == 0 {
             self.0.lock().remove(&writer.name);
             return progress;
         }
 
-        let rate = self.observe(&writer.name, progress.rows_left, now).or(writer.rate);
-        let seconds = rate.filter(|rate| *rate > 0.0).map(|rate| progress.rows_left as f64 / rate);
+        let mut rate = self.observe(&writer.name, left, now);
+        // Until a pace is measured, the connector's rate serves if most of the work is rows.
+        if progress.rows_left > left / 2 {
+            rate = rate.or(writer.rate);
+        }
+
+        let seconds = rate.filter(|rate| *rate > 0.0).map(|rate| left as f64 / rate);
         progress.seconds_left = seconds.map(|seconds| seconds.ceil() as u64);
         progress
     }
 
-    /// Returns the rows per second, or `None` for the first sample.
+    /// Returns the work per second, or `None` for the first sample.
     fn observe(&self, connector: &str, left: u64, now: Instant) -> Option<f64> {
         let mut all = self.0.lock();
         all.retain(|_, samples| {
@@ -193,13 +212,20 @@ mod tests {
         });
         feed.tables[1].rows_unconfirmed = Some("200".into());
         let percent = |feed: &_| Some(CopyProgress::of_copy(&tables, feed, Some("600"))?.percent);
-        assert_eq!(percent(&feed), Some(75));
+        assert_eq!(percent(&feed), Some(92));
 
         feed.backlog_partial = Some(true);
-        assert_eq!(percent(&feed), Some(55));
+        assert_eq!(percent(&feed), Some(87));
 
         feed.tables[1].state = TableState::Following;
         assert_eq!(percent(&feed), None);
+    }
+
+    #[test]
+    fn many_small_tables_outweigh_a_finished_large_one() {
+        let mut tables = vec![table("small", Some("0")); 999];
+        tables.push(build!(TableActivity { rows_estimate: Some("2000000".into()) }));
+        assert_eq!(CopyProgress::of_source(&tables).unwrap().percent, 25);
     }
 
     #[test]
