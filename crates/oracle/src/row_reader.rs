@@ -15,7 +15,6 @@ use highwater_connector::rows::{
 use highwater_connector::{Dialect, TableDescription};
 
 use crate::delivery::{Form, redo_literal, truth};
-use crate::mining::followed_names::FollowedNames;
 use crate::schema::{ColumnType, LayoutVersion};
 use crate::settings::Settings;
 use crate::transaction::lob::assembler::LobMode;
@@ -67,7 +66,6 @@ impl OracleRows {
     ) -> Self {
         settings.queries.timeout = context.timeout;
         settings.queries.table_readers = 1;
-        settings.tables.tables.follow(FollowedNames::described(context.descriptions));
         Self {
             sessions,
             settings: Arc::new(settings),

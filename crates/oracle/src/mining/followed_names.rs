@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::internal::TableRenames;
-use highwater_cdc::schema::SchemaHistory;
-use highwater_connector::{TableDescription, name_parts};
+use highwater_connector::name_parts;
 
 use crate::TableName;
 
@@ -29,16 +27,6 @@ impl FollowedNames {
 
         let names = self.0.iter().map(|(listed, name)| (listed.described(), name.described()));
         serde_json::to_string(&BTreeMap::from_iter(names)).ok()
-    }
-
-    /// Derives the renames from a source's descriptions, for code that has no offset.
-    pub(crate) fn described(versions: &[TableDescription]) -> Self {
-        let names = versions.iter().map(|it| TableName::parse(&it.table));
-        let names = BTreeMap::from_iter(names.map(|name| (name.to_string(), name)));
-        let renames = TableRenames::described(&SchemaHistory::new(versions.to_vec()));
-
-        let pairs = renames.pairs().filter_map(|(old, new)| names.get(old).zip(names.get(new)));
-        Self(pairs.map(|(old, new)| (old.clone(), new.clone())).collect())
     }
 
     /// Returns the listed name that stands for `table`.

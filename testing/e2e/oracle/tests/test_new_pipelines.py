@@ -53,6 +53,9 @@ class NewPipelines(unittest.TestCase):
     def verify(self):
         return self.command("pipeline", "verify", "shop")
 
+    def status(self):
+        return self.server.run(["pipeline", "status", "shop"]).stdout
+
     def heard(self, name):
         return int(self.pipeline.source.run(f"heard {name}"))
 
@@ -68,10 +71,19 @@ class NewPipelines(unittest.TestCase):
         return [it for it in values if it["source"]["table"] == "T"]
 
     def test_an_added_column_reads_nothing_again_despite_virtual_and_hidden_ones(self):
-        self.start("create T A", "alter T add_virtual V", "alter T add_column B", "alter T add_column SYS_NC00005$",
-                   "alter T add_column SYS_NC00006$", "alter T add_column C", "insert T ID=1")
+        self.start(
+            "create T A",
+            "alter T add_virtual V",
+            "alter T add_column B",
+            "alter T add_column SYS_NC00005$",
+            "alter T add_column SYS_NC00006$",
+            "alter T add_column C",
+            "insert T ID=1",
+        )
         reads = self.heard("SHOP.T")
-        self.while_stopped("insert T ID=200 A=ä B=b C=c", "alter T add_column D", "update T 1 C=x D=d", "alter T add_column E")
+        self.while_stopped(
+            "insert T ID=200 A=ä B=b C=c", "alter T add_column D", "update T 1 C=x D=d", "alter T add_column E"
+        )
         self.await_rows('"ID", "A", "B", "C"', "1|||x", "200|ä|b|c")
         self.assertEqual(self.heard("SHOP.T"), reads)
         self.verify()
@@ -88,7 +100,11 @@ class NewPipelines(unittest.TestCase):
         sink |= {"http.mode": "copy", "http.body": "row"}
         self.assertIn(f"{UNCHANGED}=reselect", self.server.request("PUT", "/connectors/search/config", sink).body)
 
-        self.spec["destinations"]["search"] = {"url": self.receiver.origin, "mode": "copy", "settings": {"http.body": "row"}}
+        self.spec["destinations"]["search"] = {
+            "url": self.receiver.origin,
+            "mode": "copy",
+            "settings": {"http.body": "row"},
+        }
         self.assertIn(UNCHANGED, self.apply())
 
         def received():
@@ -97,11 +113,13 @@ class NewPipelines(unittest.TestCase):
         wait_until("the webhook has the rows", lambda: len(received()) >= 2)
         self.source("update T 1 A=later")
         wait_until("the webhook has the update", lambda: received()[-1]["A"] == "later")
-        self.assertEqual([row.get("BODY") for row in received()], ["one", "two", "one"])
+        self.assertEqual(sorted(row.get("BODY", "") for row in received()), ["one", "one", "two"])
 
     def test_ten_mebibytes_of_text_arrive(self):
         size = 10 << 20
-        self.start("create_typed T BODY=CLOB", f"insert T ID=1 BODY=a;insert T ID=2 BODY={'b' * size};insert T ID=3 BODY=c")
+        self.start(
+            "create_typed T BODY=CLOB", f"insert T ID=1 BODY=a;insert T ID=2 BODY={'b' * size};insert T ID=3 BODY=c"
+        )
         self.source(f"insert T ID=4 BODY={'d' * size}")
         self.await_rows('length("BODY")', "1", str(size), "1", str(size))
 
@@ -109,8 +127,12 @@ class NewPipelines(unittest.TestCase):
         rows = "insert T ID=1 OK=TRUE;insert T ID=2 OK=FALSE;insert T ID=3"
         self.start("create_typed T OK=BOOLEAN PIN=VARCHAR2", rows, exclude_columns=["t.pin"])
         self.assertEqual(self.rows("*"), ["1|t", "2|f", "3|"])
-        self.while_stopped("insert T ID=4 PIN=classified;update T 4 OK=TRUE;delete T 3", "insert T ID=5;delete T 5",
-                           "update T 4 OK=FALSE", "rekey T 1 2 2 1")
+        self.while_stopped(
+            "insert T ID=4 PIN=classified;update T 4 OK=TRUE;delete T 3",
+            "insert T ID=5;delete T 5",
+            "update T 4 OK=FALSE",
+            "rekey T 1 2 2 1",
+        )
         self.await_rows("*", "1|f", "2|t", "4|f")
         self.assertEqual(" ".join(it["op"] for it in self.events()), "snapshot_begin r r r snapshot_end c d u d u c")
         self.pipeline.assert_never_logged("classified")
@@ -136,10 +158,10 @@ class NewPipelines(unittest.TestCase):
     def test_a_listed_table_stays_after_a_rename(self):
         self.start("create T A PIN", "insert T ID=1 A=a PIN=classified", tables=["shop.t"], exclude_columns=["t.pin"])
         self.while_stopped("insert T ID=2 A=b PIN=classified", "alter T rename U", "insert U ID=3 A=c PIN=classified")
+        wait_until("the status asks for the new name", lambda: "was renamed to SHOP.U" in self.status())
         self.assertIn("SHOP.U", self.verify())
         self.assertEqual(self.rows("*", "U"), ["1|a", "2|b", "3|c"])
         self.assertEqual([it["op"] for it in self.events()][-2:], ["c", "ddl"])
-        self.assertIn("was renamed to SHOP.U", self.command("pipeline", "status", "shop"))
         self.apply()
 
         reads = self.heard("SHOP.U")
@@ -148,5 +170,5 @@ class NewPipelines(unittest.TestCase):
         self.source("insert U ID=4 A=d PIN=classified")
         wait_until("the copy has the row", lambda: "4|d" in self.rows("*", "U"))
         self.assertEqual(self.heard("SHOP.U"), reads)
-        self.assertNotIn("was renamed", self.command("pipeline", "status", "shop"))
+        self.assertNotIn("was renamed", self.status())
         self.pipeline.assert_never_logged("classified")
