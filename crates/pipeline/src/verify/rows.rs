@@ -53,8 +53,10 @@ impl RowLogin<'_> {
         let definition = self.connector.config();
         let mut settings = self.settings.clone();
         let given = settings.iter().fold(Config::default(), |all, (key, it)| all.with(key, it));
+        let tables_key = self.connector.url_form().map_or(TABLES, |form| form.key(TABLES));
+        let given = given.with(TABLES, settings.get(tables_key).map_or("", String::as_str));
         if let Some(list) = ListedTables::read(&given).updated_list(self.descriptions.to_vec()) {
-            settings.insert(TABLES.to_owned(), list);
+            settings.insert(tables_key.to_owned(), list);
         }
 
         settings.retain(|name, _| definition.keys().iter().any(|key| key.covers(name)));
