@@ -23,6 +23,9 @@ use crate::output::{self, Output};
 /// Without a terminal, progress is printed at most this often, and only if it has changed.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The same interval for text without `--verbose`.
+const BRIEF_LINE_INTERVAL: Duration = Duration::from_secs(30);
+
 /// Prints the pipeline's progress until the future `reaching` completes or a connector fails.
 ///
 /// If `is_once` is true, returns immediately, and prints the progress only with JSON output.
@@ -82,6 +85,9 @@ async fn follow(
     let is_live = format == Output::Text
         && std::io::stdout().is_terminal()
         && std::io::stderr().is_terminal();
+    let is_brief = format == Output::Text && !api.operator().is_verbose();
+    let interval = if is_brief { BRIEF_LINE_INTERVAL } else { LINE_INTERVAL };
+
     let mut last_line = String::new();
     let mut printed = Instant::now();
     let mut had_estimate = false;
@@ -102,7 +108,7 @@ async fn follow(
         had_estimate |= is_first_estimate;
         if is_live {
             progress.say(&output::cut(line, 70));
-        } else if is_first_estimate || line != last_line && printed.elapsed() >= LINE_INTERVAL {
+        } else if is_first_estimate || line != last_line && printed.elapsed() >= interval {
             output::line(&line)?;
             (last_line, printed) = (line, Instant::now());
         }
