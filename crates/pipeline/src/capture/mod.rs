@@ -299,9 +299,7 @@ impl CheckedCapture {
         let mut executor = StepExecutor::for_command(api, &mut []);
         executor.run(&plan_steps(&intent)).await?;
 
-        let text =
-            summary(api, plan, config, stored.is_some(), &attachment.note(plan.form, "capture"))
-                .await;
+        let text = summary(api, self, &attachment.note(plan.form, "capture")).await;
         Ok(match &self.webhook {
             Some(webhook) => format!("{}\n{text}", webhook.summary(api, executor.webhook_test)),
             None => text,
@@ -309,30 +307,30 @@ impl CheckedCapture {
     }
 }
 
-async fn summary(
-    api: &dyn Server,
-    SourceConfigBuilder { name, database, form, .. }: &SourceConfigBuilder,
-    config: &Value,
-    is_resumed: bool,
-    ending: &str,
-) -> String {
+async fn summary(api: &dyn Server, capture: &CheckedCapture, ending: &str) -> String {
+    let CheckedCapture { plan, config, stored, webhook, .. } = capture;
+    let SourceConfigBuilder { name, database, form, .. } = plan;
     let value = |common| plain(&config[form.key(common)]);
     let kafka: KafkaAddress = fetch(api, "/highwater/v1/kafka").await.unwrap_or_default();
     let at = url_flag(api);
     let release = if form.needs_release() { " --drop-slot" } else { "" };
-    let mut lines = vec![
-        ("WebSocket", format!("{}{}", api.url().replacen("http", "ws", 1), stream_path(name))),
-        ("Kafka", format!("{}, topic {}", or_dash(&kafka.bootstrap), value(TRAIL))),
-        ("Status", format!("highwater connector show {name}{at}")),
-        ("Remove", format!("highwater connector delete {name}{release}{at}")),
-    ];
-    if Client::new(api).has_console().await {
+
+    // A webhook has lines of its own, and its user needs no other way to read the changes.
+    let lists_addresses = webhook.is_none() || api.operator().is_verbose();
+    let mut lines = Vec::new();
+    if lists_addresses {
+        lines.push(("WebSocket", api.url().replacen("http", "ws", 1) + &stream_path(name)));
+        lines.push(("Kafka", format!("{}, topic {}", or_dash(&kafka.bootstrap), value(TRAIL))));
+    }
+    lines.push(("Status", format!("highwater connector show {name}{at}")));
+    lines.push(("Remove", format!("highwater connector delete {name}{release}{at}")));
+    if lists_addresses && Client::new(api).has_console().await {
         lines.push(("Console", format!("{}/console/connectors/{}", api.url(), segment(name))));
     }
 
     format!(
         "{} database {database} at {}:{} as connector {name}\n{}\n{ending}\n",
-        if is_resumed { "Resumed capturing" } else { "Capturing" },
+        if stored.is_some() { "Resumed capturing" } else { "Capturing" },
         value("database.hostname"),
         config[form.key("database.port")].as_str().unwrap_or("5432"),
         facts(&lines),
