@@ -54,7 +54,7 @@ class NewPipelines(unittest.TestCase):
         return self.command("pipeline", "verify", "shop")
 
     def status(self):
-        return self.server.run(["pipeline", "status", "shop"]).stdout
+        return self.server.run(["pipeline", "show", "shop"]).stdout
 
     def heard(self, name):
         return int(self.pipeline.source.run(f"heard {name}"))
