@@ -92,7 +92,7 @@ class Teams(ShopTest):
 
         self.assertIn("copy: equal", self.command("pipeline", "verify"))
         self.sql("INSERT INTO orders VALUES (987654321, 'extra')", "copy")
-        self.assertIn("1 extra", self.command("pipeline", "verify", "--recheck", "0", code=1))
+        self.assertIn("1 extra", self.command("pipeline", "verify", "--recheck", "0s", code=1))
         for user in "admin", "team":
             self.log_in(user)
             for method in "GET", "DELETE":

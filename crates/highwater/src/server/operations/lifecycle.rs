@@ -16,7 +16,7 @@ use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
 use highwater_pipeline::file::PipelineSpec;
-use highwater_pipeline::internal::with_log_inspector;
+use highwater_pipeline::internal::{export_for_team, with_log_inspector};
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
 use highwater_reports::internal::FileTerms;
 use highwater_worker::ConnectorSummary;
@@ -62,7 +62,7 @@ async fn export(caller: Caller, Path(name): Path<String>) -> Response {
         if is_administrator {
             lifecycle::export(context, &name).await
         } else {
-            highwater_pipeline::internal::export_for_team(context, &name).await
+            export_for_team(context, &name).await
         }
     };
     respond(read(caller, work).await)
