@@ -4,6 +4,7 @@
 
 import json
 import os
+import time
 
 from testing.support.pipeline_test import PipelineTest
 from testing.support.servicenow_instance import PASSWORD, USER, Instance, build
@@ -48,9 +49,14 @@ class Source(ServiceNowTest):
         self.recover("SNOW_REFUSED", "grant the user a role", self.switch)
 
     def test_basic_login_restricted(self) -> None:
+        def grant_role() -> None:
+            self.switch()
+            # A start within two seconds of a rejection does not log in, so that the user is not locked.
+            time.sleep(2)
+
         self.switch(restricts_basic_auth=True)
         self.create()
-        self.recover("SNOW_LOGIN_REFUSED", "snc_basic_auth_api_access", self.switch)
+        self.recover("SNOW_LOGIN_REFUSED", "snc_basic_auth_api_access", grant_role)
 
     def test_query_denied(self) -> None:
         self.switch(unranged_columns=["incident.sys_updated_on"], unmatched_columns=["incident.sys_id"])
