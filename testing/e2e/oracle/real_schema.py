@@ -47,7 +47,7 @@ def check_schema(server: Server, connection: Any, url: str, user: str, password:
         connection.commit()
         pipeline = [source, target.url(), "--name", "schema"]
         flags = ["--tables", TABLE, "--schema", "full", "--lower-case-names", "--set", "cdc.rac.enabled=true"]
-        done = server.run(["replicate", *pipeline, *flags, "--until-caught-up"])
+        done = server.run(["replicate", *pipeline, *flags, "--until-caught-up", "--verbose"])
         assert done.returncode == 0, done.stdout + done.stderr
         assert not re.search("not copied or listed|left out, because", done.stderr), done.stderr
         for pattern in LISTED:

@@ -60,7 +60,7 @@ pub async fn refuse_unproven_source(
         heading.to_owned(),
         "1. Stop the applications that write to the source.".to_owned(),
         format!(
-            "2. Complete the copy: highwater replicate {urls}{flag} --schema full --until-caught-up"
+            "2. Complete the copy: highwater replicate {urls}{flag} --schema full --until-caught-up --verbose"
         ),
         format!("3. Compare the rows: highwater verify {urls}"),
         format!("4. Stop the sink: highwater connector stop {}", sink_name(&plan.name)),

@@ -71,7 +71,7 @@ class AnyServer(KeyTest):
 
         # This is stored as deletes and inserts, which must not cascade in the copy.
         self.sql("UPDATE blogs SET url = url + 'x'")
-        printed = self.command(*replicate)
+        printed = self.command(*replicate, "--verbose")
         self.command("verify", self.url, target.url())
 
         steps = self.command("cutover", self.url, target.url(), code=3)
