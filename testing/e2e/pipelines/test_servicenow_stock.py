@@ -142,6 +142,16 @@ class Long(Case):
         self.apply(tables=["incident", "problem", JOURNAL])
         self.assertEqual(self.entries(), ["comment", "note", "problem"])
 
+    def test_a_wider_destination_gets_the_entries_of_its_new_table(self) -> None:
+        self.write("p", "problem", comments="problem")
+        self.write("i", comments="comment")
+        tables = ["incident", JOURNAL, "problem"]
+        self.apply({"copy": {"url": self.target, "tables": tables[:2]}}, tables=tables)
+        self.assertEqual(self.entries(), ["comment"])
+        output = self.apply({"copy": {"url": self.target, "tables": tables}}, tables=tables)
+        self.assertIn(f"Read public.{JOURNAL} again", output)
+        self.assertEqual(self.entries(), ["comment", "problem"])
+
     def test_entries_and_passwords_are_chosen_without_the_dictionary(self) -> None:
         self.instance.steer("switches", {"forbidden_tables": ["sys_dictionary", "sys_db_object"]})
         self.write("i", comments="comment", work_notes="note")

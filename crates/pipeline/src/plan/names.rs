@@ -5,11 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::Patterns;
-use highwater_connector::{name_pattern, nearest, patterns};
+use highwater_connector::{nearest, patterns};
 use highwater_control::error::CommandError;
-use highwater_control::kind::setting;
 use highwater_control::selection::qualified;
 use highwater_verify::{Listed, TableName};
 
@@ -75,9 +73,6 @@ pub(crate) fn confirm(
         let earlier = before(&destination.change, None);
         scope.confirm_tables(selection, &earlier)?;
         scope.confirm_columns(selection, &earlier)?;
-        if setting(&changes.source.after, "snow.journal.tables") == "captured" {
-            scope.confirm_journal(selection)?;
-        }
     }
     Ok(())
 }
@@ -144,20 +139,6 @@ impl Scope<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Rejects a destination that lists only ServiceNow's journal, because it would get no row.
-    fn confirm_journal(&self, selection: &Selection) -> Result<(), CommandError> {
-        match &selection.tables[..] {
-            [only] if self.spelling.table(&only.value) == name_pattern(JournalField::TABLE) => {
-                Err(self.spec.mistake(
-                    only.line,
-                    "a destination gets only the journal entries of its own tables",
-                    "add the tables of the entries to this list",
-                ))
-            }
-            _ => Ok(()),
-        }
     }
 
     fn confirm_columns(&self, selection: &Selection, earlier: &Lists) -> Result<(), CommandError> {
