@@ -297,16 +297,35 @@ impl Planner<'_> {
     }
 
     /// Reads ServiceNow's journal again if a destination has it, because it holds the work notes and
-    /// comments of the tables and fields that the destination gains.
-    fn read_journal(&mut self, part: &str, lists: &Lists) -> Result<(), CommandError> {
-        let Some(catalog) = self.catalog else { return Ok(()) };
-        let kept = &(&self.before & &self.after) & &lists.choose(&catalog.tables)?;
-
+    /// comments of the tables that the destination gains.
+    fn read_journal(&mut self, part: &str, lists: &Lists) {
         let journal = JournalField::TABLE;
-        if kept.iter().any(|table| table.to_string() == journal) {
+        let has = |list: &[String]| compiled(list).matches(journal);
+        let source = &self.changes.source.after;
+        let captured = Lists::of(source, self.changes.form);
+
+        if source.keys().any(|key| key.starts_with("snow."))
+            && [&captured, lists]
+                .iter()
+                .all(|it| (it.tables.is_empty() || has(&it.tables)) && !has(&it.exclude_tables))
+        {
             self.read(part, vec![journal.to_owned()], vec![name_pattern(journal)]);
         }
-        Ok(())
+    }
+
+    /// Fails for a destination that lists only ServiceNow's journal, because it would get no row.
+    fn refuse_lone_journal(&self, key: &str, lists: &Lists) -> Result<(), CommandError> {
+        let is_scoped = setting(&self.changes.source.after, "snow.journal.tables") == "captured";
+        let names = names_of(&lists.tables);
+        if !is_scoped
+            || names.is_empty()
+            || !names.iter().all(|it| it.ends_with(JournalField::TABLE))
+        {
+            return Ok(());
+        }
+
+        let what = format!("destination {key} gets only the journal entries of its own tables");
+        Err(CommandError::usage(what).remedy("add the tables of the entries to its tables"))
     }
 
     fn read_all(&mut self, part: &str) {
@@ -363,6 +382,7 @@ impl Planner<'_> {
         let part = wanted.part.name.as_str();
         let kind = wanted.kind;
         let after = self.changes.present_lists(&change.after, None);
+        self.refuse_lone_journal(key, &after)?;
         let source = Lists::of(&self.changes.source.after, self.changes.form);
         let all_hidden = [&source.columns[..], &after.columns].concat();
         let Some(stored) = &change.before else {
@@ -389,9 +409,8 @@ impl Planner<'_> {
         // A stream's clients start again, and choose their own beginning.
         let needs_rows = kind != Kind::Stream && keeps_rows(destination);
         if needs_rows {
-            if !moves.gained.is_empty() || !missing_from(&after.columns, &before.columns).is_empty()
-            {
-                self.read_journal(part, &after)?;
+            if !moves.gained.is_empty() {
+                self.read_journal(part, &after);
             }
             self.read(part, moves.gained, moves.patterns);
         }
