@@ -29,9 +29,9 @@ from testing.support.waiting import wait_until
 
 TABLES = """CREATE TABLE customers (id bigserial PRIMARY KEY, name text);
 CREATE TABLE orders (id bigserial PRIMARY KEY, total numeric(10, 2), placed timestamptz DEFAULT now());
-INSERT INTO customers (name) SELECT 'Customer ' || n FROM generate_series(1, 4800) n;
+INSERT INTO customers (name) SELECT 'Customer ' || n FROM generate_series(1, 480) n;
 CREATE TABLE carts (id bigserial PRIMARY KEY);
-INSERT INTO carts SELECT FROM generate_series(1, 320)"""
+INSERT INTO carts SELECT FROM generate_series(1, 60)"""
 CHANGES = """INSERT INTO orders (total) SELECT random() * 200 FROM generate_series(1, {rows});
 UPDATE orders SET total = total + 1 WHERE id > currval('orders_id_seq') - 4;
 UPDATE customers SET name = upper(name) WHERE id = {rows};
@@ -90,7 +90,7 @@ class Stage:
                 "url": f"{self.receiver.origin}/hooks",
                 "secret": SECRET,
                 "mode": "events",
-                "tables": ["orders"],
+                "tables": ["customers"],
             },
             "reports": {"url": f"{server}/reports", "password": CAPTURE_PASSWORD},
         }
@@ -135,6 +135,7 @@ def shoot(chromium: Any, url: str, file: Path, scheme: str, width: int = 1200, u
         # A stream's rate needs two readings.
         for _ in range(2):
             page.wait_for_event("requestfinished", lambda request: request.resource_type == "xhr")
+        page.get_by_text("counted up to").wait_for(state="detached")
         box = page.locator(until).bounding_box()
         clip = {"x": 0, "y": 0, "width": width, "height": box["y"] + box["height"] + 18}
         page.screenshot(path=file, full_page=True, clip=clip)
@@ -154,6 +155,8 @@ def main(folder: Path | None) -> None:
 
         console, images = f"{stage.server.url}/console/", folder or Path(REPOSITORY, "docs", "images")
         chromium = stack.enter_context(browser.launched())
+        activity = "/highwater/v1/connectors/shop/activity"
+        wait_until("the changes are counted", lambda: not stage.server.rest("GET", activity)["counted_until"])
         pipeline = f"{console}pipelines/shop"
         shoot(chromium, pipeline, images / "console-pipeline.png", "light", until="#tables")
         shoot(chromium, console, images / "console-overview.png", "light")

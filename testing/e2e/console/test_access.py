@@ -172,7 +172,7 @@ class Access(ConsoleTest):
         expect(page.locator("#records")).to_contain_text("*****")
         internal = [f"topics/{it['name']}" for it in self.server.rest("GET", "/highwater/v1/topics")["topics"]]
         self.assertIn("topics/highwater.configs", internal)
-        for path in [*PAGES, *internal, "topics/highwater.configs?q=password"]:
+        for path in [*PAGES, *internal, "pipelines/secured", "topics/highwater.configs?q=password"]:
             text = page.request.get(path).text()
             self.assertNotRegex(text, secrets, path)
             if path.endswith("topics/secured"):
@@ -201,7 +201,7 @@ class RowData(ConsoleTest):
         shop.sql("INSERT INTO orders VALUES ('private-key', repeat('x', 20000))")
         wait_until("the history has it", lambda: "failed" in str(self.server.overview("people")["changes"]))
         pages = {user: self.open(user=user) for user in (ADMIN, "viewer")}
-        for path in (".", "connectors/people", "connectors/people/history", "doctor?run=true"):
+        for path in (".", "pipelines/people", "connectors/people", "connectors/people/history", "doctor?run=true"):
             for user, page in pages.items():
                 text = page.request.get(path, headers=REFRESH).text()
                 self.assertIn("PG_RECORD_TOO_LARGE", text)
