@@ -34,15 +34,10 @@ impl Following {
     ) -> Result<Self, SessionError> {
         filter.follow(FollowedNames::read(position.base.renamed_tables.as_deref()));
         let mut following = Self::default();
-        let mut versions =
-            Vec::from_iter(stored.iter().filter(|it| filter.listed_as(&it.table).is_some()));
-        versions.sort_by_key(|it| it.number);
-        let numbers =
-            versions.iter().filter_map(|it| Some((it.table.clone(), it.identity.object?)));
-        following.objects.lock().extend(numbers);
+        *following.objects.lock() = stored_objects(filter, stored);
 
         let mut names = filter.followed();
-        if !versions.is_empty() {
+        if !following.objects.lock().is_empty() {
             let objects = session.table_objects()?;
             for (table, present) in following.objects.renamed(filter, &objects) {
                 let last_ddl = last_ddl_scn(session, &present)?;
@@ -75,6 +70,23 @@ impl Following {
         let listed = self.objects.clone();
         Box::new(UnminedNames { inner, filter: filter.clone(), listed, renamed: BTreeMap::new() })
     }
+}
+
+/// Returns the object that each listed table had in its last stored version.
+fn stored_objects(filter: &TableFilter, stored: &[LayoutVersion]) -> BTreeMap<TableName, u64> {
+    let mut versions = Vec::from_iter(stored);
+    versions.sort_by_key(|it| it.number);
+    let mut objects =
+        BTreeMap::from_iter(versions.iter().map(|it| (it.table.clone(), it.identity.object)));
+
+    // An offset can have the new name before that is described.
+    for (listed, name) in filter.followed().0 {
+        let object = objects.get(&listed).copied().flatten();
+        objects.entry(name).or_insert(object);
+    }
+
+    let listed = objects.into_iter().filter(|(table, _)| filter.listed_as(table).is_some());
+    listed.filter_map(|(table, object)| Some((table, object?))).collect()
 }
 
 /// Returns an SCN after a table's last DDL, unless that was days ago.
@@ -117,12 +129,22 @@ impl<O: RecordOutput> Engine<O> {
             self.leave(&left);
         }
         if *class != DdlClass::Create {
-            names.0.extend(self.follow_rename(row, table, &taken)?.map(|listed| (listed, taken)));
+            names.0.extend(
+                self.follow_rename(row, table, &taken)?.map(|listed| (listed, taken.clone())),
+            );
         }
 
         self.migrations.has_new_names = true;
         self.progress.base().renamed_tables = names.write();
         self.settings.tables.follow_from(table, names);
+
+        // A start finds the table by the number in this statement's version.
+        if row.object.number != 0 && self.settings.tables.listed_as(&taken).is_some() {
+            self.layouts.note_object(&taken, row.object.number);
+        }
+        if self.settings.tables.captures(&taken) {
+            self.end_departure(row);
+        }
         Ok(())
     }
 

@@ -101,6 +101,16 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
+    /// Lets the next lookup find a departed table under the captured name that `rename` gives it.
+    pub(super) fn end_departure(&mut self, rename: &RedoRow) {
+        let departed = &mut self.migrations.departed;
+        let Some(departure) = departed.get(&rename.object).cloned() else { return };
+
+        for (object, (table, _)) in departed.extract_if(.., |_, it| *it == departure) {
+            self.miner.objects_mut().release(object, &table);
+        }
+    }
+
     /// Stops mining the departed objects whose last statement has passed.
     pub(super) fn release_departed(&mut self) -> Result<(), Stopped> {
         let reached = self.miner.cursor().scn;

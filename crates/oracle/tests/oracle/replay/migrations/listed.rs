@@ -42,6 +42,10 @@ fn each_change_arrives_under_the_name_that_its_table_had() {
 
         write(&script, "A", 2);
         rename(&script, "A", "C");
+        if is_stopped {
+            capture.catch_up().unwrap();
+            capture.crash(100, 100);
+        }
         write(&script, "C", 3);
         rename(&script, "C", "D");
         capture.catch_up().unwrap();
