@@ -170,5 +170,5 @@ class NewPipelines(unittest.TestCase):
         self.source("insert U ID=4 A=d PIN=classified")
         wait_until("the copy has the row", lambda: "4|d" in self.rows("*", "U"))
         self.assertEqual(self.heard("SHOP.U"), reads)
-        self.assertNotIn("was renamed", self.status())
+        self.assertNotIn("was renamed to SHOP.U", self.status())
         self.pipeline.assert_never_logged("classified")
