@@ -29,12 +29,13 @@ impl HandledEvent {
     /// Returns an event that happens now.
     pub fn now(what: &str) -> Self {
         let at_us = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-        let line = hide_row_data(what).replace(char::is_control, " ");
+        let text = hide_row_data(what);
+        let line = text.chars().map(|it| if it.is_control() { ' ' } else { it });
 
         Self {
             at_us: at_us.try_into().unwrap_or_default(),
             is_recovery: false,
-            what: line.chars().take(MAX_CHARACTERS).collect(),
+            what: line.take(MAX_CHARACTERS).collect(),
         }
     }
 
