@@ -2,12 +2,10 @@
 //!
 //! A connector advises an [`Action`], and does not know where its settings come from. The same
 //! action is written here as lines for the file, because the file's next version could undo a patch.
-//! `lines` writes the settings, `mentions` finds those that only a sentence advises, and `flags`
-//! handles the advice of the checks before a change.
+//! `lines` writes the settings, and `flags` handles the advice of the checks before a change.
 
 mod flags;
 mod lines;
-mod mentions;
 #[cfg(test)]
 mod tests;
 
@@ -59,25 +57,8 @@ impl FileTerms {
     pub fn reword_finding(&self, finding: &mut Finding) {
         finding.remedy = match finding.subject.split_once(' ') {
             Some(("file", path)) if path == self.path => self.plan_advice(&finding.remedy),
-            Some(("connector", name)) if self.connectors.contains_key(name) => {
-                self.remedy_of(name, &finding.remedy)
-            }
             _ => self.remedy(&finding.remedy),
         };
-    }
-
-    /// Words a connector's remedy, and appends the lines for each setting that a sentence advises.
-    fn remedy_of(&self, connector: &str, text: &str) -> String {
-        let mut remedy = self.remedy(text);
-        for mention in mentions::find(text) {
-            let owner = if mention.is_of_source { self.pipeline.as_str() } else { connector };
-            let keys =
-                Vec::from_iter(mention.settings.iter().map(|it| it.key.as_str())).join(" and ");
-            if let Some(edit) = self.edit(owner, &Action::Patch(mention.settings)) {
-                remedy += &format!("{NEXT_LINE}to set {keys}, {edit}{}", self.apply_step());
-            }
-        }
-        remedy
     }
 
     fn apply_step(&self) -> String {
@@ -91,20 +72,20 @@ impl FileTerms {
         }
 
         entry.file = Some(self.path.clone());
-        self.reword_object(&entry.name, &mut entry.error);
-        self.reword_object(&entry.name, &mut entry.hold);
+        self.reword_object(&mut entry.error);
+        self.reword_object(&mut entry.hold);
 
         let tables = entry.audit.iter_mut().flat_map(|audit| &mut audit.tables);
         for text in tables.flat_map(|table| &mut table.remedy).chain(&mut entry.warnings) {
-            *text = self.remedy_of(&entry.name, text);
+            *text = self.remedy(text);
         }
     }
 
     /// Words the member `do` of an object whose other members are not known.
-    fn reword_object<T: Serialize + DeserializeOwned>(&self, connector: &str, object: &mut T) {
+    fn reword_object<T: Serialize + DeserializeOwned>(&self, object: &mut T) {
         let mut members = json!(object);
         let Some(Value::String(remedy)) = members.get_mut("do") else { return };
-        *remedy = self.remedy_of(connector, remedy);
+        *remedy = self.remedy(remedy);
 
         if let Ok(reworded) = serde_json::from_value(members) {
             *object = reworded;
@@ -121,10 +102,8 @@ impl FileTerms {
             result += between;
             rest = after;
 
-            // A plan advises a patch first if it refuses to make that change itself.
-            let is_refusal = occasion == Occasion::Planning && result.ends_with("first run ");
             match &piece.kind {
-                Kind::Shell(commands) if !is_refusal => {
+                Kind::Shell(commands) => {
                     self.add_commands(&mut result, piece.text, commands, occasion);
                 }
                 _ => result += piece.text,
@@ -164,8 +143,12 @@ impl FileTerms {
         let is_planning = occasion == Occasion::Planning;
         let is_unnamed = is_planning && command.name == CONNECTOR_NAME;
         let connector = if is_unnamed { &self.pipeline } else { &command.name };
-        let is_own = self.connectors.contains_key(connector)
-            || is_planning && (*connector == self.pipeline || self.key_of(connector).is_some());
+        // A plan advises a patch of a destination only if it refuses to make that change itself.
+        let is_own = if is_planning {
+            *connector == self.pipeline
+        } else {
+            self.connectors.contains_key(connector)
+        };
         let action = if is_own { command.action() } else { None };
 
         let Some(edit) = action.as_ref().and_then(|action| self.edit(connector, action)) else {

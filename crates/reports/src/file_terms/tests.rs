@@ -63,22 +63,3 @@ fn a_plan_advises_members_instead_of_flags() {
         assert_eq!(terms().plan_advice(advice), expected);
     }
 }
-
-#[test]
-fn a_setting_in_a_sentence_gets_the_lines_of_its_owner() {
-    let worded = |text| terms().remedy_of("shop-copy", text);
-    assert!(
-        worded("or set a.b=c and d.e=f.")
-            .contains("copy:\n        settings:\n          a.b: c\n          d.e: f\n")
-    );
-    assert!(
-        worded("set a.b=c on the source").contains("source:\n      settings:\n        a.b: c\n")
-    );
-    assert!(worded("set http.url to the final address").contains(" url: VALUE\n"));
-
-    for kept in
-        ["set cleanup.policy=delete on the topic", "set wal_level to logical", "offset a.b=c"]
-    {
-        assert_eq!(worded(kept), kept);
-    }
-}

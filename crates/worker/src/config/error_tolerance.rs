@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use highwater_connector::remedy::Action;
 use highwater_connector::{Config, ConnectorError, Retry};
 
 use super::keys;
@@ -113,7 +114,8 @@ impl ErrorTolerance {
 /// Call this only when the error stops the task, so that the advice never appears in a dead letter.
 pub(crate) fn or_tolerated(mut error: ConnectorError) -> ConnectorError {
     if error.retry == Retry::Never {
-        error.remedy.push_str("; or set errors.tolerance=all to skip such records");
+        let tolerate = Action::set("errors.tolerance", "all");
+        error.remedy += &format!("; or, to skip such records, run {tolerate}");
     }
     error
 }

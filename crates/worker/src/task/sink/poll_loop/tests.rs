@@ -316,7 +316,7 @@ async fn unconvertible_record_stops_the_task_unless_tolerated() {
     let failed = rig.run(0, &[JSON, PLAIN]).await.failed().await;
     assert_eq!(failed.code, "RECORD_UNCONVERTIBLE");
     assert!(failed.what.contains("value of record orders-0@1"), "{failed}");
-    assert!(failed.remedy.ends_with("or set errors.tolerance=all to skip such records"));
+    assert!(failed.remedy.ends_with(" errors.tolerance=all"));
     assert_eq!(rig.committed(0).await, Some(1), "what lies before it is delivered");
     assert_eq!(rig.shelves.shelf().durable[&at(0)], [0]);
     let running = rig.run(2, &[JSON, PLAIN, TOLERANT, LETTERS, STORY]).await;
