@@ -107,7 +107,7 @@ impl Bench {
         let mut parts = BTreeSet::new();
         for ReadRecord { key, value, .. } in self.read("status") {
             let key = String::from_utf8_lossy(&key.unwrap()).into_owned();
-            if key.starts_with("status-topic-") {
+            if !key.starts_with("status-connector-") && !key.starts_with("status-task-") {
                 continue;
             }
             match value {
