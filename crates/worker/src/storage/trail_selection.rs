@@ -29,6 +29,9 @@ pub(crate) struct Selection {
     hiding: BTreeSet<u32>,
     /// The entries of each include list that is set.
     including: BTreeMap<String, BTreeSet<u32>>,
+    /// The fields that are delivered although their type is hidden.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    requested: BTreeSet<u32>,
     /// Whether updates lack their unchanged large objects. A source stops omitting them for a
     /// consumer that needs whole rows, which must not start at the earlier records either.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -47,9 +50,12 @@ impl Selection {
             if is_list([".include.list", ".include", ".whitelist"]) || key == "cdc.database.pdbs" {
                 selection.including.insert(key.to_owned(), entries().collect());
             } else if is_list([".exclude.list", ".exclude", ".blacklist"])
-                || starts(&["column.mask.", "column.truncate."])
+                || starts(&["column.mask.", "column.truncate.", "snow.omitted."])
+                || (key, value) == ("snow.journal.tables", "captured")
             {
                 selection.hiding.extend(entries());
+            } else if key == "snow.requested.fields" {
+                selection.requested.extend(entries());
             } else if starts(&["transforms", "predicates", "publication.name"]) {
                 selection.hiding.insert(digest(key, value));
             } else if key == "cdc.lob.unchanged.mode" {
@@ -69,6 +75,7 @@ impl Selection {
         };
         !self.hiding.is_subset(&earlier.hiding)
             || self.including.iter().any(has_lost_entry)
+            || !earlier.requested.is_subset(&self.requested)
             || earlier.omits_unchanged && !self.omits_unchanged
     }
 }
@@ -128,6 +135,18 @@ mod tests {
 
     fn selection(settings: &str) -> Selection {
         Selection::of(settings.split(' ').filter_map(|pair| pair.split_once('=')))
+    }
+
+    #[test]
+    fn hiding_passwords_or_journal_entries_narrows() {
+        for (key, wide, narrow) in [
+            ("snow.omitted.field.types", "", "password"),
+            ("snow.requested.fields", "sys_user.user_password", ""),
+            ("snow.journal.tables", "all", "captured"),
+        ] {
+            let [wide, narrow] = [wide, narrow].map(|value| Selection::of([(key, value)]));
+            assert!(narrow.narrows(&wide) && !wide.narrows(&narrow), "{key}");
+        }
     }
 
     #[test]
