@@ -161,6 +161,12 @@ class Long(Case):
         self.assertEqual(self.entries(), ["comment"])
         self.assertNotIn("hash", self.sql("SELECT * FROM sys_user"))
 
+    def test_the_plan_says_that_row_conditions_miss_the_journal(self) -> None:
+        rule = {"action": "exclude", "filter": {"objectNames": ["public.incident"], "columnValues": {"state": ["7"]}}}
+        feed = {"feed": {"stream": {"rules": [rule]}}}
+        self.assertNotIn("its rules leave out", self.apply(feed))
+        self.assertIn("its rules leave out", self.apply(feed, tables=["incident", JOURNAL]))
+
     def test_a_hidden_journal_is_reported(self) -> None:
         self.write("i", comments="comment")
         self.instance.steer("switches", {"hidden_rows": {JOURNAL: "name=incident"}})

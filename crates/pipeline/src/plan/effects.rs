@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use highwater_api::build;
 use highwater_api::lifecycle::{Effect, PipelinePlan, PlanState, PlanStep};
 use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::rules::Rules;
 use highwater_connector::{name_pattern, patterns};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{SchemaLevel, Settings, origin, setting};
@@ -21,7 +22,9 @@ use super::removal::removal;
 use super::wanted::{WEBHOOK_MODE, WEBHOOK_URL};
 use crate::model::pipeline::Kind;
 use crate::model::record::digest_of;
-use crate::model::selection::{Lists, is_opaque, missing_from, names_of};
+use crate::model::selection::{
+    Lists, STREAM_KEYS, WEBHOOK_KEYS, is_opaque, missing_from, names_of,
+};
 use crate::model::{listed, refused};
 
 /// The pattern of all tables.
@@ -300,16 +303,40 @@ impl Planner<'_> {
     /// comments of the tables that the destination gains.
     fn read_journal(&mut self, part: &str, lists: &Lists) {
         let journal = JournalField::TABLE;
-        let has = |list: &[String]| compiled(list).matches(journal);
-        let source = &self.changes.source.after;
+        if self.has_journal(&self.changes.source.after, lists) {
+            self.read(part, vec![journal.to_owned()], vec![name_pattern(journal)]);
+        }
+    }
+
+    /// Returns true if both the source and a destination's lists select ServiceNow's journal.
+    fn has_journal(&self, source: &Settings, lists: &Lists) -> bool {
+        let has = |list: &[String]| compiled(list).matches(JournalField::TABLE);
         let captured = Lists::of(source, self.changes.form);
 
-        if source.keys().any(|key| key.starts_with("snow."))
+        source.keys().any(|key| key.starts_with("snow."))
             && [&captured, lists]
                 .iter()
                 .all(|it| (it.tables.is_empty() || has(&it.tables)) && !has(&it.exclude_tables))
-        {
-            self.read(part, vec![journal.to_owned()], vec![name_pattern(journal)]);
+    }
+
+    /// Announces that a destination with row conditions gets the journal entries of other rows too.
+    fn unfiltered_journal(&mut self, part: &str, key: &str, change: &Change) {
+        let is_unfiltered = |(source, config): (&Settings, &Settings)| {
+            let parse = |name| Rules::from_json(&setting(config, name).parse().ok()?).ok();
+            let mut rules = [WEBHOOK_KEYS[0], STREAM_KEYS[0]].into_iter().filter_map(parse);
+            self.has_journal(source, &Lists::default())
+                && rules
+                    .any(|it| it.filters_values() && it.selects_table(JournalField::TABLE, None))
+        };
+
+        let source = &self.changes.source;
+        let before = source.before.as_ref().zip(change.before.as_ref());
+        if is_unfiltered((&source.after, &change.after)) && !before.is_some_and(is_unfiltered) {
+            self.say(Effect::Reveal, part, vec![JournalField::TABLE.to_owned()], |list| {
+                format!(
+                    "Send {list} to {key}, including the notes of rows that its rules leave out."
+                )
+            });
         }
     }
 
@@ -383,6 +410,8 @@ impl Planner<'_> {
         let kind = wanted.kind;
         let after = self.changes.present_lists(&change.after, None);
         self.refuse_lone_journal(key, &after)?;
+        self.unfiltered_journal(part, key, change);
+
         let source = Lists::of(&self.changes.source.after, self.changes.form);
         let all_hidden = [&source.columns[..], &after.columns].concat();
         let Some(stored) = &change.before else {
