@@ -58,7 +58,7 @@ impl AuditPlan {
         }
 
         let mut gaps = BTreeMap::new();
-        for name in scope::uncaptured_tables(&selected, &captured) {
+        for name in scope::uncaptured_tables(&pipeline.source, &selected, &captured) {
             let lacks_capture_instance =
                 matches!(sessions, Sessions::Rows(rows, _) if rows.uncaptured(name).is_some());
             let gap = scope::uncaptured_gap(&pipeline.source, lacks_capture_instance);

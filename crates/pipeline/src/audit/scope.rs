@@ -111,8 +111,9 @@ fn is_captured(table: &Listed, captured: &BTreeMap<String, ReadState>) -> bool {
 }
 
 /// Returns the `selected` tables whose rows never reach the copy, apart from the work tables of
-/// rebuild tools.
+/// rebuild tools and the source's signal table.
 pub(super) fn uncaptured_tables<'a>(
+    source: &Connector,
     selected: &'a [Listed],
     captured: &BTreeMap<String, ReadState>,
 ) -> Vec<&'a TableName> {
@@ -120,8 +121,11 @@ pub(super) fn uncaptured_tables<'a>(
         let is_of = |engine| WorkTable::recognize(engine, &name.schema, &name.table).is_some();
         is_of(Engine::Postgres) || is_of(Engine::MySql)
     };
+    let signals = source.setting("signal.data.collection");
+    let has_signals = |name: &TableName| name.to_string().eq_ignore_ascii_case(signals.trim());
+
     let leaves = selected.iter().filter(|it| !it.is_partitioned && !is_captured(it, captured));
-    leaves.map(|table| &table.name).filter(|name| !is_work(name)).collect()
+    leaves.map(|table| &table.name).filter(|name| !is_work(name) && !has_signals(name)).collect()
 }
 
 /// Decides whether a table that is not captured is a fault. Without an include list, an

@@ -338,6 +338,17 @@ fn a_table_that_is_not_copied_loses_its_match_until_a_new_pass() {
 }
 
 #[test]
+fn a_signal_table_needs_no_copy() {
+    let source = Connector::new("a", json!({ "signal.data.collection": "shop.Signals" }));
+    let selected = ["orders", "signals"].map(|table| Listed {
+        name: TableName { schema: "shop".into(), table: table.into() },
+        is_partitioned: false,
+        ancestors: Vec::new(),
+    });
+    assert_eq!(scope::uncaptured_tables(&source, &selected, &BTreeMap::new()), [&selected[0].name]);
+}
+
+#[test]
 fn an_administrators_choice_of_tables_is_no_fault() {
     let gap = |mode: &str, list: &str| {
         let config = json!({ "publication.autocreate.mode": mode, "table.include.list": list });
