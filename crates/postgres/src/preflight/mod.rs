@@ -16,7 +16,7 @@ pub(crate) mod retained_wal;
 pub(crate) mod role;
 pub(crate) mod row_security;
 pub(crate) mod service;
-mod slot_risks;
+pub(crate) mod slot_risks;
 pub(crate) mod start_decision;
 pub(crate) mod timeline;
 pub(crate) mod unpublished;
