@@ -55,7 +55,14 @@ impl Report {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let warnings = self.findings.iter().filter(|finding| finding.severity > Severity::Note);
         let warnings = warnings.filter(|finding| finding.code != code::CASCADE);
-        warnings.map(|finding| format!("{}: {}", finding.code, finding.what)).collect()
+        let line = |finding: &Finding| {
+            let mut line = format!("{}: {}", finding.code, finding.what);
+            if finding.code == code::SETTING {
+                line += &format!(". Do: {}", finding.remedy.replace('\n', " "));
+            }
+            line
+        };
+        warnings.map(line).collect()
     }
 
     /// Turns the errors that have `code` into warnings, so that an existing connector still starts.

@@ -250,8 +250,11 @@ fn advise(facts: &Facts, Report { variables, findings, log_retention_seconds, ..
                 .to_owned(),
         };
         let statement = "CALL mysql.rds_set_configuration('binlog retention hours', 168)";
-        let finding =
-            warning(code::SETTING, what, purges, format!("{AS_ADMINISTRATOR} {statement}"));
+        let mut remedy = format!("{AS_ADMINISTRATOR} {statement}");
+        if facts.retention_hours.is_none() {
+            remedy += "; then grant this user EXECUTE ON PROCEDURE mysql.rds_show_configuration";
+        }
+        let finding = warning(code::SETTING, what, purges, remedy);
         findings.push(Finding { sql: Some(format!("{statement};").into()), ..finding });
     }
 
@@ -302,6 +305,7 @@ mod tests {
     #[test]
     fn amazons_servers_get_fixes_that_they_allow() {
         assert_eq!(remedies(Hosting::Rds, Some(24), &[]), "");
+        assert!(remedies(Hosting::Rds, None, &[]).contains("rds_show_configuration"));
         assert!(remedies(Hosting::Rds, Some(0), &[]).contains("rds_set_configuration"));
         assert!(
             remedies(Hosting::Rds, Some(24), &[("log_bin", "OFF")]).contains("automated backups")
