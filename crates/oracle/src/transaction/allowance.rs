@@ -19,17 +19,19 @@ pub(crate) struct Allowance {
     memory: Held,
     /// The memory of the open transactions that could be spilled instead.
     taken: u64,
+    may_exceed: bool,
     disk: Meter,
 }
 
 impl Allowance {
     pub(super) fn new(settings: &BufferSettings, memory: &Meter, disk: Meter) -> Self {
-        Self { settings: settings.clone(), memory: memory.holder(), taken: memory.bytes(), disk }
+        let taken = memory.bytes();
+        Self { settings: settings.clone(), memory: memory.holder(), taken, may_exceed: false, disk }
     }
 
-    /// Allows the whole memory limit, because no open transaction can release any more.
+    /// Allows exceeding the memory limit, because no open transaction can release any more.
     pub(crate) fn after_spill(self) -> Self {
-        Self { taken: 0, ..self }
+        Self { taken: 0, may_exceed: true, ..self }
     }
 
     /// Adds `bytes` to this share, before they are allocated.
@@ -37,16 +39,15 @@ impl Allowance {
         let needed = self.memory.bytes() + bytes;
         let limit = self.settings.memory_max_bytes.max(LEAST_MEMORY);
         if self.taken + needed > limit {
-            return Err(OracleError::new(
-                Code::BufferExhausted,
-                format!(
-                    "ordering a transaction that shifts or swaps keys needs {needed} bytes of \
-                     memory, and the limit is {limit}"
-                ),
-                format!(
-                    "raise cdc.buffer.memory.max.bytes to at least {needed}, then {RESTART_TASK}"
-                ),
-            ));
+            let what = format!(
+                "ordering a transaction that shifts or swaps keys needs {needed} bytes of memory, \
+                 and cdc.buffer.memory.max.bytes is {limit}"
+            );
+            if !self.may_exceed {
+                let remedy = format!("raise cdc.buffer.memory.max.bytes to at least {needed}");
+                return Err(OracleError::new(Code::BufferExhausted, what, remedy));
+            }
+            tracing::warn!("{what}; the limit is exceeded until the transaction is delivered");
         }
 
         self.memory.set(needed);

@@ -66,6 +66,13 @@ fn the_keys_and_the_waiting_changes_count_towards_the_limits() {
     assert!(plan_within(&apart, 0, 8_200).unwrap().order.is_none());
 }
 
+#[test]
+fn one_transaction_may_exceed_the_memory_limit_after_the_others_have_spilled() {
+    let mut allowance = Allowance::sample(&std::env::temp_dir(), 0, 0);
+    assert_eq!(allowance.reserve(1 << 30).unwrap_err().code, crate::Code::BufferExhausted);
+    allowance.after_spill().reserve(1 << 30).unwrap();
+}
+
 /// Returns the steps of a plan that uses no file.
 fn steps_in_memory(changes: &[Change]) -> Option<Vec<Step>> {
     let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
