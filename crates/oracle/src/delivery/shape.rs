@@ -51,7 +51,7 @@ impl Shape {
     /// Prepares a table version for decoding.
     ///
     /// # Errors
-    /// Fails if a key column is missing, excluded or masked.
+    /// Fails if a key column is missing, excluded or masked, or if a rename left no column.
     pub(crate) fn new(
         (table, topic): (Arc<TableName>, Arc<str>),
         database: &str,
@@ -59,6 +59,8 @@ impl Shape {
         is_excluded: impl Fn(&str) -> bool,
         debezium: &DebeziumSettings,
     ) -> Result<Self, OracleError> {
+        debezium.columns.check_rename(version)?;
+
         let column = |layout: &ColumnLayout| {
             let (logical_type, rewrite) = match &debezium.modes {
                 _ if layout.column_type() == ColumnType::Boolean => {

@@ -9,8 +9,8 @@ use highwater_connector::definitions::Delivery;
 use highwater_connector::{Config, Problem};
 
 use super::followed_names::FollowedNames;
-use crate::TableName;
 use crate::schema::LayoutVersion;
+use crate::{Code, OracleError, TableName};
 
 /// Filter that selects the captured tables. Each pattern is a regular expression that must match
 /// all of `PDB.OWNER.TABLE`, or `OWNER.TABLE` in a non-container database.
@@ -240,6 +240,24 @@ impl ColumnFilter {
             column.mask = named.mask.into_iter().chain(column.mask.take()).max_by_key(Mask::hides);
         }
         column.mask.take_if(|_| column.is_excluded);
+    }
+
+    /// Fails if the rules omit every column of a table only because it was renamed.
+    pub(crate) fn check_rename(&self, version: &LayoutVersion) -> Result<(), OracleError> {
+        let omits = |table: &TableName| {
+            let mut columns = version.columns.iter();
+            columns.all(|column| matches!(self.delivery(table, &column.name), Delivery::Excluded))
+        };
+        let table = &version.table;
+        match version.former_tables().find(|former| !omits(former)) {
+            Some(former) if omits(table) => Err(OracleError::new(
+                Code::Decode,
+                format!("the column rules omit every column of {table}, formerly {former}"),
+                "add its columns to column.include.list under the new name and keep the old \
+                 entries, or narrow the exclusion that matches the new name",
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Returns true if the filter has no patterns or rules.

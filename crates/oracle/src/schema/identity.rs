@@ -36,7 +36,7 @@ pub struct Identity {
     /// The names of excluded or masked columns that vanished from the table without a known DROP
     /// statement. They are remembered because the columns may reappear after a later DDL statement.
     lost: Vec<FormerName>,
-    /// The table's former names that have a rule for a column which need not exist yet. Their
+    /// The table's former names, whose rules also apply to columns that are added later. Their
     /// `column` is empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     optional_as: Vec<FormerName>,
@@ -233,13 +233,13 @@ impl LayoutVersion {
         self.inherit_optional_rules(before, hides);
     }
 
-    /// Applies the rules for optional columns under the names that `before` had. A column that is
+    /// Applies the exclusions and masks for the names that `before` had. A column that is
     /// added after its table's rename has no earlier version from which to inherit them.
     fn inherit_optional_rules(&mut self, before: &Self, hides: &IsExcluded) {
         let mut tables = [&self.identity.optional_as[..], &before.identity.optional_as].concat();
-        // Such a rule matches the empty name. Wildcards and include lists also hide any other.
-        if before.table != self.table && !hides(&before.table, "\0") {
-            tables.extend(before.hidden_names("", hides));
+        if before.table != self.table && !before.is_omitted_as(&before.table, hides) {
+            let TableName { pdb, owner, table } = before.table.clone();
+            tables.push(FormerName { pdb, owner, table, column: String::new() });
         }
         tables.sort();
         tables.dedup();
@@ -247,6 +247,10 @@ impl LayoutVersion {
         for former in &tables {
             let FormerName { pdb, owner, table, .. } = former.clone();
             let table = TableName { pdb, owner, table };
+            if table == self.table || self.is_omitted_as(&table, hides) {
+                continue;
+            }
+
             let names = self.columns.iter().map(|column| column.name.clone());
             let hidden: Vec<_> = names.filter(|name| hides(&table, name)).collect();
             for name in hidden {
@@ -254,6 +258,18 @@ impl LayoutVersion {
             }
         }
         self.identity.optional_as = tables;
+    }
+
+    /// Returns true if the rules omit the whole table under this name, as an include list does for
+    /// a table that it does not mention. Such a list also omits a name that no column can have.
+    fn is_omitted_as(&self, table: &TableName, hides: &IsExcluded) -> bool {
+        hides(table, "\0") && self.columns.iter().all(|column| hides(table, &column.name))
+    }
+
+    /// Returns the table's former names whose column rules still apply.
+    pub(crate) fn former_tables(&self) -> impl Iterator<Item = TableName> {
+        let names = self.identity.optional_as.iter().cloned();
+        names.map(|FormerName { pdb, owner, table, .. }| TableName { pdb, owner, table })
     }
 
     /// Keeps excluded and masked data hidden when this table replaces the table `before`.

@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use highwater_cdc::schema::{Dialect, SchemaChange};
 
+use crate::mining::table_filter::ColumnFilter;
 use crate::schema::sample::{self, cursor, point};
 use crate::schema::{Ddl, DdlClass, KeyRules, LastDdl, LayoutVersion, Layouts, Skipped, classify};
 use crate::{Scn, TableLayout, TableName};
@@ -291,6 +292,35 @@ fn a_hidden_column_is_followed_through_names_that_the_dictionary_no_longer_has()
         layouts = restored(vec![LayoutVersion::read(&stored).unwrap()]);
     }
     assert_eq!(Migration { layouts, table, scn: 0 }.visible(), ["ID", "A"]);
+}
+
+#[test]
+fn the_patterns_for_a_former_table_name_apply_to_later_columns() {
+    let version = |table, columns: &[&str]| LayoutVersion {
+        table: named(table),
+        columns: columns.iter().copied().map(sample::column).collect(),
+        ..sample::version(1, 100)
+    };
+    // Returns whether SSN2 and A are hidden, and whether the task stops.
+    let outcome = |key: &str, pattern: &str| {
+        let config = highwater_connector::Config::default().with(key, pattern);
+        let filter = ColumnFilter::default().with_rules(&config).unwrap();
+        let rules = filter.clone();
+        let hides: super::IsExcluded = Arc::new(move |table, column| rules.excludes(table, column));
+        let mut last = version("T", &["ID"]);
+        for mut next in [version("U", &["ID"]), version("V", &["ID", "SSN2", "A"])] {
+            next.identify(super::Predecessor::Same(&last), &super::ColumnEdit::None, &hides);
+            last = next;
+        }
+        let is_hidden = |column| last.rule_names(column).any(|it| hides(&it.table, it.column));
+        (["SSN2", "A"].map(is_hidden), filter.check_rename(&last).is_err())
+    };
+
+    assert_eq!(outcome("column.exclude.list", r"HR\.T\.SSN.*"), ([true, false], false));
+    assert_eq!(outcome("column.mask.with.3.chars", r"HR\.U\.SSN.*"), ([true, false], false));
+    assert_eq!(outcome("column.include.list", r"HR\.V\..*"), ([false, false], false));
+    assert_eq!(outcome("column.include.list", r"HR\.T\.(ID|A)"), ([true, true], true));
+    assert_eq!(outcome("column.include.list", r"HR\.[TV]\.(ID|A)"), ([true, false], false));
 }
 
 #[test]
