@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use highwater_api::overview::StepKind;
 use highwater_api::target::SinkTarget;
 use highwater_api::topics::{DescribedTable, SourceTables};
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::Patterns;
 use highwater_connector::{name_parts, patterns};
 use highwater_control::server::{Server, fetch, own_path};
@@ -115,22 +116,55 @@ fn clearing(
     };
 
     let feeds = target.feeds.iter().filter(|feed| feed.source.as_deref() == Some(source));
-    let statement = |table: &DescribedTable, copy: &str| {
-        let parts = name_parts(&table.table);
-        let plain = parts[parts.len().saturating_sub(2)..].join(".");
-        let columns = table.column_names.iter().filter(|column| {
-            !table.key.contains(column) && excluded.matches(&format!("{plain}.{column}"))
-        });
-        let set: Vec<_> =
-            columns.map(|column| format!("{} = NULL", engine.quoted(column))).collect();
-        let copy: Vec<_> = name_parts(copy).iter().map(|part| engine.quoted(part)).collect();
-        (!set.is_empty()).then(|| format!("UPDATE {} SET {};", copy.join("."), set.join(", ")))
-    };
+    let copies: Vec<_> = feeds.flat_map(|feed| &feed.tables).collect();
+    let journal = copies.iter().find(|copy| copy.table == JournalField::TABLE);
+    let journal = journal.and_then(|copy| copy.target.as_deref());
 
-    let copies = feeds.flat_map(|feed| &feed.tables).filter_map(|copy| {
-        statement(tables.iter().find(|table| table.table == copy.table)?, copy.target.as_deref()?)
+    let statements = copies.iter().filter_map(|copy| {
+        let table = tables.iter().find(|table| table.table == copy.table)?;
+        Some(clearing_table(engine, table, copy.target.as_deref()?, journal, excluded))
     });
-    copies.collect()
+    statements.flatten().collect()
+}
+
+/// Returns the statements for one table's `copy`, and for the copy of ServiceNow's `journal`.
+fn clearing_table(
+    engine: Engine,
+    table: &DescribedTable,
+    copy: &str,
+    journal: Option<&str>,
+    excluded: &Patterns,
+) -> Vec<String> {
+    let parts = name_parts(&table.table);
+    let plain = parts[parts.len().saturating_sub(2)..].join(".");
+    let columns = Vec::from_iter(table.column_names.iter().filter(|column| {
+        !table.key.contains(column) && excluded.matches(&format!("{plain}.{column}"))
+    }));
+    if columns.is_empty() {
+        return Vec::new();
+    }
+
+    let quoted = |name: &str| {
+        Vec::from_iter(name_parts(name).iter().map(|part| engine.quoted(part))).join(".")
+    };
+    let copy = quoted(copy);
+    let set: Vec<_> = columns.iter().map(|it| format!("{} = NULL", engine.quoted(it))).collect();
+    let mut statements = vec![format!("UPDATE {copy} SET {};", set.join(", "))];
+
+    if let (Some(journal), Some(class)) = (journal, parts.last())
+        && table.table != JournalField::TABLE
+    {
+        // The instance may store an incident's entry under `task`, so the name is not enough.
+        let fields: Vec<_> = columns.iter().map(|it| engine.literal(it)).collect();
+        statements.push(format!(
+            "DELETE FROM {} WHERE element IN ({}) AND (name = {} OR element_id IN (SELECT sys_id \
+             FROM {copy}));",
+            quoted(journal),
+            fields.join(", "),
+            engine.literal(class)
+        ));
+    }
+    statements
 }
 
 /// Reports the consequences of replacing the `stored` configuration of a source with `config`.
