@@ -143,7 +143,7 @@ pub(super) fn decide(
                 ..verdict
             }
         }
-        _ => moving(trend, lag_seconds(connector, now)),
+        _ => moving(trend, lag_seconds(connector, now), lag_limit(connector)),
     }
 }
 
@@ -189,11 +189,17 @@ fn of_part(state: State, part: &Value) -> ConnectorAssessment {
     }
 }
 
-fn moving(trend: Trend, lag: Option<f64>) -> ConnectorAssessment {
+/// Returns the lag at which a connector is behind. The pause between a source's polls is no backlog.
+fn lag_limit(connector: &ConnectorSummary) -> f64 {
+    let expected = facts(connector, "expected_lag_seconds").filter_map(|it| it.parse().ok());
+    BEHIND_SECONDS + expected.fold(0.0, f64::max)
+}
+
+fn moving(trend: Trend, lag: Option<f64>, limit: f64) -> ConnectorAssessment {
     let pace =
         trend.rate.filter(|rate| *rate > 0.0).map(|rate| format!(" at {}", units::rate(rate)));
     let behind = lag.map(|lag| format!(", {} behind", units::duration(lag)));
-    let (state, outlook) = match (lag.filter(|lag| *lag >= BEHIND_SECONDS), trend.lag_slope) {
+    let (state, outlook) = match (lag.filter(|lag| *lag >= limit), trend.lag_slope) {
         (None, _) => (State::Moving, String::new()),
         (Some(lag), Some(slope)) if slope < -0.01 => {
             (State::CatchingUp, format!("; caught up in about {}", units::duration(lag / -slope)))
@@ -270,6 +276,16 @@ mod tests {
         assert_eq!(state(connector("RUNNING", &[])), State::Waiting);
         let remote = ConnectorSummary { records: None, ..connector("RUNNING", &[running()]) };
         assert_eq!(state(remote), State::Remote);
+    }
+
+    #[test]
+    fn the_pause_between_polls_is_no_backlog() {
+        for (lag, state) in [("25", State::Moving), ("41", State::Behind)] {
+            let own = json!({ "facts": { "lag_seconds": lag, "expected_lag_seconds": "31" } });
+            let mut source = connector("RUNNING", &[part("RUNNING", own)]);
+            source.last_record_ms = Some(NOW.as_millisecond());
+            assert_eq!(decide(&source, Trend::default(), NOW).state, state);
+        }
     }
 
     #[test]

@@ -228,7 +228,12 @@ impl DatabaseSource for Trail {
         let count = self.tables.len();
         let plural = if self.tables.len() == 1 { "" } else { "s" };
         let activity = format!("polling {count} table{plural}, read up to {until} UTC");
-        Status::new(activity, vec![("lag_seconds", lag.to_string())])
+
+        let delay = |it: &Polled| it.table.interval.as_secs() + it.table.lag.unsigned_abs();
+        let expected = self.tables.values().map(delay).max().unwrap_or(0);
+        let facts =
+            vec![("lag_seconds", lag.to_string()), ("expected_lag_seconds", expected.to_string())];
+        Status::new(activity, facts)
     }
 }
 
