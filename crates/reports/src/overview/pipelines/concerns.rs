@@ -9,6 +9,8 @@ use highwater_api::problem::ErrorObject;
 use highwater_api::streams::StreamStatus;
 use highwater_connector::remedy::Action;
 
+use crate::overview::assessment::SKIPPING;
+
 /// Returns a concern. It needs a person unless the pipeline runs, or rests on request.
 pub(super) fn concern(kind: ConcernKind, condition: Condition, sentence: String) -> Concern {
     let needs_attention = !matches!(condition, Condition::Running | Condition::Paused);
@@ -80,7 +82,29 @@ fn of_state(subject: &str, entry: &ConnectorOverview) -> Option<Concern> {
     };
 
     let found = concern(ConcernKind::State, condition, sentence);
-    Some(explained(found, &entry.sentence, entry.error.as_ref()))
+    let mut found = explained(found, &entry.sentence, entry.error.as_ref());
+    if found.needs_attention {
+        found.remedy.get_or_insert_with(|| state_remedy(entry));
+    }
+    Some(found)
+}
+
+/// Returns the advice for a state that no error explains.
+fn state_remedy(entry: &ConnectorOverview) -> String {
+    let class = entry.class.as_deref().unwrap_or_default();
+    let is_webhook = class.contains("HttpSink") || class == "http-sink";
+    let (advice, action) = if entry.sentence.starts_with(SKIPPING) {
+        if entry.dead_letter_topic.is_some() {
+            ("to see why the records are rejected", Action::DeadLetters)
+        } else {
+            ("look for the records' errors in the server's log; for the status", Action::Show)
+        }
+    } else if is_webhook {
+        ("check the receiver and its URL; to see its answers", Action::Attempts)
+    } else {
+        ("if this lasts, check the system that it connects to; for details", Action::Show)
+    };
+    format!("{advice}, run {}", action.of(&entry.name))
 }
 
 fn of_hold(subject: &str, hold: &Hold) -> Option<Concern> {

@@ -16,6 +16,10 @@ use super::declared::{DeclaredPipeline, RunningRecovery};
 /// The number of rejected objects that a concern names.
 const NAMED_OBJECTS: usize = 20;
 
+/// The advice for a concern that has none of its own.
+const GENERAL_REMEDY: &str =
+    "look for the cause in the server's log; to check every part, run highwater doctor";
+
 /// What is observed of a pipeline.
 pub(super) struct PipelineEvidence<'a> {
     /// Its origin and its steps.
@@ -65,6 +69,13 @@ pub(super) fn judge(
         concerns.extend(sinks.filter_map(|sink| of_schema(declared, &sink.name)));
     }
 
+    // Warnings contain their own remedies, also for stale and incomplete tables.
+    for found in concerns.iter_mut().filter(|it| it.needs_attention) {
+        if !matches!(found.kind, ConcernKind::Warning | ConcernKind::Data) {
+            found.remedy.get_or_insert_with(|| GENERAL_REMEDY.to_owned());
+        }
+    }
+
     // The earlier concern wins a tie, because it may be the cause of the later one.
     concerns.sort_by(|a, b| a.condition.cmp(&b.condition));
     Judgement {
@@ -87,6 +98,9 @@ fn flag_partial_rest(wiring: &PipelineOverview, of_steps: &mut [Concern]) {
     if wiring.sources.iter().chain(&wiring.readers).any(is_running_connector) {
         for resting in of_steps.iter_mut().filter(|it| it.condition == Condition::Paused) {
             resting.needs_attention = true;
+            if let Some(part) = &resting.part {
+                resting.remedy.get_or_insert_with(|| Action::Resume.of(part));
+            }
         }
     }
 }
