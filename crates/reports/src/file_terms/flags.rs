@@ -7,8 +7,13 @@ use super::lines::scalar;
 /// The flags whose value is a setting, each with the part that has it.
 const SETTING_FLAGS: [(&str, &str); 2] = [("--sink-set", "destination"), ("--set", "source")];
 
+/// What gives a PostgreSQL target names in lower case.
+const LOWER_CASE: &str = "`quote.identifiers: false` under the destination's `settings:`";
+
 /// The other flags. A longer form comes before its beginning.
-const PLAIN_FLAGS: [(&str, &str); 11] = [
+const PLAIN_FLAGS: [(&str, &str); 13] = [
+    ("--lower-case-names, which is the sink's quote.identifiers=false", LOWER_CASE),
+    ("--lower-case-names", LOWER_CASE),
     ("--schema full", "`schema: full`"),
     ("--schema tables", "`schema: tables`"),
     ("--schema none", "`schema: none`"),

@@ -56,6 +56,10 @@ fn a_plan_advises_members_instead_of_flags() {
             "add --set a=b --overwrite",
             "add `a: b` under the source's `settings:` `overwrite: true`",
         ),
+        (
+            "with --lower-case-names",
+            "with `quote.identifiers: false` under the destination's `settings:`",
+        ),
         ("--sink-set cannot set k", "`settings:` cannot set k"),
         ("highwater replicate A B --schema full", "highwater replicate A B --schema full"),
         ("pg_dump --schema-only -- é", "pg_dump --schema-only -- é"),
