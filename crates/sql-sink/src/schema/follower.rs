@@ -101,7 +101,7 @@ pub(crate) struct Follower {
     /// The result of [`Links::textual_times`] for the tables that may be created next.
     textual_times: BTreeMap<TableName, BTreeSet<String>>,
     /// The last narrowing of columns that the sink has noticed.
-    narrowing: Option<String>,
+    narrowing: String,
 }
 
 impl Default for Follower {
@@ -123,7 +123,7 @@ impl Default for Follower {
             unread: None,
             keys: BTreeMap::new(),
             textual_times: BTreeMap::new(),
-            narrowing: None,
+            narrowing: String::new(),
         }
     }
 }
@@ -196,7 +196,7 @@ impl Follower {
         target: &mut Target,
         settings: &Settings,
     ) -> Result<bool> {
-        if settings.engine() != Engine::MySql || !translates_keys(settings) {
+        if !can_be_narrowed(settings) {
             return Ok(false);
         }
 
@@ -209,6 +209,23 @@ impl Follower {
         self.narrowing = runner.store().last_narrowing().await?;
         runner.unlock().await?;
         Ok(true)
+    }
+
+    /// Fails with a retryable error if a narrowing has begun since [`Self::notice_narrowing`]. A later
+    /// one waits for the open transaction, so it sees that transaction's values.
+    pub(crate) async fn hold_types(&self, target: &mut Target, settings: &Settings) -> Result<()> {
+        if !can_be_narrowed(settings) {
+            return Ok(());
+        }
+
+        let mut store = Store { target, connector: &settings.connector };
+        if store.hold_narrowing().await? == self.narrowing {
+            return Ok(());
+        }
+
+        target.execute("ROLLBACK").await?;
+        let what = "column types in the target are changing, so the transaction starts again";
+        Err(retry(code::INTERRUPTED, what))
     }
 
     /// Returns true if a schema change of the tables `altered` calls for [`Self::check`]. Reads only
@@ -503,6 +520,10 @@ fn translates_keys(settings: &Settings) -> bool {
     settings.schema_copy.level == Level::Full
         && settings.is_exact_copy()
         && shared_engine(settings).is_none()
+}
+
+fn can_be_narrowed(settings: &Settings) -> bool {
+    settings.engine() == Engine::MySql && translates_keys(settings)
 }
 
 /// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.

@@ -187,8 +187,22 @@ impl Store<'_> {
     }
 
     /// Returns a value that differs after each [`Self::announce_narrowing`].
-    pub(super) async fn last_narrowing(&mut self) -> Result<Option<String>> {
-        Ok(self.rows(&format!("= {NARROWING}")).await?.into_values().next())
+    ///
+    /// Creates the row with an empty value, because `READ COMMITTED` cannot lock a missing row.
+    pub(super) async fn last_narrowing(&mut self) -> Result<String> {
+        let last = self.rows(&format!("= {NARROWING}")).await?.into_values().next();
+        if last.is_none() {
+            let insertion = self.target.row_insertion(NARROWING, ["", ""]);
+            self.target.run(&[insertion]).await?;
+        }
+        Ok(last.unwrap_or_default())
+    }
+
+    /// Returns the newest value of [`Self::last_narrowing`]. The next announcement waits until the
+    /// open MySQL transaction ends.
+    pub(super) async fn hold_narrowing(&mut self) -> Result<String> {
+        let rows = self.rows(&format!("= {NARROWING} LOCK IN SHARE MODE")).await?;
+        Ok(rows.into_values().next().unwrap_or_default())
     }
 
     /// Records that the sink has emptied a PostgreSQL copy, and no longer writes it.

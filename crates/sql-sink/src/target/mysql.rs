@@ -283,7 +283,8 @@ pub(super) fn classified(error: ClientError) -> SinkError {
         _ if cause == Cause::OtherRow => return bad_record(OTHER_ROW).caused_by(cause),
         _ if cause == Cause::ForeignKey => foreign_key_error(what(message)),
         _ if BAD_VALUE.contains(&number) => bad_record(what(row_data(message))),
-        1205 | 1213 | 1412 => retry(code::INTERRUPTED, what(message)),
+        // MariaDB reports 1020 for a lock on a row that is newer than the transaction's snapshot.
+        1020 | 1205 | 1213 | 1412 => retry(code::INTERRUPTED, what(message)),
         // The table is full, or the server is read-only during a failover.
         1114 | 1290 | 1792 | 1836 => retry(code::CONNECTION, what(message)),
         _ if is_transient => retry(code::CONNECTION, what(message)),

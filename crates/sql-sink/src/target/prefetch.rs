@@ -193,7 +193,7 @@ impl Target {
     }
 
     /// Returns the statement that inserts this connector's row `name`, unless it exists.
-    pub(super) fn row_insertion(&self, name: &str, texts: [&str; 2]) -> Statement<'static> {
+    pub(crate) fn row_insertion(&self, name: &str, texts: [&str; 2]) -> Statement<'static> {
         let [text, table] = texts.map(literal);
         let connector = literal(&self.connector);
         let otherwise = self.unless_present();

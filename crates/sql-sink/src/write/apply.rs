@@ -232,6 +232,7 @@ impl Applier {
         checkpoints: &[(&TopicPartition, &Checkpoint)],
     ) -> Result<Counts> {
         self.store_waiting().await?;
+        self.follower.hold_types(&mut self.target, &self.settings).await.map_err(untolerated)?;
         self.target.commit(checkpoints).await.map_err(untolerated)?;
         (self.is_committed, self.tables.may_be_outdated) = (true, true);
         Ok(self.counts)

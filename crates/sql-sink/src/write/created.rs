@@ -21,12 +21,6 @@ impl Applier {
     ///
     /// No transaction may be open.
     pub(super) async fn follow_schema(&mut self, batch: &[Entry]) -> Result<()> {
-        if !batch.is_empty()
-            && self.follower.notice_narrowing(&mut self.target, &self.settings).await?
-        {
-            self.forget_descriptions();
-        }
-
         let changes = batch.iter().filter(|it| !it.is_evolved).filter_map(|it| it.change.as_ref());
         let altered: Vec<_> = changes.filter(|change| change.action == Action::Alter).collect();
         let occasion = if altered.is_empty() { Occasion::Periodic } else { Occasion::Migration };
@@ -39,6 +33,15 @@ impl Applier {
             }
         }
         if self.follower.check(&mut self.target, &self.settings, occasion).await? {
+            self.forget_descriptions();
+        }
+        Ok(())
+    }
+
+    /// Forgets the cached types if columns may have been narrowed. Call it before a transaction and
+    /// after [`Self::follow_schema`], whose own narrowing would otherwise fail the commit.
+    pub(super) async fn notice_narrowing(&mut self) -> Result<()> {
+        if self.follower.notice_narrowing(&mut self.target, &self.settings).await? {
             self.forget_descriptions();
         }
         Ok(())

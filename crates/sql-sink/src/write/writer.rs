@@ -77,6 +77,7 @@ impl Writer {
         self.follow_schema(&[]).await?;
         // An operator may have dropped the index for which rows wait.
         if self.status.borrow().waiting_rows.is_some() {
+            self.applier.notice_narrowing().await?;
             round.note_change();
             self.write(&mut Vec::new(), round).await?;
             round.commit(self).await?;
@@ -137,6 +138,7 @@ impl Writer {
     ) -> Result<usize, ConnectorError> {
         if !round.is_open() {
             self.follow_schema(batch).await?;
+            self.applier.notice_narrowing().await?;
         }
 
         let mut end = batch.len();
