@@ -139,8 +139,7 @@ pub struct SessionKeeper {
 
 impl Default for SessionKeeper {
     fn default() -> Self {
-        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), opened_after: None }
+        Self::new(None)
     }
 }
 
@@ -154,9 +153,12 @@ impl SessionKeeper {
     /// Returns a keeper that borrows no session from before this call. A task may have started
     /// because its host name now means another server.
     pub fn for_task() -> Self {
-        let mut keeper = Self::default();
-        keeper.opened_after = Some(Instant::now());
-        keeper
+        Self::new(Some(Instant::now()))
+    }
+
+    fn new(opened_after: Option<Instant>) -> Self {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), opened_after }
     }
 
     /// Returns an idle session at `address` that still works, or else awaits `connect`. All
