@@ -236,6 +236,7 @@ impl Destination for Writer {
             self.applier.reject_abandoned_rows(partition).await?;
         }
         self.applier.load_waiting().await?;
+        self.applier.notice_narrowing().await?;
         self.report_rows(Counts::default());
         Ok(())
     }
