@@ -177,7 +177,10 @@ fn pipeline_problems(pipeline: &PipelineOverview) -> Option<String> {
     let mut lines = vec![("state", format!("{}: {sentence}", pipeline.condition))];
 
     for concern in &pipeline.concerns {
-        if concern.part.is_none() || concern.kind == ConcernKind::Schema {
+        // A connector's own section has advice only for an error.
+        let lacks_advice =
+            concern.kind == ConcernKind::State && concern.needs_attention && concern.code.is_none();
+        if concern.part.is_none() || concern.kind == ConcernKind::Schema || lacks_advice {
             lines.extend(output::concern_lines(concern, Some(sentence)));
         }
     }
