@@ -4,6 +4,7 @@
 # suite: part=pipelines/servicenow-wide-mysql only=test_220_fields mysql=8.4 repeat full
 
 import json
+import re
 from typing import Any
 
 from testing.e2e.pipelines import test_servicenow as pipelines
@@ -166,6 +167,15 @@ class Long(Case):
         feed = {"feed": {"stream": {"rules": [rule]}}}
         self.assertNotIn("its rules leave out", self.apply(feed))
         self.assertIn("its rules leave out", self.apply(feed, tables=["incident", JOURNAL]))
+
+    def test_the_printed_statement_removes_entries_that_are_now_excluded(self) -> None:
+        self.write("i", comments="comment", work_notes="note")
+        self.apply(tables=["incident", JOURNAL])
+        self.assertEqual(self.entries(), ["comment", "note"])
+
+        output = self.apply(tables=["incident", JOURNAL], exclude_columns=["incident.work_notes"])
+        self.sql(re.findall(r"DELETE FROM [^;]*;", output)[0])
+        self.assertEqual(self.entries(), ["comment"])
 
     def test_a_hidden_journal_is_reported(self) -> None:
         self.write("i", comments="comment")
