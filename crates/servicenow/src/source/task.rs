@@ -319,10 +319,12 @@ impl SourceTask for TableTask {
         let line = |it: &Finding| format!("{}: {}; {}", it.code, it.what, it.remedy);
         let warnings: Vec<_> =
             run.config_warnings.iter().chain(&run.findings()).map(line).collect();
+        let expected_lag = self.table.interval.as_secs() + self.table.lag.unsigned_abs();
         let mut facts = vec![
             ("alias", self.table.alias.clone()),
             ("phase", phase),
             ("lag_seconds", lag),
+            ("expected_lag_seconds", expected_lag.to_string()),
             ("query_fingerprint", self.table.fingerprint.clone()),
         ];
         facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
