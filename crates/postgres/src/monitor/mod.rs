@@ -70,9 +70,7 @@ impl Shared {
     /// Replaces the current warnings with `findings`, and logs the ones that are new.
     /// A new note becomes an event.
     fn warn(&mut self, mut findings: Vec<Finding>) {
-        let notes = findings.extract_if(.., |it| {
-            it.severity == Severity::Note || preflight::slot_risks::is_unverifiable_risk(it)
-        });
+        let notes = findings.extract_if(.., |it| it.severity == Severity::Note);
         let earlier = std::mem::replace(&mut self.notes, notes.map(|note| note.what).collect());
         for note in self.notes.iter().filter(|note| !earlier.contains(note)) {
             self.events.add(HandledEvent::now(note));

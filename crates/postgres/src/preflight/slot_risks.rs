@@ -15,12 +15,6 @@ const LEAST_IDLE_SECONDS: i64 = 86_400;
 const UPGRADE_REMEDY: &str = "upgrade to PostgreSQL 17 for failover slots, or let the extension \
                               pg_failover_slots or the cluster manager copy the slot";
 
-/// Returns true for the failover risk before PostgreSQL 17. It must not degrade a pipeline,
-/// because the primary does not show whether a cluster manager copies the slot.
-pub(crate) fn is_unverifiable_risk(finding: &Finding) -> bool {
-    finding.remedy == UPGRADE_REMEDY
-}
-
 pub(super) fn warnings(settings: &Settings, capacity: &Capacity) -> Vec<Finding> {
     if !settings.snapshot.streams() {
         return Vec::new();
@@ -36,15 +30,17 @@ fn failover(capacity: &Capacity) -> Option<Finding> {
         return None;
     }
 
-    let remedy = match capacity.version >= 170_000 {
-        true => format!(
-            "set sync_replication_slots = on on the standby, then {}",
-            Action::set("slot.failover", "true")
-        ),
-        false => UPGRADE_REMEDY.to_owned(),
-    };
     let what = "the server has a standby, and the slot is not a failover slot";
     let reason = "after a promotion the slot is missing, and all tables must be copied again";
+    if capacity.version < 170_000 {
+        // A cluster manager may copy the slot, which the primary does not show.
+        return Some(Finding::new(Severity::Note, code::FAILOVER, what, reason, UPGRADE_REMEDY));
+    }
+
+    let remedy = format!(
+        "set sync_replication_slots = on on the standby, then {}",
+        Action::set("slot.failover", "true")
+    );
     Some(Finding::new(Severity::Warning, code::FAILOVER, what, reason, remedy))
 }
 
@@ -77,8 +73,8 @@ mod tests {
         assert!(failover(&primary).unwrap().remedy.contains("slot.failover=true"));
         let old = Capacity { version: 150_000, ..primary.clone() };
         assert!(!failover(&old).unwrap().remedy.contains("slot.failover"));
-        assert!(is_unverifiable_risk(&failover(&old).unwrap()));
-        assert!(!is_unverifiable_risk(&failover(&primary).unwrap()));
+        assert_eq!(failover(&old).unwrap().severity, Severity::Note);
+        assert_eq!(failover(&primary).unwrap().severity, Severity::Warning);
         for safe in [
             Capacity::default(),
             Capacity { copies_slots: true, ..primary.clone() },

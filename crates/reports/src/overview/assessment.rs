@@ -20,9 +20,6 @@ const BUSY_MS: i64 = 4_000;
 /// Lag at which a connector or stream counts as behind, in seconds.
 pub(super) const BEHIND_SECONDS: f64 = 10.0;
 
-/// Begins the sentence of a sink that skips every record.
-pub(super) const SKIPPING: &str = "Skipping bad records and delivering none";
-
 /// A connector's state, with the reason.
 #[derive(Clone, Debug)]
 pub(super) struct ConnectorAssessment {
@@ -86,7 +83,8 @@ fn skipping(
     now: Timestamp,
 ) -> Option<ConnectorAssessment> {
     let is_recent = now.as_millisecond() - only_skipping_at(connector, now)? < RECENT_MS;
-    let sentence = format!("{SKIPPING}; {} skipped so far", connector.skipped);
+    let sentence =
+        format!("Skipping bad records and delivering none; {} skipped so far", connector.skipped);
     let state = if is_recent { State::Waiting } else { State::Idle };
     Some(ConnectorAssessment { sentence, ..of_part(state, task) })
 }

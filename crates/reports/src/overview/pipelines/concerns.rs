@@ -9,8 +9,6 @@ use highwater_api::problem::ErrorObject;
 use highwater_api::streams::StreamStatus;
 use highwater_connector::remedy::Action;
 
-use crate::overview::assessment::SKIPPING;
-
 /// Returns a concern. It needs a person unless the pipeline runs, or rests on request.
 pub(super) fn concern(kind: ConcernKind, condition: Condition, sentence: String) -> Concern {
     let needs_attention = !matches!(condition, Condition::Running | Condition::Paused);
@@ -93,18 +91,21 @@ fn of_state(subject: &str, entry: &ConnectorOverview) -> Option<Concern> {
 fn state_remedy(entry: &ConnectorOverview) -> String {
     let class = entry.class.as_deref().unwrap_or_default();
     let is_webhook = class.contains("HttpSink") || class == "http-sink";
-    let (advice, action) = if entry.sentence.starts_with(SKIPPING) {
-        if entry.dead_letter_topic.is_some() {
-            ("to see why the records are rejected", Action::DeadLetters)
-        } else {
-            ("look for the records' errors in the server's log; for the status", Action::Show)
-        }
-    } else if is_webhook {
+    let (advice, action) = if is_webhook {
         ("check the receiver and its URL; to see its answers", Action::Attempts)
     } else {
         ("if this lasts, check the system that it connects to; for details", Action::Show)
     };
-    format!("{advice}, run {}", action.of(&entry.name))
+    let remedy = format!("{advice}, run {}", action.of(&entry.name));
+
+    if !entry.skipped.parse::<u64>().is_ok_and(|count| count > 0) {
+        return remedy;
+    }
+    if entry.dead_letter_topic.is_none() {
+        return format!("the server's log says why records were skipped; {remedy}");
+    }
+    let list = Action::DeadLetters.of(&entry.name);
+    format!("to see why the records are rejected, run {list}; {remedy}")
 }
 
 fn of_hold(subject: &str, hold: &Hold) -> Option<Concern> {
