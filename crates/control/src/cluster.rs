@@ -189,6 +189,9 @@ pub fn described(bootstrap: &Bootstrap) -> String {
     let security = &bootstrap.security;
     let over = if security.tls.is_some() { ", over TLS" } else { "" };
     let user = security.sasl.as_ref().map_or_else(String::new, |sasl| {
+        if sasl.token_login().is_some() {
+            return ", with OAUTHBEARER".to_owned();
+        }
         format!(", as user {} with {}", sasl.username, sasl.mechanism.name())
     });
     format!("Kafka at {bootstrap}{over}{user}")

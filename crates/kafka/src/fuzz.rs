@@ -37,7 +37,9 @@ fn client_config(input: &[u8]) {
 
 fn jaas_config(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
+    let oauth = jaas::parse_oauth(text);
     if let Ok(login) = jaas::parse(text) {
+        assert!(oauth.is_err());
         assert!(!login.username.is_empty());
         assert_ne!(login.fits(Mechanism::Plain), login.fits(Mechanism::ScramSha512));
     }

@@ -61,6 +61,7 @@ pub use group::membership::Identity;
 pub use group::offsets::{Commit, GroupOffsets};
 pub use highwater_protocol::records::Compression;
 pub use highwater_protocol::{ErrorCode, TopicPartition};
+pub use network::broker_filter::BrokerFilter;
 pub use network::counters::describe_metrics;
 pub use network::lease::Lease;
 pub use network::tls::encrypt;
@@ -68,10 +69,11 @@ pub use producer::partitioner::partition_of;
 pub use producer::sync_writer::{SyncWriter, SyncWriter as Journal};
 pub use producer::{
     Acknowledgement, OutgoingRecord, TransactionSettings, Writer, WriterSettings, at_least_once,
-    writer,
+    restricted_writer, writer,
 };
 pub use reader::{
     EpochEnd, Fetched, ListedOffset, OffsetSpec, ReadRecord, Reader, ReaderSettings, Watermarks,
 };
+pub use security::oauth::TokenLogin;
 pub use security::{Bootstrap, Mechanism, Password, Pem, PemPlace, Sasl, Security, Tls};
 pub use topic_name::{TOPIC_NAME_RULE, is_topic_name};

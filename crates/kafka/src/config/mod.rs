@@ -2,11 +2,13 @@
 //!
 //! Dependency rule: this module may import the `security` module.
 
+mod oauth;
 pub mod properties;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use crate::security::oauth::MECHANISM as OAUTHBEARER;
 use crate::security::{Pem, PemPlace, Tls, jaas};
 use crate::{Mechanism, Password, Sasl, Security};
 use highwater_config::{files, nearest};
@@ -128,11 +130,13 @@ struct Settings {
 
 impl Settings {
     fn refuse_unknown(&mut self) {
-        let known = |key: &str| KNOWN.contains(&key) || IGNORED_SETTINGS.contains(&key);
+        let supported = || KNOWN.into_iter().chain(oauth::SETTINGS);
+        let known =
+            |key: &str| supported().any(|name| name == key) || IGNORED_SETTINGS.contains(&key);
         let unknown: Vec<&String> = self.values.keys().filter(|key| !known(key)).collect();
         let more = unknown.len().saturating_sub(MOST_NAMED);
         for key in unknown.into_iter().take(MOST_NAMED) {
-            let problem = match nearest(key, KNOWN.into_iter()) {
+            let problem = match nearest(key, supported()) {
                 Some(nearest) => format!("{key} is not a known setting; did you mean {nearest}?"),
                 None => format!(
                     "{} is not a known setting; only security.protocol, sasl.* and ssl.* settings are supported",
@@ -165,6 +169,7 @@ impl Settings {
             return Security::default();
         };
         self.refuse_idle(name, "sasl.", sasl);
+        self.refuse_idle(name, "https.", sasl);
         self.refuse_idle(name, "ssl.", tls);
         Security { tls: tls.then(|| self.tls()), sasl: if sasl { self.sasl() } else { None } }
     }
@@ -202,10 +207,17 @@ impl Settings {
 
         let named = self.given("sasl.mechanism").or_else(|| self.given("sasl.mechanisms"));
         let named = named.unwrap_or("GSSAPI").to_ascii_uppercase();
+        if named == OAUTHBEARER {
+            return self.token_login().map_err(|problem| self.wrong(problem)).ok();
+        }
+        if let Some(key) = oauth::SETTINGS.into_iter().find(|key| self.given(key).is_some()) {
+            self.wrong(format!("{key} has an effect only with sasl.mechanism={OAUTHBEARER}"));
+        }
+
         let mechanism = Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == named);
         let Some(mechanism) = mechanism else {
             let names = Mechanism::ALL.map(Mechanism::name).join(", ");
-            self.wrong(format!("sasl.mechanism must be one of {names}"));
+            self.wrong(format!("sasl.mechanism must be one of {names}, {OAUTHBEARER}"));
             return None;
         };
 
@@ -226,6 +238,9 @@ impl Settings {
             },
             None => self.user()?,
         };
+        if username.contains('\0') {
+            self.wrong("the SASL user name contains a NUL character");
+        }
         Some(Sasl { mechanism, username, password })
     }
 

@@ -415,6 +415,7 @@ mod tests {
             request: Duration::from_secs(1),
             max_frame: 1 << 20,
             lease: None,
+            brokers: crate::BrokerFilter::default(),
         };
         Cluster::new("one:9092, three:9092".into(), limits, Duration::from_secs(1))
     }

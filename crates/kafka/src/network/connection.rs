@@ -17,6 +17,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
+use super::broker_filter::BrokerFilter;
 use super::counters::{self, OpenConnection};
 use super::lease::{Lease, Leased};
 use super::{sasl, tls};
@@ -44,6 +45,7 @@ pub(crate) struct Limits {
     pub(crate) max_frame: usize,
     /// If set, the connection sends requests only while this lease on a group assignment is valid.
     pub(crate) lease: Option<Lease>,
+    pub(crate) brokers: BrokerFilter,
 }
 
 /// The reason that a request has no usable response.
@@ -117,6 +119,8 @@ impl Connection {
         limits: &Limits,
         security: &Security,
     ) -> Result<Self, CallError> {
+        limits.brokers.check(address).map_err(CallError::Denied)?;
+
         let lost = |detail: String| CallError::Lost(format!("{address}: {detail}"));
         let opened = timeout(limits.connect, async {
             let tcp = dial(address).await.map_err(|error| lost(error.to_string()))?;
@@ -377,7 +381,7 @@ impl Connection {
         self.ended.get().cloned().unwrap_or_else(|| self.lost(otherwise))
     }
 
-    fn lost(&self, detail: &str) -> CallError {
+    pub(super) fn lost(&self, detail: &str) -> CallError {
         CallError::Lost(format!("{}: {detail}", self.address))
     }
 

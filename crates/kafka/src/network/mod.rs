@@ -2,6 +2,7 @@
 //!
 //! Dependency rule: this module may import the `security` module.
 
+pub(super) mod broker_filter;
 pub(super) mod cluster;
 pub(super) mod connection;
 pub(super) mod coordinator;
@@ -10,6 +11,7 @@ pub(super) mod lease;
 mod pool;
 mod sasl;
 pub(super) mod tls;
+mod tokens;
 
 /// The client id of every request.
 pub(crate) const CLIENT_ID: &str = "highwater";

@@ -10,7 +10,9 @@ use highwater_protocol::{
 };
 
 use super::connection::{CallError, Connection};
+use super::tokens;
 use crate::error::told;
+use crate::security::oauth::{self, TokenLogin};
 use crate::security::{Mechanism, Sasl, scram};
 
 /// Length of the random SCRAM nonce in bytes.
@@ -22,17 +24,21 @@ pub(super) async fn log_in(
     connection: &Connection,
     sasl: &Sasl,
 ) -> Result<Option<Duration>, CallError> {
-    choose(connection, sasl.mechanism).await?;
-    let last = match sasl.mechanism {
-        Mechanism::Plain => show(connection, sasl).await?,
-        Mechanism::ScramSha256 | Mechanism::ScramSha512 => prove(connection, sasl).await?,
+    let last = if let Some(login) = sasl.token_login() {
+        send_token(connection, &login).await?
+    } else {
+        choose(connection, sasl.mechanism.name()).await?;
+        match sasl.mechanism {
+            Mechanism::Plain => show(connection, sasl).await?,
+            Mechanism::ScramSha256 | Mechanism::ScramSha512 => prove(connection, sasl).await?,
+        }
     };
+
     let lifetime = u64::try_from(last.session_lifetime_ms).unwrap_or(0);
     Ok((lifetime > 0).then(|| Duration::from_millis(lifetime)))
 }
 
-async fn choose(connection: &Connection, mechanism: Mechanism) -> Result<(), CallError> {
-    let name = mechanism.name();
+async fn choose(connection: &Connection, name: &str) -> Result<(), CallError> {
     let request = SaslHandshakeRequest { mechanism: name.to_owned() };
     let answer = connection.call_alone(&request).await?;
     let denied = |why: String| Err(connection.denied(&why));
@@ -48,6 +54,30 @@ async fn choose(connection: &Connection, mechanism: Mechanism) -> Result<(), Cal
         ),
         code => denied(format!("the broker rejected the SASL handshake: {code}")),
     }
+}
+
+/// Authenticates with OAUTHBEARER. A rejection can be retried, because the token will be renewed.
+async fn send_token(
+    connection: &Connection,
+    login: &TokenLogin,
+) -> Result<SaslAuthenticateResponse, CallError> {
+    let token = tokens::current(&login.source).await?;
+    choose(connection, oauth::MECHANISM).await?;
+
+    let auth_bytes = Secret(Bytes::from(login.first_message(&token)));
+    let answer = connection.call_alone(&SaslAuthenticateRequest { auth_bytes }).await?;
+    // A broker rejects an invalid token with a challenge, and no error code.
+    if answer.error_code.is_ok() && answer.auth_bytes.0.is_empty() {
+        return Ok(answer);
+    }
+
+    tokens::note_rejection(&login.source).await;
+    let message = answer.error_message.filter(|message| !message.is_empty());
+    let why = message.unwrap_or_else(|| text(answer.auth_bytes));
+    let why = told(&why.replace(token.reveal(), "(token)"));
+    Err(connection.lost(&format!(
+        "the broker rejected the OAUTHBEARER token: {why}; check its expiry, issuer and audience"
+    )))
 }
 
 /// Authenticates with PLAIN, which sends the password itself (RFC 4616).

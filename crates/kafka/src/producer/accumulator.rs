@@ -21,7 +21,7 @@ use super::shared_state::{RecordClass, SharedState, State};
 use super::transaction_coordinator::TransactionCoordinator;
 use crate::network::cluster::{Cluster, Failure};
 use crate::network::connection::Limits;
-use crate::{Acknowledgement, KafkaError, OutgoingRecord, WriterSettings};
+use crate::{Acknowledgement, BrokerFilter, KafkaError, OutgoingRecord, WriterSettings};
 
 /// Maximum time that a blocked writer waits before it checks the state again.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
@@ -50,12 +50,13 @@ pub(super) struct Accumulator {
 
 /// Creates the cluster connection pool for a writer, with the timeouts and the group lease from
 /// `settings`.
-pub(super) fn cluster(settings: &WriterSettings) -> Arc<Cluster> {
+pub(super) fn cluster(settings: &WriterSettings, brokers: BrokerFilter) -> Arc<Cluster> {
     let limits = Limits {
         connect: CONNECT_TIMEOUT,
         request: REQUEST_TIMEOUT,
         max_frame: MAX_ANSWER,
         lease: settings.lease.clone(),
+        brokers,
     };
     Arc::new(Cluster::new(settings.bootstrap.clone(), limits, settings.delivery_timeout))
 }

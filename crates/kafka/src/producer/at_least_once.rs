@@ -4,14 +4,14 @@ use async_trait::async_trait;
 
 use super::accumulator::{self, Accumulator};
 use super::shared_state::RecordClass;
-use crate::{Acknowledgement, KafkaError, OutgoingRecord, Writer, WriterSettings};
+use crate::{Acknowledgement, BrokerFilter, KafkaError, OutgoingRecord, Writer, WriterSettings};
 
 /// An idempotent writer without transactions.
 pub(crate) struct AtLeastOnce(Accumulator);
 
 impl AtLeastOnce {
-    pub(crate) fn start(settings: &WriterSettings) -> Self {
-        Self(Accumulator::start(settings, accumulator::cluster(settings), None))
+    pub(crate) fn start(settings: &WriterSettings, brokers: BrokerFilter) -> Self {
+        Self(Accumulator::start(settings, accumulator::cluster(settings, brokers), None))
     }
 }
 

@@ -19,7 +19,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Bootstrap, KafkaError, Lease};
+use crate::{Bootstrap, BrokerFilter, KafkaError, Lease};
 use async_trait::async_trait;
 use at_least_once::AtLeastOnce;
 use bytes::Bytes;
@@ -181,7 +181,7 @@ pub trait Writer: Send + Sync {
 /// # Errors
 /// Currently never fails. An unreachable cluster is reported when the writer is used.
 pub fn at_least_once(settings: &WriterSettings) -> Result<Box<dyn Writer>, KafkaError> {
-    Ok(Box::new(AtLeastOnce::start(settings)))
+    Ok(Box::new(AtLeastOnce::start(settings, BrokerFilter::default())))
 }
 
 /// Creates a transactional writer if the settings enable transactions, and otherwise calls
@@ -190,8 +190,13 @@ pub fn at_least_once(settings: &WriterSettings) -> Result<Box<dyn Writer>, Kafka
 /// # Errors
 /// See [`at_least_once`].
 pub fn writer(settings: &WriterSettings) -> Result<Box<dyn Writer>, KafkaError> {
+    Ok(restricted_writer(settings, BrokerFilter::default()))
+}
+
+/// Like [`writer`], but connects only to the brokers that the filter allows.
+pub fn restricted_writer(settings: &WriterSettings, brokers: BrokerFilter) -> Box<dyn Writer> {
     match &settings.transactions {
-        None => at_least_once(settings),
-        Some(transactions) => Ok(Box::new(Transactional::start(settings, transactions))),
+        None => Box::new(AtLeastOnce::start(settings, brokers)),
+        Some(transactions) => Box::new(Transactional::start(settings, transactions, brokers)),
     }
 }

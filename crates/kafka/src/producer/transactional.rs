@@ -14,7 +14,8 @@ use super::batch_queue::Producer;
 use super::shared_state::RecordClass;
 use super::transaction_coordinator::TransactionCoordinator;
 use crate::{
-    Acknowledgement, KafkaError, OutgoingRecord, TransactionSettings, Writer, WriterSettings,
+    Acknowledgement, BrokerFilter, KafkaError, OutgoingRecord, TransactionSettings, Writer,
+    WriterSettings,
 };
 
 /// The state of the writer's current transaction.
@@ -38,8 +39,12 @@ pub(super) struct Transactional {
 }
 
 impl Transactional {
-    pub(super) fn start(settings: &WriterSettings, transactions: &TransactionSettings) -> Self {
-        let cluster = accumulator::cluster(settings);
+    pub(super) fn start(
+        settings: &WriterSettings,
+        transactions: &TransactionSettings,
+        brokers: BrokerFilter,
+    ) -> Self {
+        let cluster = accumulator::cluster(settings, brokers);
         let TransactionSettings { id, timeout } = transactions;
         let coordinator = TransactionCoordinator::new(Arc::clone(&cluster), id, *timeout);
         let coordinator = Arc::new(coordinator);

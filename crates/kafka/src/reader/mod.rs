@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::network::cluster::{Cluster, Failure, refused};
 use crate::network::connection::Limits;
-use crate::{Bootstrap, KafkaError};
+use crate::{Bootstrap, BrokerFilter, KafkaError};
 use end_watch::Watches;
 
 /// Selects the offset that a ListOffsets request looks up in a partition.
@@ -144,11 +144,21 @@ impl Reader {
 
     /// Like [`Self::new`], with custom timeouts.
     pub fn with_settings(bootstrap: impl Into<Bootstrap>, settings: ReaderSettings) -> Self {
+        Self::restricted(bootstrap, settings, BrokerFilter::default())
+    }
+
+    /// Like [`Self::with_settings`], but connects only to the brokers that the filter allows.
+    pub fn restricted(
+        bootstrap: impl Into<Bootstrap>,
+        settings: ReaderSettings,
+        brokers: BrokerFilter,
+    ) -> Self {
         let limits = Limits {
             connect: settings.connect_timeout,
             request: settings.request_timeout,
             max_frame: frame::DEFAULT_MAX,
             lease: None,
+            brokers,
         };
         let cluster = Arc::new(Cluster::new(bootstrap.into(), limits, settings.retry_for));
         let watches = Arc::new(Watches::new(Arc::clone(&cluster)));

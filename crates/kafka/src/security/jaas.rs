@@ -1,11 +1,17 @@
 //! Parser for `sasl.jaas.config`: one login module with its flag and options, in Java's syntax.
 
+use std::collections::BTreeMap;
+
 use crate::{Mechanism, Password};
 
 /// Login module of the PLAIN mechanism.
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 /// Login module of the SCRAM mechanisms.
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+/// Login module of the OAUTHBEARER mechanism.
+const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+/// Prefix of the options that are sent to the broker with a token.
+pub(crate) const EXTENSION: &str = "extension_";
 
 /// The credentials and module type from a JAAS configuration.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,24 +30,16 @@ impl Login {
 
 /// Parses a JAAS configuration. Errors never quote text that may be secret.
 pub(crate) fn parse(text: &str) -> Result<Login, String> {
-    let text = text.trim();
-    let text = text.strip_suffix(';').ok_or("must end with a semicolon")?;
-    let (module, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+    let (module, rest) = split_module(text)?;
     let scram = match module {
         PLAIN => false,
         SCRAM => true,
         _ => return Err(format!("names a login module that is neither {PLAIN} nor {SCRAM}")),
     };
-    let rest = rest.trim_start();
-    let (flag, mut rest) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-    if !["required", "requisite", "sufficient", "optional"].contains(&flag) {
-        return Err("must have the flag required after the login module".to_owned());
-    }
 
     let mut username = None;
     let mut password = None;
-    while !rest.trim_start().is_empty() {
-        let (name, value, behind) = option(rest.trim_start())?;
+    for (name, value) in options(rest)? {
         match name {
             "username" => username = Some(value),
             "password" => password = Some(value),
@@ -49,12 +47,54 @@ pub(crate) fn parse(text: &str) -> Result<Login, String> {
             // The error omits the option's name, which could be part of an unquoted password.
             _ => return Err("has an option other than username and password".to_owned()),
         }
-        rest = behind;
     }
 
     let username = username.filter(|name| !name.is_empty()).ok_or("has no username")?;
     let password = Password::from(password.ok_or("has no password")?);
     Ok(Login { username, password, scram })
+}
+
+/// Returns the options of the OAUTHBEARER login module.
+pub(crate) fn parse_oauth(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let (module, rest) = split_module(text)?;
+    if module != OAUTH {
+        return Err(format!("must name the login module {OAUTH}"));
+    }
+
+    let mut known = BTreeMap::new();
+    for (name, value) in options(rest)? {
+        if !["clientId", "clientSecret", "scope"].contains(&name) && !name.starts_with(EXTENSION) {
+            return Err(
+                "has an option other than clientId, clientSecret, scope and extension_NAME"
+                    .to_owned(),
+            );
+        }
+        known.insert(name.to_owned(), value);
+    }
+    Ok(known)
+}
+
+/// Returns the name of the login module, and the text after it.
+fn split_module(text: &str) -> Result<(&str, &str), String> {
+    let text = text.trim().strip_suffix(';').ok_or("must end with a semicolon")?;
+    Ok(text.split_once(char::is_whitespace).unwrap_or((text, "")))
+}
+
+/// Checks a login module's flag, and returns the options after it.
+fn options(text: &str) -> Result<Vec<(&str, String)>, String> {
+    let text = text.trim_start();
+    let (flag, mut rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+    if !["required", "requisite", "sufficient", "optional"].contains(&flag) {
+        return Err("must have the flag required after the login module".to_owned());
+    }
+
+    let mut options = Vec::new();
+    while !rest.trim_start().is_empty() {
+        let (name, value, behind) = option(rest.trim_start())?;
+        options.push((name, value));
+        rest = behind;
+    }
+    Ok(options)
 }
 
 /// Parses one `name="value"` option. Returns the name, the value and the remaining text.

@@ -1,8 +1,9 @@
-//! Security settings, the parser for `sasl.jaas.config`, and SCRAM messages.
+//! Security settings, the parser for `sasl.jaas.config`, and the messages of SCRAM and OAUTHBEARER.
 //!
 //! Dependency rule: this module does no I/O and must not import the crate's other modules.
 
 pub(crate) mod jaas;
+pub(crate) mod oauth;
 pub(crate) mod scram;
 
 use std::fmt;
