@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::definitions::{Definitions, Delivery};
+use highwater_connector::name_parts;
 use highwater_control::error::CommandError;
 use highwater_control::kind::internal::{
     CatalogColumn, ReceivedTable, ReceivedTables, read_columns, refuse_or_warn,
@@ -190,6 +191,21 @@ fn checkable_settings(draft: &Draft, sink: &Value) -> Option<Settings> {
     Settings::new(&config, false).ok()
 }
 
+/// Returns a column's name after `rename`, or `None` if `columns` leaves it out.
+fn shaped_name<'a>(settings: &'a Settings, table: &TableName, column: &'a str) -> Option<&'a str> {
+    let own = [table.schema.to_lowercase(), table.table.to_lowercase()];
+    let mut tables = settings.selection.shape().spec().0.iter();
+    let Some((_, rules)) =
+        tables.find(|(name, _)| own.ends_with(&name_parts(&name.to_lowercase())))
+    else {
+        return Some(column);
+    };
+
+    let is_own = |name: &String| name.eq_ignore_ascii_case(column);
+    let name = rules.rename.iter().find(|(old, _)| is_own(old)).map_or(column, |(_, new)| new);
+    rules.columns.as_ref().is_none_or(|list| list.iter().any(is_own)).then_some(name)
+}
+
 impl ColumnCheck<'_> {
     fn copy_name(
         &self,
@@ -220,13 +236,14 @@ impl ColumnCheck<'_> {
             table.columns.iter().filter(|it| it.is_key || settings.writes(topic, &it.name))
         {
             let label = format!("{}.{}", table.name, column.name);
-            self.length(&column.name, &format!("column {label}"));
-            if let Some(other) = names.insert(folded(&column.name), &column.name) {
+            let Some(name) = shaped_name(settings, &table.name, &column.name) else { continue };
+            self.length(name, &format!("column {label}"));
+            if let Some(other) = names.insert(folded(name), &column.name) {
                 self.certain.push(format!("columns {label} and {other} would have the same name"));
             }
 
             let key_columns = if column.is_key { key_width } else { 0 };
-            let own = existing.get(&folded(&column.name)).copied();
+            let own = existing.get(&folded(name)).copied();
             self.column_type(&label, &column.declared, key_columns, own);
         }
     }

@@ -7,10 +7,11 @@ use highwater_control::kind::{Comparison, Difference, Impact};
 use highwater_database::Address;
 use highwater_verify::{CopyOptions, Database, Engine, NoteKind, Scope};
 
-use super::schema::{LEVEL, failed};
+use super::schema::{LEVEL, failed, shape_of};
 use crate::privileges::ROLE_MAP;
 use crate::record::TableName;
 use crate::schema::definitions::{Extent, Writer, differences};
+use crate::schema::shaped::alters_tables;
 use crate::settings::Level;
 use crate::target::Grants;
 
@@ -21,7 +22,12 @@ pub(super) async fn unseen(
     sink: Option<&Connector>,
 ) -> Result<Vec<String>, CommandError> {
     let mut sentences = Vec::new();
-    if source.engine != Engine::MySql {
+    if has_own_definitions(sink) {
+        sentences.push(
+            "the definitions of a copy with columns, mask or rename are not compared".to_owned(),
+        );
+        return Ok(sentences);
+    } else if source.engine != Engine::MySql {
         return Ok(sentences);
     }
 
@@ -49,6 +55,10 @@ pub(super) async fn unseen(
     Ok(sentences)
 }
 
+fn has_own_definitions(sink: Option<&Connector>) -> bool {
+    sink.is_some_and(|sink| alters_tables(&shape_of(&sink.config)))
+}
+
 /// Removes the notes on PostgreSQL's indexes in favour of [`compare`], which also recognizes a
 /// condition that the target prints differently.
 pub(super) fn drop_index_notes(addresses: [&Address; 2], comparison: &mut Comparison) {
@@ -66,7 +76,9 @@ pub(super) async fn compare(
     sink: Option<&Connector>,
     is_finished: bool,
 ) -> Result<Vec<Difference>, CommandError> {
-    if std::mem::discriminant(addresses[0]) != std::mem::discriminant(addresses[1]) {
+    if std::mem::discriminant(addresses[0]) != std::mem::discriminant(addresses[1])
+        || has_own_definitions(sink)
+    {
         return Ok(Vec::new());
     }
 

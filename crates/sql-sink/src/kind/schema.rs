@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_cdc::rules::shape::{self, ShapeSpec};
 use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::text::show_row_data;
 use highwater_connector::{ConnectorError, Retry};
@@ -13,6 +14,7 @@ use highwater_control::kind::{DefinitionReader, SchemaLevel};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
+use highwater_control::selection::internal::selectable_tables;
 use highwater_control::selection::{Narrowing, is_bookkeeping, selected};
 use highwater_control::text::{cut, plain, printable};
 use highwater_database::Address;
@@ -30,6 +32,7 @@ use super::replaced::is_set_aside;
 use crate::record;
 use crate::schema::CATALOG_TIMEOUT;
 use crate::schema::counters::{self, Written};
+use crate::schema::shaped::alters_tables;
 use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage, definitions};
 
 pub(super) const LEVEL: &str = "schema.copy";
@@ -165,6 +168,11 @@ pub(super) fn is_copied(sink: &Value) -> bool {
     sink[LEVEL].as_str().is_some_and(|level| !level.trim().eq_ignore_ascii_case("none"))
 }
 
+/// Returns a sink's `where`, `columns`, `mask` and `rename`. The server rejects invalid ones.
+pub(super) fn shape_of(sink: &Value) -> ShapeSpec {
+    ShapeSpec::parse(sink[shape::SETTING].as_str().unwrap_or_default()).unwrap_or_default()
+}
+
 /// Reports a note if a setting of a new pipeline prevents copying the source schema to the target
 /// database.
 pub(super) fn note_conflict(operator: &dyn Operator, source: &Value, sink: &Value) {
@@ -227,8 +235,9 @@ impl Schema {
             .any(|start| key.starts_with(start))
         };
         let mut settings = [config, sink].into_iter().filter_map(Value::as_object).flatten();
-        let has_column_rules =
-            settings.any(|(key, value)| is_rule(key) && !plain(value).trim().is_empty());
+        let shape = shape_of(sink);
+        let has_column_rules = alters_tables(&shape)
+            || settings.any(|(key, value)| is_rule(key) && !plain(value).trim().is_empty());
         let is_set = |key: &str, value: &str| plain(&sink[key]).trim().eq_ignore_ascii_case(value);
         let is_exact = ["history", "soft_delete"].iter().all(|mode| !is_set("write.mode", mode))
             && ["delete.enabled", "snapshot.delete.enabled"]
@@ -238,6 +247,7 @@ impl Schema {
             && is_set(LEVEL, "full")
             && is_exact
             && !has_column_rules
+            && shape.is_empty()
             && table_format(sink).is_none();
         Some(Self {
             narrowing: narrowing.clone(),
@@ -314,12 +324,13 @@ impl Schema {
             dump: None,
         };
         let copier = Copier::new(&self.sink_config, selection);
-        Ok(copier.map_err(|error| CommandError::usage(error.what))?.with_definitions(definitions))
+        let copier = copier.map_err(|error| CommandError::usage(error.what))?;
+        Ok(copier.with_definitions(definitions).with_rules_of(&self.narrowing))
     }
 
     async fn copier_of(&self, address: &Address) -> Result<Copier, CommandError> {
         let mut source = Database::connect(address, "source", STATEMENT_TIMEOUT).await?;
-        let all = source.tables().await?;
+        let all = selectable_tables(&mut source, &self.source_config).await?;
         let mut tables = self.narrowing.tables(selected(&self.source_config, &all)?);
         // The source may be the target of another pipeline.
         tables.retain(|table| !is_bookkeeping(&table.name.table));
@@ -346,7 +357,8 @@ impl Schema {
             has_column_rules: self.has_column_rules,
             dump,
         };
-        Copier::new(&self.sink_config, selection).map_err(|error| CommandError::usage(error.what))
+        let copier = Copier::new(&self.sink_config, selection);
+        Ok(copier.map_err(|error| CommandError::usage(error.what))?.with_rules_of(&self.narrowing))
     }
 
     /// Returns the SQL that a new pipeline would run in the target database.
@@ -368,6 +380,10 @@ impl Schema {
         copier: &Copier,
         reports: bool,
     ) -> Result<(), CommandError> {
+        for warning in Box::pin(copier.adopt()).await.map_err(|error| failed(error.into()))? {
+            operator.warn(&printable(warning.as_bytes()));
+        }
+
         let preview = copier.prepare().await.map_err(failed)?;
         if !preview.sql.is_empty() {
             operator.detail(

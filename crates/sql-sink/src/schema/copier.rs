@@ -1,9 +1,12 @@
 //! The steps of `highwater replicate` and `highwater cutover` that create the target's schema.
 
+mod adoption;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::ConnectorError;
 use highwater_connector::definitions::Definitions;
+use highwater_control::selection::Narrowing;
 use highwater_database::ReadOnlySession;
 
 use super::changes::{Change, Comparison, Created, Editor};
@@ -147,6 +150,14 @@ impl Copier {
         Self { definitions: Some(definitions), ..self }
     }
 
+    /// Makes the copier apply the sink's rules to the tables that the source has described.
+    pub(crate) fn with_rules_of(mut self, narrowing: &Narrowing) -> Self {
+        if !narrowing.selection().shape().is_empty() {
+            self.settings.selection = narrowing.selection().clone();
+        }
+        self
+    }
+
     /// Makes the cut-over empty the materialized views, which the caller fills once they have their
     /// owners. The target's user may see more rows than those.
     pub(crate) fn emptying_views(self) -> Self {
@@ -171,12 +182,15 @@ impl Copier {
         if let Some(definitions) = &self.definitions {
             let target = self.settings.engine();
             let keeps_case = self.settings.keeps_case;
-            return Ok(Converter { definitions, target, keeps_case }.convert());
+            let mut source = Converter { definitions, target, keeps_case }.convert();
+            source.catalog.apply_shape(&self.settings.selection, !keeps_case);
+            return Ok(source);
         }
         let mut session = self.source_session().await?;
         let mut reader = Reader::Separate(&mut session);
         let mut catalog = reader.empty_catalog().await?;
         reader.fill(&mut catalog, names).await?;
+        catalog.apply_shape(&self.settings.selection, false);
         catalog.fold_names(self.settings.keeps_case, self.settings.engine());
         let others = if self.entries.is_some() { Vec::new() } else { reader.others().await? };
         Ok(Source { catalog, others })
@@ -373,6 +387,25 @@ impl Copier {
         Ok([omissions, rejected_partitions, runner.rejected].concat())
     }
 
+    /// Gives the MySQL tables of a full copy their final form, and calls `report` for each altered
+    /// one. Returns the rejected changes. The target must have caught up.
+    pub(crate) async fn rebuild_tables(
+        &self,
+        report: impl FnMut(&TableName),
+    ) -> Result<Vec<Omission>> {
+        let mut target = Target::connect(&self.settings).await?;
+        let mut runner = Runner::new(&mut target, &self.settings);
+        runner.lock(true).await?;
+
+        if let Some(mut pass) = self.begin_pass(&mut runner, Stage::CaughtUp).await? {
+            let mut source = self.source_session().await?;
+            pass.rebuild_tables(&mut runner, &mut source).await?.iter().for_each(report);
+            pass.end(&mut runner).await?;
+        }
+        runner.unlock().await?;
+        Ok(runner.rejected)
+    }
+
     async fn extend_prepared(
         &self,
         runner: &mut Runner<'_>,
@@ -402,6 +435,11 @@ impl Copier {
     /// Begins to follow drops and replacements. Below the full level, only a cut-over does that.
     async fn begin_pass(&self, runner: &mut Runner<'_>, stage: Stage) -> Result<Option<Pass>> {
         let Self { settings, selection, .. } = self;
+        // A pass would take the effects of the sink's rules for differences, and undo them.
+        if !settings.selection.shape().is_empty() {
+            return Ok(None);
+        }
+
         let is_full = settings.schema_copy.level == Level::Full;
         let Some(engine) = shared_engine(settings).filter(|_| is_full || stage == Stage::Cutover)
         else {

@@ -386,6 +386,7 @@ impl Follower {
         let is_mirror = settings.schema_copy.level == Level::Full
             && shared_engine(settings) == Some(Engine::Postgres)
             && settings.is_exact_copy()
+            && settings.selection.shape().is_empty()
             && shape.column_by_id(SOURCE_PARTITION).is_none()
             && shape.source.as_ref().is_some_and(|(_, table)| source_table(table) == *name);
         let mut store = Store { target, connector: &settings.connector };
@@ -574,6 +575,7 @@ async fn read_source(
         reader.fill(&mut source, names).await?;
         keeper.keep(lease).await;
 
+        source.apply_shape(&settings.selection, false);
         source.fold_names(settings.keeps_case, settings.engine());
         return Ok(source);
     }
@@ -589,7 +591,9 @@ async fn read_source(
     })?;
     let target = settings.engine();
     let keeps_case = settings.keeps_case;
-    Ok(Converter { definitions, target, keeps_case }.convert().catalog)
+    let mut source = Converter { definitions, target, keeps_case }.convert().catalog;
+    source.apply_shape(&settings.selection, !keeps_case);
+    Ok(source)
 }
 
 fn read_failure(error: &ConnectorError) -> SinkError {

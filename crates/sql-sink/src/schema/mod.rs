@@ -9,6 +9,7 @@
 //!   from them.
 //! - `wanted`, `objects`, `defaults`, `prerequisites`, `changes` and `script` plan
 //!   statements, without I/O.
+//! - `shaped` applies the sink's filters, masks and new names to the source's definitions.
 //! - `links` gives compatible types to the columns that foreign keys connect.
 //! - `behaviour` replaces the collations and column clauses that another engine lacks.
 //! - `runner` runs them, and `store` records what Highwater has created.
@@ -37,6 +38,7 @@ mod reader;
 mod reconcile;
 mod runner;
 mod script;
+pub(crate) mod shaped;
 mod store;
 mod text;
 mod wanted;

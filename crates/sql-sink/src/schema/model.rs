@@ -232,6 +232,8 @@ pub(super) struct Object {
     /// Whether older rows may violate a foreign key of Oracle or SQL Server. It is not part of the
     /// definition, so that a change of this state alone does not recreate the key.
     pub(super) is_unvalidated: bool,
+    /// Whether the sink's filters or masks leave rows that could violate it.
+    pub(super) is_unkept: bool,
 }
 
 impl Object {

@@ -211,7 +211,7 @@ impl Translator<'_> {
         let is_suitable = (kind == ObjectKind::Index || self.is_mirror())
             && (self.is_same_engine() || !object.columns.is_empty())
             && !(self.has_column_rules && self.needs_hidden_column(source, object, table));
-        if !is_suitable {
+        if !is_suitable || object.is_unkept {
             return Err(Reason::Unsupported);
         }
         if matches!(kind, ObjectKind::Check | ObjectKind::ForeignKey) && !self.is_full {

@@ -13,6 +13,7 @@ use super::partitions::Layout;
 use super::prerequisites::{Relocation, claims, creations, new_labels};
 use super::reader::Reader;
 use super::runner::Runner;
+use super::shaped::alters_tables;
 use super::store::Managed;
 use super::wanted::{Translator, Wanted};
 use super::{Level, labels, obstacles, target_catalog};
@@ -61,13 +62,18 @@ impl<'a> Translator<'a> {
         names: &'a BTreeMap<TableName, TableName>,
         has_column_rules: bool,
     ) -> Self {
-        let mut relocation = Relocation::new(source, target, names);
+        // One renamed table does not take the types of its whole schema along.
+        let mut unrenamed = names.clone();
+        unrenamed.retain(|table, _| settings.selection.copy_name(&table.to_string()).is_none());
+        let mut relocation = Relocation::new(source, target, &unrenamed);
+
         let is_full = settings.schema_copy.level == Level::Full;
         // Such a source's records can lack columns even without rules.
         let has_column_rules = has_column_rules
             || source.foreign.is_some()
             || settings.has_field_list()
-            || settings.selection.lists_columns();
+            || settings.selection.lists_columns()
+            || alters_tables(settings.selection.shape().spec());
         // A table that keeps deleted rows cannot have the source's constraints.
         let write_mode = match settings.write_mode {
             WriteMode::Mirror if !settings.is_exact_copy() => WriteMode::SoftDelete,
@@ -127,6 +133,8 @@ fn subjects<'a>(
         }
 
         let mut wanted = translator.wanted(own, actual);
+        managed.created.keep_adopted(own, &mut wanted.table);
+
         // An excluded column is NULL in new rows unless it has a default, and maybe in the old ones.
         let is_withheld =
             |it: &&mut Column| it.generated.is_empty() && managed.withheld.contains(&it.name);
@@ -260,9 +268,12 @@ async fn apply_step(
     };
     let mut created = comparison.claimed();
     // `pg_dump` creates the objects of a partitioned table, because it keeps the partitions' names.
-    let missing = comparison.missing_objects().filter(|_| actual.partitioning.is_empty());
+    let is_dumped =
+        target.engine == crate::types::Engine::Postgres && !actual.partitioning.is_empty();
+    let missing: Vec<_> =
+        if is_dumped { Vec::new() } else { comparison.missing_objects().collect() };
     let (keys, indexes): (Vec<_>, Vec<_>) =
-        missing.partition(|object| object.kind == ObjectKind::ForeignKey);
+        missing.into_iter().partition(|object| object.kind == ObjectKind::ForeignKey);
     let changes = match step {
         Step::Loosen if catalog.has_unread_constraints => {
             // An index that the user may not see looks like one that the source has dropped.

@@ -1,0 +1,276 @@
+//! Rewrites the source's definitions under a sink's `where`, `columns`, `mask` and `rename`, so that
+//! they describe the rows which the sink receives. No I/O.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::rules::shape::{MaskSpec, ShapeSpec, TableShape};
+use highwater_destination::selection::Selection;
+
+use super::model::{Catalog, Column, Object, ObjectKind, Table};
+use super::text::mentions;
+use crate::record::TableName;
+use crate::types::Engine;
+
+/// Returns true if a copy has other columns, values or names than its source.
+pub(crate) fn alters_tables(spec: &ShapeSpec) -> bool {
+    spec.has_masks() || spec.has_column_lists() || spec.has_renames()
+}
+
+/// The values that a copy has in one column.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum CopiedValues {
+    Original,
+    /// Hashes that are as distinct as the originals.
+    Hashes,
+    /// A constant or a short hash.
+    Ambiguous,
+    Nulls,
+    Absent,
+}
+
+/// The effect of the rules on one table, by the names in the source's catalog.
+#[derive(Default)]
+struct TableRules {
+    is_filtered: bool,
+    values: BTreeMap<String, CopiedValues>,
+    names: BTreeMap<String, String>,
+}
+
+impl TableRules {
+    fn of(table: &Table, shape: &TableShape, is_folded: bool) -> Self {
+        let mut rules = Self { is_filtered: shape.condition().is_some(), ..Self::default() };
+        let folded = |name: &String| if is_folded { name.to_lowercase() } else { name.clone() };
+
+        for column in &table.columns {
+            let shaped = shape.columns().iter().find(|it| folded(&it.source) == column.name);
+            let values = match shaped.map(|it| (&it.target, &it.mask)) {
+                None if !column.generated.is_empty() => continue,
+                // A column that the sink does not know yet may be a masked one under a new name.
+                None | Some((None, _)) => CopiedValues::Absent,
+                Some((_, None)) => CopiedValues::Original,
+                Some((_, Some(mask))) if *mask.spec() == MaskSpec::Null => CopiedValues::Nulls,
+                Some((_, Some(mask))) if mask.keeps_distinct() => CopiedValues::Hashes,
+                Some(_) => CopiedValues::Ambiguous,
+            };
+            rules.values.insert(column.name.clone(), values);
+
+            let name = shaped.and_then(|it| it.target.as_ref()).map(folded);
+            rules
+                .names
+                .extend(name.filter(|it| *it != column.name).map(|it| (column.name.clone(), it)));
+        }
+        rules
+    }
+
+    fn values_of(&self, column: &str) -> CopiedValues {
+        self.values.get(column).copied().unwrap_or(CopiedValues::Original)
+    }
+
+    fn is_altered_in(&self, expression: &str) -> bool {
+        self.values
+            .iter()
+            .any(|(name, values)| *values != CopiedValues::Original && mentions(expression, name))
+    }
+
+    fn rename(&self, column: &mut String) {
+        if let Some(name) = self.names.get(column) {
+            column.clone_from(name);
+        }
+    }
+
+    /// Returns true if the copy's rows obey an index or a constraint.
+    fn can_keep(&self, object: &Object, parent: &Self) -> bool {
+        use CopiedValues::{Absent, Ambiguous, Nulls};
+
+        let mut values = object.columns.iter().map(|name| self.values_of(name));
+        match object.kind {
+            // An expression may reject a mask, or quote an original value.
+            _ if object.columns.is_empty() => !self.is_altered_in(&object.definition),
+            ObjectKind::ForeignKey => {
+                let referred = object.parent_columns.iter().map(|name| parent.values_of(name));
+                !parent.is_filtered
+                    && values.zip(referred).all(|(own, referred)| {
+                        !matches!(referred, Absent | Ambiguous) && (own == referred || own == Nulls)
+                    })
+            }
+            ObjectKind::Index => values.all(|it| it != Absent),
+            _ => values.all(|it| match it {
+                Nulls => !object.definition.contains("NULLS NOT DISTINCT"),
+                _ => !matches!(it, Absent | Ambiguous),
+            }),
+        }
+    }
+
+    fn apply_to_object(&self, engine: Engine, object: &mut Object, parent: &Self) {
+        object.is_unkept = !self.can_keep(object, parent);
+        object.columns.iter_mut().for_each(|name| self.rename(name));
+        object.parent_columns.iter_mut().for_each(|name| parent.rename(name));
+
+        let reference = object.definition.split_once(" REFERENCES ");
+        object.definition = match reference
+            .and_then(|(own, rest)| Some((own, rest.split_once(')')?)))
+        {
+            Some((own, (referred, actions))) if object.kind == ObjectKind::ForeignKey => format!(
+                "{} REFERENCES {}){}",
+                self.renamed_in(engine, own),
+                parent.renamed_in(engine, referred),
+                self.renamed_in(engine, actions)
+            ),
+            _ => self.renamed_in(engine, &object.definition),
+        };
+    }
+
+    fn apply_to_column(&self, engine: Engine, column: &mut Column) {
+        let values = self.values_of(&column.name);
+        if values != CopiedValues::Original {
+            // A default is the original value of every row that was inserted without one.
+            for clause in [
+                &mut column.default,
+                &mut column.identity,
+                &mut column.sequence,
+                &mut column.generated,
+                &mut column.other_clauses,
+            ] {
+                clause.clear();
+            }
+            column.is_nullable |= values == CopiedValues::Nulls;
+
+            // The checks of a domain are about the original values too.
+            if column.is_custom && !column.base.is_empty() {
+                column.declared.clone_from(&column.base);
+                column.is_custom = false;
+            }
+        }
+
+        let mut expressions = vec![&mut column.generated];
+        if engine == Engine::MySql {
+            expressions.extend([&mut column.default, &mut column.other_clauses]);
+        }
+        for expression in expressions.into_iter().filter(|it| !it.starts_with('\'')) {
+            *expression = if self.is_altered_in(expression) {
+                String::new()
+            } else {
+                self.renamed_in(engine, expression)
+            };
+        }
+        self.rename(&mut column.name);
+    }
+
+    /// Renames the columns in a catalog's SQL. They follow its first parenthesis, before which an
+    /// index can have the name of its column.
+    fn renamed_in(&self, engine: Engine, sql: &str) -> String {
+        let mut result = String::new();
+        let mut rest = sql;
+        let mut has_begun = false;
+
+        while !rest.is_empty() {
+            let (token, after) = rest.split_at(token_length(engine, rest));
+            has_begun |= token == "(";
+
+            // PostgreSQL prints types, schemas and functions without quotes too.
+            let is_column = engine == Engine::MySql
+                || !result.ends_with([':', '.']) && !after.starts_with(['(', '.']);
+            let is_named = |old: &str| {
+                engine.quoted(old) == token || engine == Engine::Postgres && old == token
+            };
+            match self.names.iter().find(|(old, _)| has_begun && is_column && is_named(old)) {
+                Some((_, new)) => result += &engine.quoted(new),
+                None => result += token,
+            }
+            rest = after;
+        }
+        result
+    }
+}
+
+/// Returns the bytes of the word, the quoted text or the sign with which `sql` begins.
+fn token_length(engine: Engine, sql: &str) -> usize {
+    let is_in_word = |it: char| it.is_alphanumeric() || matches!(it, '_' | '$');
+    let mut letters = sql.char_indices().peekable();
+    let Some((_, first)) = letters.next() else { return 0 };
+
+    if is_in_word(first) {
+        return sql.find(|it| !is_in_word(it)).unwrap_or(sql.len());
+    } else if !matches!(first, '\'' | '"' | '`') {
+        return first.len_utf8();
+    }
+
+    while let Some((at, letter)) = letters.next() {
+        if letter == '\\' && first == '\'' && engine == Engine::MySql {
+            letters.next();
+        } else if letter == first && letters.next_if(|(_, next)| *next == first).is_none() {
+            return at + 1;
+        }
+    }
+    sql.len()
+}
+
+impl Catalog {
+    /// Applies a sink's rules. `is_folded` tells whether the names were converted to lower case.
+    pub(super) fn apply_shape(&mut self, selection: &Selection, is_folded: bool) {
+        if selection.shape().is_empty() {
+            return;
+        }
+
+        let mut all = BTreeMap::<TableName, TableRules>::new();
+        self.tables.retain(|table| match selection.shape_of(&table.name.to_string()) {
+            None => true,
+            Some(Ok(shape)) => {
+                all.insert(table.name.clone(), TableRules::of(table, &shape, is_folded));
+                true
+            }
+            // The copy of a stopped table stays as it is.
+            Some(Err(_)) => {
+                all.insert(
+                    table.name.clone(),
+                    TableRules { is_filtered: true, ..TableRules::default() },
+                );
+                false
+            }
+        });
+
+        let plain = TableRules::default();
+        for table in &mut self.tables {
+            let rules = all.get(&table.name).unwrap_or(&plain);
+            for object in &mut table.objects {
+                let parent = all.get(&object.parent).unwrap_or(&plain);
+                rules.apply_to_object(self.engine, object, parent);
+            }
+
+            table.columns.retain(|column| rules.values_of(&column.name) != CopiedValues::Absent);
+            table.columns.iter_mut().for_each(|column| rules.apply_to_column(self.engine, column));
+            table.key.iter_mut().for_each(|name| rules.rename(name));
+            table.key_clause = rules.renamed_in(self.engine, &table.key_clause);
+
+            // A table can own only a sequence in its own schema.
+            if selection.copy_name(&table.name.to_string()).is_some() {
+                table.columns.iter_mut().for_each(|column| column.sequence.clear());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_columns_are_renamed_in_a_definition() {
+        let names =
+            [("date", "day"), ("a", "b"), ("b", "a")].map(|(old, new)| (old.into(), new.into()));
+        let rules = TableRules { names: names.into(), ..TableRules::default() };
+
+        for (engine, sql, expected) in [
+            (Engine::Postgres, "USING btree (a, b) WHERE a", r#"USING btree ("b", "a") WHERE "b""#),
+            (
+                Engine::Postgres,
+                "CHECK (date(date) > 'it''s a'::date)",
+                r#"CHECK (date("day") > 'it''s a'::date)"#,
+            ),
+            (Engine::MySql, "KEY `a` (`a`(10),`a``b`)", "KEY `a` (`b`(10),`a``b`)"),
+            (Engine::MySql, r"CHECK ('\'`a`' <> `a`)", r"CHECK ('\'`a`' <> `b`)"),
+        ] {
+            assert_eq!(rules.renamed_in(engine, sql), expected);
+        }
+    }
+}
