@@ -24,6 +24,13 @@ pub struct FileRequest {
     /// Whether to do nothing if this file was the last one applied, so that later edits of the
     /// connectors stay. A change that lacks consent is then recorded as held.
     pub unattended: bool,
+    /// Whether to set `REPLICA IDENTITY` on the selected PostgreSQL tables that have no usable key.
+    /// `yes` does not imply it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub set_replica_identity: bool,
+    /// Whether a plan also shows a few rows, as each destination would get them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub preview: bool,
 }
 
 /// A request to delete a pipeline. Without consent, the answer has only the plan.
@@ -127,6 +134,23 @@ pub struct PipelinePlan {
     /// Those of `notes` that the command prints only with `--verbose`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<String>,
+    /// The rows of a preview.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub previews: Vec<TablePreview>,
+}
+
+/// A few rows of a table, as one destination would get them.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct TablePreview {
+    /// The destination's name in the file.
+    pub destination: String,
+    /// The table's name, after any rename.
+    pub table: String,
+    /// The names of the columns.
+    pub columns: Vec<String>,
+    /// The values as text. Long ones are shortened.
+    pub rows: Vec<Vec<Option<String>>>,
 }
 
 open_enum! {
@@ -174,6 +198,9 @@ pub struct PipelineStatus {
     pub file: Option<String>,
     /// The steps of a file's change that wait for consent.
     pub held: Vec<PlanStep>,
+    /// Its last cut-over, or its role as a way back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cutover: Option<crate::cutover::CutoverState>,
     /// Its recent events, newest first. The list of pipelines leaves them out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<crate::events::PipelineEvent>,
@@ -206,6 +233,9 @@ pub struct PartStatus {
     pub exclude_tables: Vec<String>,
     /// The columns that it leaves out.
     pub exclude_columns: Vec<String>,
+    /// Its `where`, `columns`, `mask` and `rename` in words, without conditions and constants.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shape: Vec<String>,
 }
 
 /// A cut-over that has released its target to applications.

@@ -15,6 +15,9 @@ pub struct EditRequest {
     pub remove: Option<String>,
     /// A change of the tables and columns of one part, which may be the added one.
     pub select: Option<SelectionEdit>,
+    /// The new rules of one part, which may be the added one. The plan then has a preview.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shape: Option<ShapeEdit>,
     /// Whether to run the plan, if it needs no consent or has it.
     pub apply: bool,
     /// The `hash` of the plan to which the caller consents.
@@ -58,6 +61,20 @@ pub struct SelectionEdit {
     pub remove_columns: Vec<[String; 2]>,
 }
 
+/// The rules that replace all those of one part.
+// It has no `Debug`, because it can hold a secret.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ShapeEdit {
+    /// The destination's name. Null for the source.
+    pub destination: Option<String>,
+    /// The members `where`, `columns`, `mask` and `rename` of a pipeline file, in YAML or JSON.
+    pub rules: String,
+    /// The key of the hashes, or a reference to it. Null keeps the stored one.
+    pub mask_key: Option<String>,
+}
+
 /// The choice of a pipeline's part.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
@@ -74,6 +91,9 @@ pub struct SelectableTables {
     pub tables: Vec<SelectableTable>,
     /// The reason why the selection can be changed only in a file or in the settings.
     pub obstacle: Option<String>,
+    /// The part's `where`, `columns`, `mask` and `rename`, in YAML.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub rules: String,
 }
 
 /// A table, and whether the part receives it.

@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::Worker;
 use crate::distributed::Work;
 use crate::storage::{ExtraRows, log_error};
-use crate::task::SinkEvidence as _;
+use crate::task::{SinkEvidence as _, SourceRequests as _};
 
 impl Worker {
     /// Returns the settings that a connector was given, without defaults. They contain secrets.
@@ -70,6 +70,26 @@ impl Worker {
         repair: &Repair,
     ) -> Result<(), ConnectorError> {
         Box::pin(self.herder.signal(tables, repair.signal())).await
+    }
+
+    /// Asks the source of `trail` to read tables for one sink. Returns those that must be requested
+    /// later, because the source would ignore them now.
+    ///
+    /// # Errors
+    /// The log cannot be written or read.
+    pub async fn request_reads(
+        &self,
+        sink: &str,
+        trail: &str,
+        mut tables: Vec<String>,
+    ) -> Result<Vec<String>, ConnectorError> {
+        let Some(reads) = self.herder.source_reads(trail).await? else { return Ok(tables) };
+        tables.retain(|table| reads.idle.contains(table) || reads.busy.contains(table));
+
+        let room = reads.request_limit.max(1).saturating_sub(reads.busy.len());
+        let due: Vec<_> = tables.extract_if(.., |it| reads.idle.contains(it)).take(room).collect();
+        self.herder.request_reads(sink, trail, &due).await?;
+        Ok(tables)
     }
 
     /// Returns the tables of a sink that need a rebuild, or are getting one.

@@ -141,6 +141,9 @@ impl<'a> StepExecutor<'a> {
             }
             PipelineStep::RestartIfFailed(part) => connectors::restart_if_failed(api, part).await?,
             PipelineStep::ReadAgain => connectors::read_again(api, intent).await?,
+            PipelineStep::Rebuild(webhook) if webhook.kind == Kind::Webhook => {
+                webhooks::send_again(self.recorded()?.context, webhook).await?;
+            }
             PipelineStep::Rebuild(copy) => {
                 let tables = Vec::from_iter(copy.rebuilds.iter().cloned());
                 rebuild_tables(api, &source.name, &copy.part.name, &tables).await?;

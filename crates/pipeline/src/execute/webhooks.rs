@@ -5,7 +5,7 @@ use std::time::Duration;
 use highwater_api::delivery::Attempt;
 use highwater_cdc::rules::Rules;
 use highwater_cdc::rules::internal::ReplacingWebhook;
-use highwater_control::error::{CommandError, Exit};
+use highwater_control::error::{CommandError, Exit, not_done};
 use highwater_control::internal::Client;
 use highwater_control::operator::Event;
 use highwater_control::remedy;
@@ -15,6 +15,7 @@ use highwater_control::server::{Server, configs, decode};
 use highwater_control::text::{plain, safe};
 use serde_json::Value;
 
+use crate::model::Context;
 use crate::model::intent::{DestinationIntent, PartIntent};
 use crate::webhook::{Address, WEBHOOK_RULES, WEBHOOK_URL, has_mode};
 
@@ -101,4 +102,27 @@ pub fn test_failure(attempt: &Value) -> Option<CommandError> {
 
 pub(crate) fn is_unauthorized(attempt: &Value) -> bool {
     attempt["status"] == 401 || attempt["status"] == 403
+}
+
+/// Has the source read a webhook's tables again, for no other reader.
+pub(super) async fn send_again(
+    context: Context<'_>,
+    webhook: &DestinationIntent,
+) -> Result<(), CommandError> {
+    const ATTEMPTS: u32 = 300;
+    let sink = &webhook.part;
+    let trail = plain(&sink.config["topics"]);
+    let mut tables = Vec::from_iter(webhook.rebuilds.iter().cloned());
+
+    for _ in 0..ATTEMPTS {
+        tables = context.platform.request_reads(&sink.name, &trail, tables).await?;
+        if tables.is_empty() {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+
+    let what =
+        format!("the source is paused or busy, and has not read {} again", tables.join(", "));
+    Err(not_done(safe(what)).remedy(remedy!["check highwater status, then ", RETRY]))
 }

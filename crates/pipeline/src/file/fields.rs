@@ -7,14 +7,27 @@ use highwater_control::kind::SchemaLevel;
 use serde_json::{Map, Value};
 
 use super::tree::{Content, Node};
-use super::{DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text};
+use super::{DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenShape};
 
 pub(super) const PIPELINE_KEYS: &[&str] = &["$schema", "name", "source", "destinations"];
 pub(super) const SOURCE_KEYS: &[&str] =
-    &["url", "password", "tables", "exclude_tables", "exclude_columns", "settings"];
+    &["url", "password", "tables", "exclude_tables", "exclude_columns", "columns", "settings"];
 /// The keys that a destination has besides those of a source.
-pub(super) const DESTINATION_KEYS: &[&str] =
-    &["name", "schema", "overwrite", "audit", "mode", "secret", "stream"];
+pub(super) const DESTINATION_KEYS: &[&str] = &[
+    "name",
+    "schema",
+    "overwrite",
+    "audit",
+    "mode",
+    "secret",
+    "stream",
+    "where",
+    "mask",
+    "mask_key",
+    "rename",
+    "topics",
+    "format",
+];
 
 /// Words that people write for a key.
 const SYNONYMS: &[(&str, &str)] = &[
@@ -24,6 +37,9 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("include_tables", "tables"),
     ("config", "settings"),
     ("options", "settings"),
+    ("filter", "where"),
+    ("row_filter", "where"),
+    ("include_columns", "columns"),
 ];
 
 const MAX_DESTINATIONS: usize = 100;
@@ -40,15 +56,19 @@ pub(super) fn shown(key: &str) -> &str {
 }
 
 /// The members of a mapping that have not been read yet.
-struct UnreadMembers(BTreeMap<String, Node>);
+pub(super) struct UnreadMembers(BTreeMap<String, Node>);
 
 impl UnreadMembers {
-    fn of(node: Node, subject: &str, known: &[&str]) -> Result<Self> {
+    pub(super) fn of(node: Node, subject: &str, known: &[&str]) -> Result<Self> {
         let members = mapping(node, subject)?;
         match members.iter().find(|(key, _)| !known.contains(&key.as_str())) {
             Some((key, node)) => Err(unknown(key, node.line, subject, known)),
             None => Ok(Self(members.into_iter().collect())),
         }
+    }
+
+    pub(super) fn take(&mut self, key: &str) -> Option<Node> {
+        self.0.remove(key)
     }
 
     fn text(&mut self, key: &str) -> Result<Option<Text>> {
@@ -117,6 +137,9 @@ fn unknown(key: &str, line: usize, subject: &str, known: &[&str]) -> Mistake {
     let synonym = SYNONYMS.iter().find(|(word, own)| *word == key && known.contains(own));
     let near = synonym.map(|(_, own)| *own).or_else(|| nearest(key, known.iter().copied()));
     let suggestion = match near {
+        _ if known == SOURCE_KEYS && ["where", "mask", "mask_key", "rename"].contains(&key) => {
+            format!("move {key} below a destination")
+        }
         Some(near) => format!("did you mean {near}?"),
         None if key.contains(':') => "write a space after the key's colon".to_owned(),
         None if key.contains('.') && known.contains(&"settings") => {
@@ -130,7 +153,7 @@ fn unknown(key: &str, line: usize, subject: &str, known: &[&str]) -> Mistake {
     Mistake::new(line, format!("{subject} has no key {}", shown(key)), suggestion)
 }
 
-fn mapping(node: Node, subject: &str) -> Result<Vec<(String, Node)>> {
+pub(super) fn mapping(node: Node, subject: &str) -> Result<Vec<(String, Node)>> {
     match node.content {
         Content::Map(members) => Ok(members),
         Content::Null => Ok(Vec::new()),
@@ -142,7 +165,7 @@ fn mapping(node: Node, subject: &str) -> Result<Vec<(String, Node)>> {
     }
 }
 
-fn text(Node { line, content }: Node, subject: &str) -> Result<Text> {
+pub(super) fn text(Node { line, content }: Node, subject: &str) -> Result<Text> {
     match content {
         Content::Text { text, is_plain: true } if text.starts_with(['“', '‘', '„']) => {
             Err(Mistake::new(line, format!("{subject} has typographic quotes"), "use \" or '"))
@@ -208,8 +231,13 @@ fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {
 
     let mut members = UnreadMembers::of(node, &subject, &[SOURCE_KEYS, DESTINATION_KEYS].concat())?;
     let schema = members.choice("schema", &["none", "tables", "full"])?;
+    let of_kind = [
+        ("topics", members.word("topics")?),
+        ("format", members.choice("format", &["debezium", "row"])?),
+    ];
     let destination = DestinationSpec {
         key,
+        of_kind: of_kind.into_iter().filter_map(|(key, text)| Some((key, text?))).collect(),
         name: members.word("name")?,
         schema: schema.and_then(|level| SchemaLevel::named(&level.value)),
         overwrite: members.flag("overwrite")?.unwrap_or_default(),
@@ -270,7 +298,10 @@ fn part(line: usize, subject: &str, members: &mut UnreadMembers) -> Result<PartS
         let cause = format!("{subject} has a password in its url too");
         return Err(Mistake::new(password.line, cause, "remove it from the url"));
     }
-    Ok(PartSpec { line, url, password, selection, settings })
+
+    let shape = WrittenShape::read(members)?;
+    let mask_key = members.text("mask_key")?;
+    Ok(PartSpec { line, url, password, selection, shape, mask_key, settings })
 }
 
 /// Adds connector settings. Nested keys are joined with dots, a list of values with commas, and a

@@ -2,10 +2,11 @@
 //!
 //! `tree` parses the text, and `fields` reads the tree into a [`PipelineSpec`]. `reach` finds the
 //! paths, variables and URLs that a file names, `shell_variables` those without a provider, and `write`
-//! formats a file.
+//! formats a file. `shape` has the members that filter, mask and rename.
 
 mod fields;
 mod reach;
+pub(crate) mod shape;
 mod shell_variables;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use highwater_control::text::safe;
 use serde_json::{Map, Value};
 
 pub use reach::References;
+pub(crate) use shape::WrittenShape;
 
 /// The JSON Schema of pipeline files, for editors.
 pub const JSON_SCHEMA: &str = include_str!("schema.json");
@@ -76,6 +78,9 @@ pub(crate) struct PartSpec {
     pub(crate) url: Option<Text>,
     pub(crate) password: Option<Text>,
     pub(crate) selection: Selection,
+    /// A source has only `columns`, and no key.
+    pub(crate) shape: WrittenShape,
+    pub(crate) mask_key: Option<Text>,
     pub(crate) settings: BTreeMap<String, Text>,
 }
 
@@ -92,6 +97,8 @@ pub(crate) struct DestinationSpec {
     pub(crate) audit: Option<bool>,
     pub(crate) mode: Option<Text>,
     pub(crate) secret: Option<Text>,
+    /// The members that only some kinds of target have.
+    pub(crate) of_kind: BTreeMap<&'static str, Text>,
     /// The attributes of a data stream.
     pub(crate) stream: Option<Map<String, Value>>,
 }

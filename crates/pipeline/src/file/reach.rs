@@ -43,7 +43,7 @@ pub struct References {
 
 impl PartSpec {
     fn values(&self) -> impl Iterator<Item = &Text> {
-        self.url.iter().chain(&self.password).chain(self.settings.values())
+        self.url.iter().chain(&self.password).chain(&self.mask_key).chain(self.settings.values())
     }
 }
 
@@ -66,7 +66,7 @@ impl PipelineSpec {
                 }
             }
             part.url.iter_mut().for_each(|url| url.value = anchored_url(&url.value, &folder));
-            let values = part.url.iter_mut().chain(&mut part.password);
+            let values = part.url.iter_mut().chain(&mut part.password).chain(&mut part.mask_key);
             values.chain(part.settings.values_mut()).for_each(anchor);
         }
     }

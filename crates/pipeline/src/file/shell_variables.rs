@@ -35,7 +35,8 @@ impl PipelineSpec {
         }
 
         for part in self.parts() {
-            found.extend(part.password.iter().map(|it| (it.line, variable_as_secret(&it.value))));
+            let secrets = part.password.iter().chain(&part.mask_key);
+            found.extend(secrets.map(|it| (it.line, variable_as_secret(&it.value))));
             if let Some(url) = &part.url {
                 found.push((url.line, variable_in(&url.value).or(variable_as_secret(&url.value))));
             }

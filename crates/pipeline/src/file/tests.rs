@@ -117,3 +117,50 @@ fn the_json_schema_has_exactly_the_keys_that_are_read() {
         [SOURCE_KEYS, DESTINATION_KEYS].concat()
     );
 }
+
+const SHAPED: &str = r#"name: shop
+source: {url: "postgres://app@db1/shop", columns: {t: [id, a, b]}}
+destinations:
+  app:
+    stream: {}
+    where: {t: "a = 'it''s'"}
+    mask: {t.a: hash, t.b: null, t.c: 007, t.d: {constant: hash}}
+    rename: {t: s.u, t.a: x, s.v: s.w}
+"#;
+
+#[test]
+fn rules_keep_their_meaning_in_an_export() {
+    let expected = json!({
+        "s.v": { "name": "s.w" },
+        "t": {
+            "where": "a = 'it''s'",
+            "mask": { "a": "hash", "b": "null", "c": { "constant": "007" }, "d": { "constant": "hash" } },
+            "name": "s.u",
+            "rename": { "a": "x" },
+        },
+    });
+
+    for text in [SHAPED.to_owned(), read(SHAPED).unwrap().to_yaml()] {
+        assert_eq!(json!(read(&text).unwrap().destinations[0].part.shape.spec), expected, "{text}");
+    }
+}
+
+#[test]
+fn a_mistaken_rule_has_its_line() {
+    for (old, new, line, suggestion) in [
+        ("columns", "mask", 2, "below a destination"),
+        ("[id, a, b]", "[]", 2, "list its key"),
+        ("a = ", "lower(a) = ", 6, "compare columns"),
+        ("it''s", "${env:A}", 6, "the value itself"),
+        ("where: ", "where: # ", 6, "TABLE"),
+        ("t.a: hash", "a: hash", 7, "TABLE.COLUMN"),
+        ("t.a: hash", "t.a: sha256", 7, "hash or null"),
+        ("t.a: hash", "t.*: hash", 7, "name each"),
+        ("t.b", "t.A", 7, "only one"),
+        ("t.a: x", "public.t.a: x", 8, "the same way"),
+    ] {
+        let error = read(&SHAPED.replacen(old, new, 1)).err().expect(new);
+        assert!(error.what.contains(&format!("line {line}: ")), "{error:?}");
+        assert!(error.remedy.contains(suggestion), "{error:?}");
+    }
+}

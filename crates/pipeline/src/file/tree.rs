@@ -207,10 +207,13 @@ impl NodeReader {
                 return Err(Mistake::new(line, "a key must be a word", "write KEY: VALUE"));
             };
 
+            let next = self.events.as_slice().first().and_then(|(event, _)| event.scalar());
+            let may_be_null =
+                key == "stream" || next.is_some_and(|(text, _)| text.eq_ignore_ascii_case("null"));
             match (key.as_str(), self.node(depth + 1)?.map_or(Content::Null, |it| it.content)) {
                 ("<<", Content::Map(shared)) => merged.extend(shared),
                 // The key may be the rest of a password, so it is not shown.
-                (_, Content::Null) if key != "stream" && ends_with_plain_text(&members, line) => {
+                (_, Content::Null) if !may_be_null && ends_with_plain_text(&members, line) => {
                     let cause = "a comma ends a value, or a key has none";
                     return Err(Mistake::new(line, cause, QUOTE));
                 }

@@ -50,7 +50,9 @@ fn members(destination: &DestinationSpec) -> Vec<String> {
         member("mode", mode),
         member("secret", secret),
     ];
-    all.into_iter().flatten().collect()
+    let of_kind =
+        destination.of_kind.iter().map(|(key, it)| format!("{key}: {}", scalar(&it.value)));
+    all.into_iter().flatten().chain(of_kind).collect()
 }
 
 /// Returns the lines of a source or a destination, with its `own` members after its login.
@@ -63,6 +65,9 @@ fn part(part: &PartSpec, own: Vec<String>) -> Vec<String> {
         let names: Vec<_> = list.iter().map(|name| scalar(&name.value)).collect();
         lines.push(format!("{key}: [{}]", names.join(", ")));
     }
+
+    lines.extend(part.shape.to_lines());
+    lines.extend(member("mask_key", &part.mask_key));
 
     if !part.settings.is_empty() {
         lines.push("settings:".to_owned());
@@ -90,14 +95,14 @@ fn flow(value: &Value) -> String {
     }
 }
 
-fn scalar(text: &str) -> String {
+pub(super) fn scalar(text: &str) -> String {
     let is_plain = text.starts_with(|it: char| it.is_ascii_alphanumeric())
         && text.chars().all(|it| it.is_ascii_alphanumeric() || "_-./".contains(it))
         && !RESERVED.contains(&text.to_lowercase().as_str());
     if is_plain { text.to_owned() } else { quoted(text) }
 }
 
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     // YAML folds or rejects these characters unless they are escaped.
     let needs_escape = |it: char| {
         is_hidden(it)

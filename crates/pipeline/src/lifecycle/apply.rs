@@ -29,6 +29,7 @@ use crate::plan::url_references::record_urls;
 use crate::plan::wanted::{Wanted, WantedPart};
 use crate::plan::{export, fixed_settings, intent};
 use crate::recovery;
+use crate::source::replica_identity::{after_setting, may_lack_identity};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -43,6 +44,22 @@ pub(super) async fn plan_spec(
     Ok(FileChange::check(context, observed, &pipeline, &wanted).await?.plan())
 }
 
+/// Does what [`plan_spec`] does, and adds a few rows as each destination would get them.
+pub(super) async fn preview_spec(
+    context: Context<'_>,
+    spec: &PipelineSpec,
+    observed: &Observed,
+) -> Result<PipelinePlan> {
+    let pipeline = changeable(context, observed, spec.name())?;
+    let wanted = Wanted::of(context, spec, pipeline.source.is_some())?;
+    let change = FileChange::check(context, observed, &pipeline, &wanted).await?;
+
+    let checks = Checks { context, wanted: &wanted, pipeline: &pipeline };
+    let mut plan = change.plan();
+    plan.previews = Box::pin(checks.preview(&change.changes)).await?;
+    Ok(plan)
+}
+
 pub(super) async fn apply_spec(
     context: Context<'_>,
     request: &FileRequest,
@@ -52,7 +69,17 @@ pub(super) async fn apply_spec(
     let pipeline = changeable(context, observed, spec.name())?;
     let wanted = Wanted::of(context, spec, pipeline.source.is_some())?;
 
-    let change = FileChange::check(context, observed, &pipeline, &wanted).await?;
+    let check = || Box::pin(FileChange::check(context, observed, &pipeline, &wanted));
+    let mut checked = check().await;
+    if request.set_replica_identity && checked.as_ref().err().is_none_or(may_lack_identity) {
+        let changes = Changes::between(context, &wanted, &pipeline, observed)?;
+        let checks = Checks { context, wanted: &wanted, pipeline: &pipeline };
+        if Box::pin(checks.set_identities(&changes)).await? {
+            checked = check().await.map_err(after_setting);
+        }
+    }
+
+    let change = checked?;
     let plan = change.plan();
     if change.has_consent(request, &plan) {
         return Box::pin(change.execute(&request.path, plan)).await;
@@ -73,6 +100,7 @@ fn changeable(context: Context<'_>, observed: &Observed, name: &str) -> Result<P
     };
 
     pipeline.record.require_known(name)?;
+    pipeline.record.require_settled_source(name)?;
     if pipeline.record.phase == Phase::Deleting {
         let remedy =
             format!("highwater pipeline delete {}{}", shell_word(name), url_flag(context.api));
@@ -137,6 +165,11 @@ impl<'a> FileChange<'a> {
         let mut intent = intent::of_file(pipeline, &changes, effects);
         intent.publication.clone_from(&checked.publication);
         add_findings_of_targets(&mut intent, &changes, &checked);
+        for webhook in intent.destinations.iter_mut().filter(|it| it.kind == Kind::Webhook) {
+            webhook
+                .rebuilds
+                .extend(checked.reshaped.get(&webhook.part.name).cloned().unwrap_or_default());
+        }
 
         note_kept_settings(context, wanted, pipeline, &changes);
         warn_of_interrupted_removals(context, &pipeline.record, &intent);

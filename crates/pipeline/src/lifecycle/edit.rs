@@ -3,17 +3,17 @@
 
 use highwater_api::build;
 use highwater_api::lifecycle::{FileRequest, Phase, PipelinePlan};
-use highwater_api::pipeline_edits::{EditRequest, NewDestination, SelectableTables};
+use highwater_api::pipeline_edits::{EditRequest, NewDestination, SelectableTables, ShapeEdit};
 use highwater_api::pipelines::OfferedTable;
 use highwater_control::error::CommandError;
 use highwater_control::selection::name_filter;
 use highwater_control::text::shell_word;
 use serde_json::{Map, json};
 
-use super::apply::{apply_spec, plan_spec};
+use super::apply::{apply_spec, plan_spec, preview_spec};
 use super::status::stored_spec;
 use crate::execute::reservation::reserve;
-use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
+use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Text, WrittenShape};
 use crate::model::pipeline::{Observed, Pipeline};
 use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS};
 use crate::model::{Context, refused};
@@ -42,11 +42,14 @@ pub async fn selectable_tables(
             return Ok(build!(SelectableTables { obstacle: Some(obstacle.to_owned()) }));
         }
     };
-    let selection = match destination {
-        Some(key) => find(&spec, key).map(|it| it.part.selection.clone()).unwrap_or_default(),
-        None => spec.source.selection,
+    let part = match destination {
+        Some(key) => find(&spec, key).map(|it| it.part.clone()).unwrap_or_default(),
+        None => spec.source,
     };
-    Ok(build!(SelectableTables { tables: offer.picker().ticks(&selection) }))
+    Ok(build!(SelectableTables {
+        tables: offer.picker().ticks(&part.selection),
+        rules: part.shape.to_lines().join("\n")
+    }))
 }
 
 /// Plans a change, and runs it if the request asks for that and has any consent that it needs.
@@ -72,14 +75,23 @@ pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Re
         add(&mut spec, pipeline, new)?;
     }
 
+    if let Some(ShapeEdit { destination, rules, mask_key, .. }) = &request.shape {
+        let part = part_of(&mut spec, destination.as_deref())?;
+        part.shape = WrittenShape::parse(rules)?;
+        part.mask_key = mask_key.as_ref().map(Text::from).or(part.mask_key.take());
+    }
+
     let mut spec = spec.into_edit()?;
     if let Some(change) = &request.select {
         let offer = Offer::read(context, pipeline, &spec, change.destination.as_deref()).await?;
         let offer = offer.map_err(|obstacle| refused(obstacle.to_owned(), with_a_file(name)))?;
-        let selection = selection_of(&mut spec, change.destination.as_deref())?;
+        let selection = &mut part_of(&mut spec, change.destination.as_deref())?.selection;
         offer.picker().apply(selection, change).map_err(|what| refused(what, with_a_file(name)))?;
     }
-    if !request.apply {
+
+    if !request.apply && request.shape.is_some() {
+        return Box::pin(preview_spec(context, &spec, &Observed::read(context).await?)).await;
+    } else if !request.apply {
         return Box::pin(plan_spec(context, &spec, &Observed::read(context).await?)).await;
     }
     let consent = build!(FileRequest { approve: request.approve.clone() });
@@ -102,10 +114,10 @@ fn find<'a>(spec: &'a PipelineSpec, key: &str) -> Option<&'a DestinationSpec> {
     spec.destinations.iter().find(|destination| destination.key == key)
 }
 
-fn selection_of<'a>(spec: &'a mut PipelineSpec, key: Option<&str>) -> Result<&'a mut Selection> {
-    let Some(key) = key else { return Ok(&mut spec.source.selection) };
+fn part_of<'a>(spec: &'a mut PipelineSpec, key: Option<&str>) -> Result<&'a mut PartSpec> {
+    let Some(key) = key else { return Ok(&mut spec.source) };
     let destination = spec.destinations.iter_mut().find(|destination| destination.key == key);
-    Ok(&mut destination.ok_or_else(|| unknown(&spec.name.value, key))?.part.selection)
+    Ok(&mut destination.ok_or_else(|| unknown(&spec.name.value, key))?.part)
 }
 
 fn add(spec: &mut PipelineSpec, pipeline: &Pipeline, new: &NewDestination) -> Result<()> {

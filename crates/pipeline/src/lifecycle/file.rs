@@ -8,7 +8,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, url_flag};
 use highwater_control::text::shell_word;
 
-use super::apply::{apply_spec, plan_spec};
+use super::apply::{apply_spec, plan_spec, preview_spec};
 use super::hiding::{confirm, hide_first, store_lists};
 use crate::execute::reservation::{reserve, reserve_within};
 use crate::file::PipelineSpec;
@@ -16,6 +16,7 @@ use crate::model::pipeline::Observed;
 use crate::model::record::{Record, UnappliedFile, pipelines_of_file};
 use crate::model::{Context, UNCONFIRMED};
 use crate::plan::identity::FileIdentity;
+use crate::plan::moved_source::after_cutover;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -26,8 +27,12 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<PipelinePlan> {
     let spec = PipelineSpec::read(&request.text, &request.path)?;
     let mut observed = observe_for(context, request, &spec).await?;
+    let spec = after_cutover(context, &spec, &observed);
 
     Box::pin(confirm(context, &spec, &mut observed)).await?;
+    if request.preview {
+        return Box::pin(preview_spec(context, &spec, &observed)).await;
+    }
     Box::pin(plan_spec(context, &spec, &observed)).await
 }
 
@@ -83,6 +88,7 @@ async fn apply_reserved(
     spec: &PipelineSpec,
 ) -> Result<PipelinePlan> {
     let mut observed = observe_for(context, request, spec).await?;
+    let spec = &after_cutover(context, spec, &observed);
 
     if let Some(patches) = Box::pin(confirm(context, spec, &mut observed)).await? {
         store_lists(context, &patches).await?;

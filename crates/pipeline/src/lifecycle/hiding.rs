@@ -52,9 +52,13 @@ pub async fn exposed_parts(
     specs: &[&PipelineSpec],
 ) -> Result<Vec<Vec<PartName>>> {
     let observed = Observed::read(context).await?;
-    let parts = specs.iter().map(|spec| match lacking_in(context, spec, &observed) {
-        Some((_, lacking)) => lacking.iter().map(Exclusion::part_name).collect(),
-        None => Vec::new(),
+    let parts = specs.iter().map(|spec| {
+        let governed = FileIdentity::of(context, spec, &observed, true).governed();
+        let Some(pipeline) = governed else { return Vec::new() };
+
+        let lists = HiddenLists { context, pipeline };
+        let lacking = lists.lacking(&lists.wanted_by(spec));
+        lacking.iter().map(Exclusion::part_name).chain(lists.unshaped(spec)).collect()
     });
     Ok(parts.collect())
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_api::build;
 use highwater_api::lifecycle::PipelineFile;
 use highwater_api::streams::StreamStatus;
+use highwater_cdc::rules::shape;
 use highwater_cdc::skip::SKIP_ROWS;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Kinds, origin};
@@ -16,7 +17,8 @@ use crate::model::{Context, StoredConnector};
 use crate::plan::wanted::WEBHOOK_URL;
 
 /// A rule can quote values, and a URL's path or query is often the receiver's only secret.
-pub const PRIVATE_SETTINGS: [&str; 3] = [WEBHOOK_URL, "http.url.path", "http.rules"];
+pub const PRIVATE_SETTINGS: [&str; 4] =
+    [WEBHOOK_URL, "http.url.path", "http.rules", shape::SETTING];
 
 /// It is not valid in any of those settings, so a configuration that has it cannot be stored.
 const HIDDEN: &str = "[hidden]";
@@ -43,6 +45,11 @@ pub async fn export_for_team(
             && let Some(url) = &mut destination.part.url
         {
             hide_setting(WEBHOOK_URL, &mut url.value);
+        }
+
+        for condition in destination.part.shape.spec.0.values_mut().flat_map(|it| &mut it.condition)
+        {
+            hide_setting(shape::SETTING, condition);
         }
     }
 

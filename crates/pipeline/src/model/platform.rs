@@ -76,6 +76,17 @@ pub trait Platform {
         Ok(None)
     }
 
+    /// Asks the source of `trail` to read tables for one sink. Returns those for which the source is
+    /// not ready, which by default are all.
+    async fn request_reads(
+        &self,
+        _sink: &str,
+        _trail: &str,
+        tables: Vec<String>,
+    ) -> Result<Vec<String>, CommandError> {
+        Ok(tables)
+    }
+
     /// Returns the recent events of these connectors, newest first. By default there are none.
     fn events(&self, _connectors: &[&str]) -> Vec<PipelineEvent> {
         Vec::new()

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::filter::internal::{as_required, optional_column};
+use highwater_cdc::filter::internal::{ColumnList, as_required, optional_column};
 use highwater_connector::{UrlForm, patterns, wildcard_pattern};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Settings, setting};
@@ -91,7 +91,11 @@ pub(crate) fn unconfirmed(earlier: &[String], list: &[String]) -> Vec<String> {
 }
 
 pub(crate) fn names_of(patterns: &[String]) -> Vec<String> {
-    patterns.iter().map(|pattern| tables_of(pattern)).collect()
+    let name = |pattern: &String| match ColumnList::parse(pattern) {
+        Some(list) => format!("{}.* (except {})", tables_of(&list.table), list.columns.join(", ")),
+        None => tables_of(pattern),
+    };
+    patterns.iter().map(name).collect()
 }
 
 /// Converts a file's lists to the values of a connector's. A name with an empty part gives an empty

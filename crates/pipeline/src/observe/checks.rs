@@ -1,5 +1,7 @@
 //! Checks a change against the server and the databases, before anything is changed.
 
+use std::collections::BTreeMap;
+
 use highwater_api::topics::TopicList;
 use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_connector::definitions::Detail;
@@ -9,7 +11,7 @@ use highwater_control::kind::{DefinitionReader, REJECTED, Settings, setting};
 use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::Narrowing;
-use highwater_control::selection::internal::with_present_names;
+use highwater_control::selection::internal::{selectable_tables, with_present_names};
 use highwater_control::server::findings::prerequisites;
 use highwater_control::server::{Server, configs, fetch, url_flag};
 use highwater_control::text::shell_word;
@@ -17,6 +19,7 @@ use serde_json::json;
 
 use super::catalog::OfferedCatalog;
 use super::copy::CheckedCopy;
+use super::obstacles::FileObstacles;
 use super::renames;
 use crate::model::intent::PublicationChange;
 use crate::model::pipeline::{Kind, Pipeline};
@@ -39,6 +42,8 @@ type Result<T> = std::result::Result<T, CommandError>;
 pub(crate) struct Checked {
     pub(crate) catalog: Option<Catalog>,
     pub(crate) copies: Vec<CheckedCopy>,
+    /// The tables whose existing rows do not obey a sink's new rules, by the sink's name.
+    pub(crate) reshaped: BTreeMap<String, Vec<String>>,
     pub(crate) publication: Option<PublicationChange>,
 }
 
@@ -98,13 +103,16 @@ impl Checks<'_> {
         if let Some(catalog) = &checked.catalog {
             confirm(self.wanted, changes, catalog)?;
         }
-        if is_source_changed {
-            self.source(changes).await.map_err(|error| self.located(&self.wanted.source, error))?;
+        let mut obstacles = FileObstacles::default();
+        if is_source_changed && let Err(error) = self.source(changes).await {
+            obstacles =
+                Box::pin(self.source_obstacle(error, changes, checked.catalog.is_some())).await?;
         }
 
         // This follows the source's check, so that a wrong password fails only one login.
         Box::pin(self.confirm_described(changes)).await?;
         Box::pin(self.confirm_rules(changes)).await?;
+        checked.reshaped = Box::pin(self.confirm_shapes(changes)).await?;
         for destination in &changes.destinations {
             let part = &destination.wanted.part;
             let is_copy = destination.wanted.kind == Kind::Copy;
@@ -125,8 +133,14 @@ impl Checks<'_> {
                 endpoint = self.endpoint(&changes.source.after)?;
             }
             let copy = Box::pin(self.copy(destination, changes, endpoint.clone())).await;
-            checked.copies.push(copy.map_err(|error| self.located(part, error))?);
+            let reshaped = checked.reshaped.get(&part.name).map_or(&[][..], Vec::as_slice);
+            let copy = copy.and_then(|copy| copy.rebuilding(reshaped, changes.form));
+            match copy {
+                Ok(copy) => checked.copies.push(copy),
+                Err(error) => obstacles.add_target(self.located(part, error))?,
+            }
         }
+        obstacles.refuse()?;
 
         let needs: Vec<_> = checked.copies.iter().map(|copy| &copy.source_settings).collect();
         changes.source.after.extend(defaults::for_copies(&needs, changes.destinations.len()));
@@ -263,8 +277,12 @@ impl Checks<'_> {
         let Some(mut endpoint) = endpoint else { return Ok(None) };
         let operator = self.context.api.operator();
         let read = async {
-            let tables = endpoint.connect(operator, STATEMENT_TIMEOUT).await?.tables().await?;
             let config = json!(changes.source.after);
+            let tables = selectable_tables(
+                &mut endpoint.connect(operator, STATEMENT_TIMEOUT).await?,
+                &config,
+            )
+            .await?;
             let config = with_present_names(self.context.api, &self.pipeline.name, &config).await?;
             let offered = OfferedCatalog::read(operator, &mut endpoint, &config).await?;
             let columns = offered.into_iter().flat_map(|it| it.tables).flat_map(|table| {

@@ -108,6 +108,19 @@ impl CheckedCopy {
         Ok(())
     }
 
+    /// Adds tables that must be built again, unless the server would refuse that.
+    pub(super) fn rebuilding(
+        mut self,
+        tables: &[String],
+        form: Option<&dyn UrlForm>,
+    ) -> Result<Self> {
+        self.draft.tables_to_rebuild.extend_from_slice(tables);
+        if let Some(form) = form {
+            self.require_rebuildable(form)?;
+        }
+        Ok(self)
+    }
+
     fn connectors(&self) -> Pipeline {
         let Draft { name, sink, source_config, sink_config, .. } = &self.draft;
         Pipeline::new(

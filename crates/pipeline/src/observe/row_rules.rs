@@ -30,12 +30,12 @@ use crate::plan::wanted::{CLASS, WEBHOOK_MODE};
 use crate::waiting::catch_up::barrier;
 
 /// The time that a running source gets to describe its newest columns.
-const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Result<T> = std::result::Result<T, CommandError>;
 
 /// The topics of a connector that is only asked about its database.
-struct NoTopics;
+pub(crate) struct NoTopics;
 
 #[async_trait]
 impl SideTopics for NoTopics {
@@ -189,7 +189,7 @@ impl Checks<'_> {
     }
 
     /// Returns `None` for a source that can describe its tables only while it runs.
-    async fn rule_catalog(&self, config: &Settings) -> Result<Option<SourceCatalog>> {
+    pub(super) async fn rule_catalog(&self, config: &Settings) -> Result<Option<SourceCatalog>> {
         let located = |error| self.located(&self.wanted.source, error);
         if let Some(reader) = self.listing(config)? {
             let read =

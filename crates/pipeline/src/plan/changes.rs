@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::internal::TableRenames;
+use highwater_cdc::rules::shape::{self, ShapeSpec};
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::{UrlForm, mask_url_passwords, patterns};
 use highwater_control::connector::PASSWORD;
@@ -460,6 +461,8 @@ fn is_stored(stored: &StoredConnector, key: &str, value: &str) -> bool {
         true
     } else if key == WEBHOOK_URL {
         shown_url(own) == value
+    } else if key == shape::SETTING {
+        ShapeSpec::parse(own).is_ok_and(|own| ShapeSpec::parse(value) == Ok(own))
     } else if WEBHOOK_KEYS.contains(&key) {
         let [own, value] = [own.as_str(), value].map(|it| serde_json::from_str::<Value>(it).ok());
         own.is_some() && own == value

@@ -19,6 +19,8 @@ use serde_json::json;
 use super::changes::{Change, Changes, DestinationChange};
 use super::names::{Catalog, Column, compiled};
 use super::removal::removal;
+use super::shape::effects::ShapeDifference;
+use super::shape::source_columns::{is_covered, revealed_names};
 use super::wanted::{WEBHOOK_MODE, WEBHOOK_URL};
 use crate::model::pipeline::Kind;
 use crate::model::record::digest_of;
@@ -147,7 +149,7 @@ fn roots(tables: &BTreeSet<TableName>, all: &[Listed]) -> Vec<String> {
 }
 
 /// Returns true if a destination keeps rows, so that it needs those of a table that it gains.
-fn keeps_rows(destination: &DestinationChange<'_>) -> bool {
+pub(crate) fn keeps_rows(destination: &DestinationChange<'_>) -> bool {
     setting(&destination.change.after, WEBHOOK_MODE) != "events"
 }
 
@@ -169,6 +171,10 @@ impl Effects {
         planner.source();
         for destination in &changes.destinations {
             planner.destination(destination)?;
+
+            let DestinationChange { wanted, change, .. } = destination;
+            let shaping = ShapeDifference::of(change).steps(&wanted.part.name, &wanted.spec.key);
+            planner.effects.steps.extend(shaping);
         }
         planner.effects.steps.extend(changes.removed.iter().map(|member| removal(member)));
         Ok(planner.effects)
@@ -261,12 +267,16 @@ impl Planner<'_> {
         [before, after]: [&Lists; 2],
         needs_rows: bool,
     ) {
-        let hidden = names_of(&missing_from(&before.columns, &after.columns));
-        self.say(Effect::Hide, part, hidden, |list| {
+        let mut hidden = missing_from(&before.columns, &after.columns);
+        hidden.retain(|item| !is_covered(item, &before.columns));
+        self.say(Effect::Hide, part, names_of(&hidden), |list| {
             format!("Stop sending {list} to {readers}. Values that were sent stay there.")
         });
-        let revealed = missing_from(&after.columns, &before.columns);
-        self.say(Effect::Reveal, part, names_of(&revealed), |list| {
+
+        let mut revealed = missing_from(&after.columns, &before.columns);
+        revealed.retain(|item| !is_covered(item, &after.columns));
+        let names = revealed.iter().flat_map(|item| revealed_names(item, &after.columns));
+        self.say(Effect::Reveal, part, names.collect(), |list| {
             format!("Send the hidden {list} to {readers}.")
         });
         if needs_rows && !revealed.is_empty() {

@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 
 use super::identity::{FileSource, has_same_url};
 use super::names::compiled;
+use super::shape::effects::ShapeDifference;
+use super::shape::settings::stored_shape;
+use super::shape::source_columns::unlisted_patterns;
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
 use crate::model::pipeline::{Kind, Member, Pipeline, form_of};
 use crate::model::record::Exclusion;
@@ -158,6 +161,10 @@ impl HiddenLists<'_> {
 
         if let Some(source) = &self.pipeline.source {
             wanted.extend(self.of_part(&spec.source, source, EXCLUDED_COLUMNS, spelling));
+            if let Some(spelling) = spelling.cloned().or_else(|| self.plain_spelling()) {
+                let unlisted = unlisted_patterns(&spelling, &spec.source.shape.spec);
+                wanted.extend(self.of_list(source, EXCLUDED_COLUMNS, &unlisted.join(",")));
+            }
         }
 
         for member in &self.pipeline.members {
@@ -176,6 +183,30 @@ impl HiddenLists<'_> {
 
         wanted.retain(Exclusion::is_valid);
         wanted
+    }
+
+    /// Returns the destinations that get values which the file's `columns` or `mask` hide. Only a plan can
+    /// store those rules, because they change existing rows.
+    pub(crate) fn unshaped(&self, spec: &PipelineSpec) -> Vec<PartName> {
+        let is_exposed = |stored: &StoredConnector, part: &PartSpec| {
+            ShapeDifference::between(&stored_shape(&stored.config), &part.shape.spec, false)
+                .hides_values()
+        };
+
+        let mut parts = Vec::new();
+        for member in &self.pipeline.members {
+            if self
+                .destination_of(spec, member)
+                .is_some_and(|it| is_exposed(&member.stored, &it.part))
+            {
+                let name = member.stored.name.clone();
+                parts.push(match member.kind {
+                    Kind::Stream => PartName::Stream(name),
+                    _ => PartName::Connector(name),
+                });
+            }
+        }
+        parts
     }
 
     /// Finds a stored destination in the file, also while a new name for it or its pipeline is held.

@@ -17,6 +17,8 @@ use serde_json::{Map, Value, json};
 
 use super::changes::shown_url;
 use super::defaults::{CODEC, COMPRESSION, OMIT, UNCHANGED_VALUES};
+use super::shape::settings::take_shape;
+use super::shape::source_columns::take_columns;
 use super::url_references::{
     URL_LOGIN, URL_PASSWORD, USER, default_port, password_reference, resolve_url,
 };
@@ -147,6 +149,8 @@ fn with_url(
     let mut rest = source.shown.clone();
     spec.source.password =
         rest.remove(form.key(PASSWORD)).filter(|it| !it.is_empty()).map(Text::from);
+    let [.., excluded] = list_keys(Some(form));
+    spec.source.shape = take_columns(&mut rest, excluded, &spelling);
     spec.source.selection = take_lists(&mut rest, Some(form), &spelling, true);
     let wanted = Wanted::of(context, &spec, is_adopted).ok()?.source;
     let port = form.key("database.port");
@@ -220,16 +224,20 @@ impl Exporter<'_> {
         if rest.get("topics").map(String::as_str) == self.trail {
             rest.remove("topics");
         }
+
+        let mut unshaped = rest.clone();
+        let PartSpec { shape, mask_key, .. } = take_shape(&mut unshaped);
         let described = match member.kind {
-            Kind::Copy => self.copy(&member.stored, rest.clone()),
-            Kind::Webhook => self.webhook(rest.clone()),
-            Kind::Stream => Some(self.stream(rest.clone())),
+            Kind::Copy => self.copy(&member.stored, unshaped),
+            Kind::Webhook => self.webhook(unshaped),
+            Kind::Stream => Some(self.stream(unshaped)),
             Kind::Sink => None,
         };
-        described.unwrap_or_else(|| DestinationSpec {
-            part: settings_only(rest),
-            ..DestinationSpec::default()
-        })
+
+        match described {
+            Some(it) => DestinationSpec { part: PartSpec { shape, mask_key, ..it.part }, ..it },
+            None => DestinationSpec { part: settings_only(rest), ..DestinationSpec::default() },
+        }
     }
 
     fn is_queryable(&self) -> bool {
@@ -263,7 +271,12 @@ impl Exporter<'_> {
             && matches!(setting(&rest, AUDIT), "true" | "false");
         let audit =
             is_audited.then(|| rest.remove(AUDIT).is_some_and(|value| value.trim() == "true"));
+        let own_keys = kind.form().file_keys.iter();
+        let of_kind = own_keys
+            .filter_map(|(member, key)| Some((*member, Text::from(rest.remove(*key)?))))
+            .collect();
         Some(DestinationSpec {
+            of_kind,
             part: PartSpec {
                 url: Some(written.unwrap_or(&described.url).into()),
                 password: password.map(Text::from),

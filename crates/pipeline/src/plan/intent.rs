@@ -44,6 +44,8 @@ pub(crate) fn of_file(
         if kind == Kind::Copy {
             intent.has_new_schema = destination.members.contains(&"schema");
             intent.hidden_columns = hidden_columns(&destination.change, &hidden);
+        }
+        if kind != Kind::Stream {
             intent.rebuilds = record.rebuilds.get(name).cloned().unwrap_or_default();
         }
         destinations.push(intent);

@@ -9,15 +9,18 @@
 //! | `fixed_settings` | whether an existing part would ignore a changed setting |
 //! | `overlap` | whether two copies would write one table |
 //! | `effects` | what a change reads, reveals and stops |
+//! | `shape` | the same for `where`, `columns`, `mask` and `rename`, and what they would break |
 //! | `defaults`, `direct`, `table_changes` | the settings that a source gets for its destinations |
 //! | `options`, `overwrite` | which choices apply to a copy |
 //! | `intent`, `steps` | the steps of a change, and their order |
+//! | `cutover` | the remaining steps of a cut-over |
 //! | `exclusions` | which hidden columns are stored before any check |
 //! | `identity` | whether a file with a new name describes a stored pipeline |
 //! | `export` | the file that describes a stored pipeline |
 //! | `picker` | how a ticked or unticked name changes a file's lists |
 
 pub(crate) mod changes;
+pub(crate) mod cutover;
 pub(crate) mod defaults;
 pub(crate) mod described;
 pub(crate) mod direct;
@@ -28,12 +31,14 @@ pub(crate) mod fixed_settings;
 pub(crate) mod formats;
 pub(crate) mod identity;
 pub(crate) mod intent;
+pub(crate) mod moved_source;
 pub(crate) mod names;
 pub(crate) mod options;
 pub(crate) mod overlap;
 pub(crate) mod overwrite;
 pub(crate) mod picker;
 pub(crate) mod removal;
+pub(crate) mod shape;
 pub(crate) mod steps;
 pub(crate) mod table_changes;
 pub(crate) mod url_references;

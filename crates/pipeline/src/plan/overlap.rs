@@ -10,8 +10,10 @@ use serde_json::json;
 
 use super::changes::Changes;
 use super::names::Catalog;
+use super::shape::settings::{renamed_table, stored_shape};
 use super::wanted::CLASS;
 use crate::file::PipelineSpec;
+use crate::file::shape::may_be_same_table;
 use crate::model::pipeline::Kind;
 use crate::model::selection::{Lists, names_of};
 
@@ -55,7 +57,13 @@ pub(crate) fn refuse_overlap(
             copy.wanted.url.clone()
         };
         let naming = Naming::new(setting(config, CLASS), config, config);
+        let shape = stored_shape(config);
         for table in tables {
+            let rules = shape.0.iter().find(|(name, _)| may_be_same_table(name, &table));
+            let table = match rules.and_then(|(_, it)| it.name.as_deref()) {
+                Some(name) => renamed_table(&table, Some(name)),
+                None => table,
+            };
             let name = kind.copy_name(&naming, &table, setting(config, "topics")).unwrap_or(table);
             let first = *writers.entry((place.clone(), name.clone())).or_insert(index);
             let other = copies[first].0;

@@ -191,6 +191,18 @@ impl<'a> StepPlanner<'a> {
         for copy in intent.destinations.iter().filter(|it| !it.rebuilds.is_empty()) {
             let sink = &copy.part.name;
             let tables = Vec::from_iter(copy.rebuilds.iter().cloned());
+            if copy.kind == Kind::Webhook {
+                let sentence = format!(
+                    "Send {} to {sink} again under the new rules, in place of the receiver's rows.",
+                    listed(&tables)
+                );
+                self.add_with(
+                    PipelineStep::Rebuild(copy),
+                    &[step(Effect::Delete, sink, tables, sentence)],
+                );
+                continue;
+            }
+
             let sentence = format!(
                 "Rebuild {} in {sink} under the new settings. The source's rows replace those of the \
                  copy, and a lake's table loses its snapshots and grants if it must be created again.",

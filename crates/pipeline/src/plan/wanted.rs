@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use highwater_api::build;
+use highwater_cdc::rules::shape::{self, mask_key_id};
 use highwater_connector::{RECOVERY_POLICY, UrlForm};
 use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::TARGET_PASSWORD;
@@ -14,6 +15,8 @@ use highwater_control::text::plain;
 use serde_json::{Map, Value, json};
 
 use super::defaults::{TrailReader, of_new_source};
+use super::shape::settings::STREAM_MASK_KEY;
+use super::shape::source_columns::unlisted_patterns;
 use super::url_references::{
     URL_LOGIN, URL_PASSWORD, USER, moved_keys, password_reference, resolve_url,
 };
@@ -79,6 +82,10 @@ impl WantedPart {
         }
         part.defaults.insert("name".to_owned(), part.name.clone());
         part
+    }
+
+    fn clear_unless_given(&mut self, keys: &[&'static str]) {
+        self.cleared.extend(keys.iter().filter(|key| !self.keys.contains_key(**key)));
     }
 
     /// Returns the line of the setting that caused an error, or else that of the part.
@@ -184,6 +191,7 @@ impl<'a> Reader<'a, '_> {
             let lists =
                 given.selection.lists().map(|(key, list)| (key, list.first().map(|it| it.line)));
             self.forbid("a source without url", &[&[password], &lists[..]].concat())?;
+            self.forbid("a source without url", &Vec::from_iter(given.shape.members()))?;
             return Ok(part);
         };
 
@@ -224,9 +232,17 @@ impl<'a> Reader<'a, '_> {
         }
 
         part.defaults.insert(RECOVERY_POLICY.to_owned(), DEFAULT_POLICY.to_owned());
-        part.cleared = keys.into_iter().filter(|key| !part.keys.contains_key(*key)).collect();
         self.source_password(&mut part, form, text, &login)?;
-        self.spelling = Some(Spelling::new(form, &plan.database, &login.url, &|_| None));
+
+        let spelling = Spelling::new(form, &plan.database, &login.url, &|_| None);
+        let [.., excluded] = keys;
+        for item in unlisted_patterns(&spelling, &given.shape.spec) {
+            let list = part.keys.entry(excluded.to_owned()).or_default();
+            *list = if list.is_empty() { item } else { format!("{list},{item}") };
+        }
+
+        part.clear_unless_given(&keys);
+        self.spelling = Some(spelling);
         Ok(part)
     }
 
@@ -285,9 +301,50 @@ impl<'a> Reader<'a, '_> {
                     }
                 }
             }
-            Kind::Sink => {}
+            Kind::Sink => return Ok(wanted),
         }
+
+        self.shape(&mut wanted)?;
         Ok(wanted)
+    }
+
+    fn shape(&self, wanted: &mut WantedDestination<'_>) -> Result<()> {
+        let WantedDestination { spec, kind, part, stream, .. } = wanted;
+        let PartSpec { shape: written, mask_key, .. } = &spec.part;
+
+        if *kind == Kind::Stream {
+            if let Some(key) = mask_key.as_ref().filter(|it| !it.value.starts_with("${")) {
+                let cause = "a stream's mask_key must be a reference, because its readers can see its definition";
+                return Err(self.spec.mistake(key.line, cause, "write mask_key: ${env:MASK_KEY}"));
+            }
+
+            let rules =
+                written.first_line().map(|line| (shape::SETTING, json!(written.spec), line));
+            let key = mask_key.as_ref().map(|it| (STREAM_MASK_KEY, json!(it.value), it.line));
+            for (name, value, line) in rules.into_iter().chain(key) {
+                if stream.insert(name.to_owned(), value).is_some() {
+                    let cause = format!("this line and the stream's {name} say the same");
+                    return Err(self.spec.mistake(line, cause, "keep one of them"));
+                }
+            }
+            return Ok(());
+        }
+
+        if let Some(line) = written.first_line() {
+            self.set(part, shape::SETTING, &written.spec.to_setting(), line)?;
+        }
+
+        if let Some(key) = mask_key {
+            self.set(part, shape::MASK_KEY, &key.value, key.line)?;
+            // The id shows when a reference stands for another key than the one of the stored hashes.
+            if key.value.contains("${") {
+                let id = mask_key_id(&resolved_secret(self.context, self.spec, key)?);
+                self.set(part, shape::MASK_KEY_ID, &id, key.line)?;
+            }
+        }
+
+        part.clear_unless_given(&[shape::SETTING, shape::MASK_KEY, shape::MASK_KEY_ID]);
+        Ok(())
     }
 
     fn check_members(&self, spec: &DestinationSpec, kind: Kind) -> Result<()> {
@@ -298,6 +355,7 @@ impl<'a> Reader<'a, '_> {
             foreign.push(("password", line(&part.password)));
             foreign.push(("schema", spec.schema.map(|_| part.line)));
             foreign.push(("overwrite", spec.overwrite.then_some(part.line)));
+            foreign.extend(spec.of_kind.iter().map(|(key, text)| (*key, Some(text.line))));
             foreign.push(("audit", spec.audit.map(|_| part.line)));
         }
 
@@ -312,6 +370,10 @@ impl<'a> Reader<'a, '_> {
             }
             Kind::Sink => foreign.extend(lists),
             Kind::Copy | Kind::Webhook => {}
+        }
+
+        if kind == Kind::Sink {
+            foreign.extend(part.shape.members().chain([("mask_key", line(&part.mask_key))]));
         }
 
         self.forbid(&format!("a {}", kind.name()), &foreign)?;
@@ -359,6 +421,13 @@ impl<'a> Reader<'a, '_> {
             match kind.target(url, &()).map_err(located)?.password_key() {
                 Some(key) => self.set(part, key, &password.value, password.line)?,
                 None => self.forbid("this target", &[("password", Some(password.line))])?,
+            }
+        }
+
+        for (member, text) in &spec.of_kind {
+            match kind.form().file_keys.iter().find(|(own, _)| own == member) {
+                Some((_, key)) => self.set(part, key, &text.value, text.line)?,
+                None => self.forbid("this target", &[(*member, Some(text.line))])?,
             }
         }
 
@@ -412,6 +481,20 @@ impl<'a> Reader<'a, '_> {
         part.defaults.insert(NOT_FOUND_KEY.to_owned(), NOT_FOUND_MS.to_owned());
         Ok(())
     }
+}
+
+/// Returns a secret with the values of its references.
+pub(crate) fn resolved_secret(
+    context: Context<'_>,
+    spec: &PipelineSpec,
+    secret: &Text,
+) -> Result<String> {
+    let settings = Settings::from([("the secret".to_owned(), secret.value.clone())]);
+    let resolved = context.platform.resolve(&settings).map_err(|problems| {
+        let cause = highwater_control::error::listed(&problems);
+        spec.mistake(secret.line, cause, "correct the reference, or let the server read it")
+    })?;
+    Ok(resolved.into_values().collect())
 }
 
 /// Returns the value of a part's password setting. `in_url` is the password of the resolved `url`.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::filter::Patterns;
 use highwater_cdc::filter::internal::as_required;
+use highwater_cdc::rules::shape;
 use highwater_connector::{TableDescription, UrlForm, name_pattern, patterns, wildcard_pattern};
 use highwater_control::kind::{Settings, setting};
 use serde::{Deserialize, Serialize};
@@ -193,7 +194,7 @@ impl Part {
         let Lists { tables, exclude_tables, columns } = Lists::of(config, form);
         let mut part = Self { tables, exclude_tables, exclude_columns: columns, ..Self::default() };
         for (key, value) in config {
-            if matches!(value.trim(), "" | "[]" | "false" | "null") {
+            if matches!(value.trim(), "" | "[]" | "{}" | "false" | "null") {
                 continue;
             }
 
@@ -287,7 +288,9 @@ fn is_filter(config: &Settings, key: &str, common: &str) -> bool {
     let mut starts = VALUE_FILTERS.iter().chain(&TABLE_FILTERS).chain(&["database.include."]);
     // Every sink of a pipeline reads its trail, whose name hides nothing.
     let is_listed = starts.any(|start| key.starts_with(start) || common.starts_with(start));
-    is_listed && key != "topics" || is_opaque(config, key) && !setting(config, key).is_empty()
+    key == shape::SETTING
+        || is_listed && key != "topics"
+        || is_opaque(config, key) && !setting(config, key).is_empty()
 }
 
 /// Returns true if a pattern stands for one name.

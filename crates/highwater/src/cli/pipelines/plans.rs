@@ -11,9 +11,10 @@ use highwater_api::overview::{ConnectorHealth, ConnectorOverview};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator as _;
 use highwater_control::server::{Server, fetch, own_path, post};
-use highwater_control::text::{facts, safe};
+use highwater_control::text::{columns, facts, safe};
 use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED};
+use highwater_pipeline::source::internal::{consents_to_identity, may_lack_identity};
 use serde::Serialize;
 
 use crate::cli::connector::configs::read;
@@ -52,6 +53,26 @@ pub(super) fn text(plan: &PipelinePlan) -> String {
     });
     let verb = if plan.state == PlanState::Applied { "Done for" } else { "Plan for" };
     format!("{verb} pipeline {name}\n{}", facts(&steps.collect::<Vec<_>>()))
+}
+
+/// Formats the rows of a plan's preview, each table after an empty line.
+pub(super) fn preview_text(plan: &PipelinePlan) -> String {
+    let cell = |value: &Option<String>| safe(value.as_deref().unwrap_or("NULL"));
+    let mut text = String::new();
+
+    for preview in &plan.previews {
+        let names: Vec<_> = preview.columns.iter().map(safe).collect();
+        let names: Vec<_> = names.iter().map(String::as_str).collect();
+        let rows: Vec<Vec<_>> =
+            preview.rows.iter().map(|row| row.iter().map(cell).collect()).collect();
+
+        text += &format!("\n\n{} in {}\n", safe(&preview.table), safe(&preview.destination));
+        text += &columns(&names, &rows);
+        if rows.is_empty() {
+            text += "\n(no row in the sample)";
+        }
+    }
+    text
 }
 
 /// Returns a plan without its details. If it has created a pipeline, long lists become counts.
@@ -132,6 +153,25 @@ pub(super) async fn confirmed<T: Serialize>(
 
 /// Applies a file, with the consent of `request` or of the terminal.
 pub(super) async fn apply(
+    api: &dyn Server,
+    terminal: &Terminal,
+    request: &FileRequest,
+) -> Result<PipelinePlan, CommandError> {
+    let applied = Box::pin(apply_once(api, terminal, request)).await;
+    let Err(error) = &applied else { return applied };
+    if request.set_replica_identity
+        || !may_lack_identity(error)
+        || !consents_to_identity(terminal, error)?
+    {
+        return applied;
+    }
+
+    let mut request = request.clone();
+    request.set_replica_identity = true;
+    Box::pin(apply_once(api, terminal, &request)).await
+}
+
+async fn apply_once(
     api: &dyn Server,
     terminal: &Terminal,
     request: &FileRequest,

@@ -125,6 +125,16 @@ impl Platform for LocalPlatform<'_> {
         Ok(described.map(|it| it.id.to_string()))
     }
 
+    async fn request_reads(
+        &self,
+        sink: &str,
+        trail: &str,
+        tables: Vec<String>,
+    ) -> Result<Vec<String>, CommandError> {
+        let requested = self.caller.operations.worker.request_reads(sink, trail, tables).await;
+        requested.map_err(|error| not_done(format!("the read was not requested: {}", error.what)))
+    }
+
     fn events(&self, connectors: &[&str]) -> Vec<PipelineEvent> {
         recent_events(&self.caller.operations.worker, connectors)
     }

@@ -1,0 +1,338 @@
+//! Reads and writes the members that shape a part's rows: `where`, `columns`, `mask` and `rename`.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShapeSpec};
+use highwater_connector::{name_part, name_parts};
+use highwater_control::error::CommandError;
+
+use super::fields::{UnreadMembers, mapping, shown, text};
+use super::tree::{self, Content, Node};
+use super::write::{quoted, scalar};
+use super::{Mistake, Text, place};
+
+pub(crate) const WHERE: &str = "where";
+pub(crate) const COLUMNS: &str = "columns";
+pub(crate) const MASK: &str = "mask";
+pub(crate) const RENAME: &str = "rename";
+const MEMBERS: [&str; 4] = [WHERE, COLUMNS, MASK, RENAME];
+
+/// Words that are more likely the name of a mask than a constant.
+const MASK_NAMES: [&str; 14] = [
+    "hashed", "hsah", "hahs", "has", "hmac", "md5", "sha", "sha256", "sha-256", "nul", "nil",
+    "random", "fake", "constant",
+];
+
+type Result<T> = std::result::Result<T, Mistake>;
+
+/// The place of one rule in a file.
+#[derive(Clone)]
+struct RuleLine {
+    member: &'static str,
+    table: String,
+    column: Option<String>,
+    line: usize,
+}
+
+/// A part's rules, with the names that the file has.
+#[derive(Clone, Default)]
+pub(crate) struct WrittenShape {
+    pub(crate) spec: ShapeSpec,
+    lines: Vec<RuleLine>,
+}
+
+impl WrittenShape {
+    /// Reads the four members from a text that has nothing else.
+    pub(crate) fn parse(text: &str) -> std::result::Result<Self, CommandError> {
+        if text.trim().is_empty() {
+            return Ok(Self::default());
+        }
+
+        let members = tree::parse(text).and_then(|it| UnreadMembers::of(it, "the text", &MEMBERS));
+        members.and_then(|mut it| Self::read(&mut it)).map_err(|mistake| {
+            let place = place("", mistake.line);
+            mistake.into_error(&place)
+        })
+    }
+
+    /// Returns `None` if a file's members cannot express these rules exactly.
+    pub(crate) fn of_stored(spec: ShapeSpec) -> Option<Self> {
+        let shape = Self { spec, lines: Vec::new() };
+        Self::parse(&shape.to_lines().join("\n")).ok().filter(|read| read.spec == shape.spec)
+    }
+
+    pub(super) fn read(members: &mut UnreadMembers) -> Result<Self> {
+        let mut shape = Self::default();
+
+        for member in MEMBERS {
+            let Some(node) = members.take(member) else { continue };
+            for (key, node) in entries(member, node)? {
+                let parts = parts_of(&key, node.line)?;
+                match member {
+                    WHERE => shape.add_condition(&parts, node)?,
+                    COLUMNS => shape.add_columns(&parts, node)?,
+                    MASK => shape.add_mask(parts, node)?,
+                    _ => shape.add_rename(parts, node)?,
+                }
+            }
+        }
+        Ok(shape)
+    }
+
+    /// Returns the member and the line of each rule.
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&'static str, Option<usize>)> {
+        self.lines.iter().map(|it| (it.member, Some(it.line)))
+    }
+
+    pub(crate) fn first_line(&self) -> Option<usize> {
+        self.lines.iter().map(|it| it.line).min()
+    }
+
+    /// Returns the line of the rule that best fits a finding.
+    pub(crate) fn line_of(&self, member: &str, table: &str, column: Option<&str>) -> Option<usize> {
+        let column = column.map(str::to_lowercase);
+        let distance = |it: &&RuleLine| {
+            (!may_be_same_table(&it.table, table), it.member != member, it.column != column)
+        };
+        self.lines.iter().min_by_key(distance).map(|it| it.line)
+    }
+
+    /// Notes a rule's place, and returns the rules of its table.
+    fn table(
+        &mut self,
+        member: &'static str,
+        parts: &[String],
+        column: Option<&str>,
+        line: usize,
+    ) -> Result<&mut TableShapeSpec> {
+        let table = joined(parts);
+        let column = column.map(str::to_lowercase);
+
+        if !self.spec.0.contains_key(&table)
+            && let Some(other) = self.spec.0.keys().find(|it| may_be_same_table(it, &table))
+        {
+            let cause = format!("{table} and {other} can be the same table");
+            return Err(Mistake::new(line, cause, "spell a table the same way in all rules"));
+        }
+
+        let is_same =
+            |it: &RuleLine| it.member == member && it.table == table && it.column == column;
+        if self.lines.iter().any(is_same) {
+            let cause = format!("{member} repeats a rule for {table}");
+            return Err(Mistake::new(line, cause, "keep only one"));
+        }
+
+        self.lines.push(RuleLine { member, table: table.clone(), column, line });
+        Ok(self.spec.0.entry(table).or_default())
+    }
+
+    fn add_condition(&mut self, table: &[String], node: Node) -> Result<()> {
+        let subject = format!("the condition of {}", joined(table));
+        let Text { value, line } = literal(node, &subject)?;
+
+        RowCondition::parse(&value).map_err(|cause| {
+            let suggestion = "compare columns with constants, as in region = 'eu' and total >= 10; \
+                              in, is null, or and not work too";
+            Mistake::new(line, format!("{subject} is invalid: {cause}"), suggestion)
+        })?;
+        self.table(WHERE, table, None, line)?.condition = Some(value.trim().to_owned());
+        Ok(())
+    }
+
+    fn add_columns(&mut self, table: &[String], Node { line, content }: Node) -> Result<()> {
+        let items = match content {
+            Content::Null => Vec::new(),
+            Content::List(items) => items,
+            content => vec![Node { line, content }],
+        };
+
+        let mut columns = Vec::new();
+        for item in items {
+            let Text { value, line } = literal(item, "an entry of columns")?;
+            for name in value.split(',').filter(|name| !name.trim().is_empty()) {
+                columns.push(parts_of(name, line)?.join("."));
+            }
+        }
+
+        if columns.is_empty() {
+            let cause = format!("columns lists nothing for {}", joined(table));
+            return Err(Mistake::new(line, cause, "list its key and the columns to send"));
+        }
+        self.table(COLUMNS, table, None, line)?.columns = Some(columns);
+        Ok(())
+    }
+
+    fn add_mask(&mut self, mut parts: Vec<String>, node: Node) -> Result<()> {
+        let line = node.line;
+        let column = parts.pop().unwrap_or_default();
+        if parts.is_empty() {
+            let cause = format!("the mask of {} must name a table and a column", shown(&column));
+            return Err(Mistake::new(line, cause, example(MASK)));
+        }
+
+        let mask = mask_of(node)?;
+        self.table(MASK, &parts, Some(&column), line)?.mask.insert(column, mask);
+        Ok(())
+    }
+
+    fn add_rename(&mut self, mut parts: Vec<String>, node: Node) -> Result<()> {
+        let Text { value, line } = literal(node, "the new name")?;
+        let new = parts_of(&value, line)?;
+        if new.len() > 2 {
+            let suggestion = "write NAME or SCHEMA.NAME";
+            return Err(Mistake::new(line, "the new name has too many dots", suggestion));
+        }
+
+        // `a.b` is a column, unless its new name has a schema.
+        if parts.len() == 1 || new.len() == 2 {
+            self.table(RENAME, &parts, None, line)?.name = Some(joined(&new));
+        } else if let Some(column) = parts.pop() {
+            self.table(RENAME, &parts, Some(&column), line)?.rename.insert(column, new.concat());
+        }
+        Ok(())
+    }
+
+    /// Returns the members as lines of YAML.
+    pub(crate) fn to_lines(&self) -> Vec<String> {
+        let mut entries = BTreeMap::<_, Vec<_>>::new();
+        let mut add = |member: &'static str, key: &str, value: String| {
+            entries.entry(member).or_default().push(format!("  {}: {value}", scalar(key)));
+        };
+
+        for (table, rules) in &self.spec.0 {
+            let key_of = |column: &str| format!("{table}.{}", name_part(column));
+            if let Some(condition) = &rules.condition {
+                add(WHERE, table, condition_text(condition));
+            }
+            if let Some(columns) = &rules.columns {
+                let names: Vec<_> = columns.iter().map(|it| scalar(&name_part(it))).collect();
+                add(COLUMNS, table, format!("[{}]", names.join(", ")));
+            }
+            for (column, mask) in &rules.mask {
+                add(MASK, &key_of(column), mask_text(mask));
+            }
+            if let Some(name) = &rules.name {
+                add(RENAME, table, scalar(name));
+            }
+            for (column, name) in &rules.rename {
+                add(RENAME, &key_of(column), scalar(&name_part(name)));
+            }
+        }
+
+        let mut lines = Vec::new();
+        for member in MEMBERS {
+            if let Some(own) = entries.remove(member) {
+                lines.push(format!("{member}:"));
+                lines.extend(own);
+            }
+        }
+        lines
+    }
+}
+
+/// Returns true if two names differ only in case, or in the qualifiers that one of them omits.
+pub(crate) fn may_be_same_table(first: &str, second: &str) -> bool {
+    let [first, second] = [first, second].map(|name| name_parts(&name.to_lowercase()));
+    first.ends_with(&second) || second.ends_with(&first)
+}
+
+fn example(member: &str) -> &'static str {
+    match member {
+        WHERE => "write where: {TABLE: \"CONDITION\"}",
+        COLUMNS => "write columns: {TABLE: [COLUMN, COLUMN]}",
+        MASK => "write mask: {TABLE.COLUMN: hash}; a mask is hash, null or a constant",
+        _ => "write rename: {TABLE: NAME, TABLE.COLUMN: NAME}",
+    }
+}
+
+fn entries(member: &str, node: Node) -> Result<Vec<(String, Node)>> {
+    const MAX_RULES: usize = 2_000;
+    let line = node.line;
+    // Entries that are commented out, or not indented, must not send everything.
+    if !matches!(node.content, Content::Map(_)) {
+        return Err(Mistake::new(line, format!("{member} names no table"), example(member)));
+    }
+
+    let entries = mapping(node, member)?;
+    if entries.len() > MAX_RULES {
+        let cause = format!("{member} has more than {MAX_RULES} entries");
+        return Err(Mistake::new(line, cause, "split the destination"));
+    }
+    Ok(entries)
+}
+
+/// Reads a value without references. Those could change a rule without a plan.
+fn literal(node: Node, subject: &str) -> Result<Text> {
+    let text = text(node, subject)?;
+    if text.value.contains("${") {
+        let cause = format!("{subject} cannot have a reference");
+        return Err(Mistake::new(text.line, cause, "write the value itself"));
+    }
+    Ok(text)
+}
+
+fn parts_of(name: &str, line: usize) -> Result<Vec<String>> {
+    let parts = name_parts(&name.trim().replace('`', "\""));
+    let parts: Vec<_> = parts.iter().map(|part| part.trim().to_owned()).collect();
+
+    if name.contains('*') || name.contains("${") {
+        let cause = "a rule cannot have a wildcard or a reference";
+        Err(Mistake::new(line, cause, "name each table and column"))
+    } else if name.contains(char::is_control) || parts.iter().any(String::is_empty) {
+        Err(Mistake::new(line, "a name is empty, or has a control character", "correct the name"))
+    } else {
+        Ok(parts)
+    }
+}
+
+fn joined(parts: &[String]) -> String {
+    parts.iter().map(|part| name_part(part)).collect::<Vec<_>>().join(".")
+}
+
+fn mask_of(node: Node) -> Result<MaskSpec> {
+    let line = node.line;
+    let is_plain = matches!(node.content, Content::Text { is_plain: true, .. });
+    match node.content {
+        Content::Null => return Ok(MaskSpec::Null),
+        Content::Map(_) => {
+            let constant = UnreadMembers::of(node, "a mask", &["constant"])?.take("constant");
+            let constant =
+                constant.ok_or_else(|| Mistake::new(line, "the mask is empty", example(MASK)))?;
+            return Ok(MaskSpec::Constant(literal(constant, "the constant")?.value));
+        }
+        _ => {}
+    }
+
+    let value = literal(node, "the mask")?.value;
+    match value.trim().to_lowercase().as_str() {
+        "hash" => Ok(MaskSpec::Hash),
+        "null" => Ok(MaskSpec::Null),
+        word if is_plain && MASK_NAMES.contains(&word) => Err(Mistake::new(
+            line,
+            format!("there is no mask {word}"),
+            "write hash or null, or put a constant in quotes",
+        )),
+        _ => Ok(MaskSpec::Constant(value)),
+    }
+}
+
+fn mask_text(mask: &MaskSpec) -> String {
+    match mask {
+        MaskSpec::Null => "null".to_owned(),
+        MaskSpec::Hash => "hash".to_owned(),
+        MaskSpec::Constant(text) => match text.trim().to_lowercase().as_str() {
+            "hash" | "null" => format!("{{constant: {}}}", quoted(text)),
+            _ => quoted(text),
+        },
+    }
+}
+
+/// Prefers double quotes, in which SQL's own quotes stay as they are.
+fn condition_text(condition: &str) -> String {
+    let is_plain = |it: char| it.is_alphanumeric() || it == ' ' || it.is_ascii_graphic();
+    if condition.chars().all(is_plain) && !condition.contains(['"', '\\']) {
+        format!("\"{condition}\"")
+    } else {
+        quoted(condition)
+    }
+}

@@ -1,0 +1,9 @@
+//! Checks `where`, `columns`, `mask` and `rename` against the source, and previews their result.
+//!
+//! `binding` applies a destination's rules to the source's tables, `constraints` reads what they could
+//! break, `checks` reports both, and `preview` reads a few rows.
+
+mod binding;
+mod checks;
+mod constraints;
+mod preview;
