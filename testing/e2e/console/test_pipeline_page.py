@@ -47,6 +47,15 @@ class PipelinePage(ConsoleTest):
         self.assertIn("exclude_columns: ['orders.tax_id?']", page.request.get("pipelines/outlet/file").text())
 
         activate(page, link(page, "Back to the pipeline"))
+        activate(page, link(page, "Choose tables and columns of replica"))
+        page.get_by_label("Filters, masks and new names").fill("mask: {orders.note: redacted}")
+        press(page, "Show the plan")
+        expect(page.locator("#plan table")).to_contain_text("redacted")
+        self.assert_accessible(page)
+        press(page, "Apply the plan")
+        activate(page, link(page, "Back to the pipeline"))
+        expect(fact(replica, "Rules")).to_have_text("Mask orders.note in replica.")
+
         press(page, "Remove replica")
         press(page, "Apply the plan")
         self.assertEqual(self.server.rest("GET", "/connectors"), ["outlet"])

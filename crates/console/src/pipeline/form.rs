@@ -3,7 +3,9 @@
 //! Only a box that differs from what the page showed enters the request.
 
 use highwater_api::build;
-use highwater_api::pipeline_edits::{EditRequest, NewDestination, SelectableTables, SelectionEdit};
+use highwater_api::pipeline_edits::{
+    EditRequest, NewDestination, SelectableTables, SelectionEdit, ShapeEdit,
+};
 use highwater_control::kind::Form;
 use serde_json::{Map, Value};
 
@@ -66,7 +68,23 @@ pub(super) fn selection(
     fields: &Fields,
     listed: &SelectableTables,
 ) -> Result<EditRequest, &'static str> {
-    Ok(build!(EditRequest { select: difference(listed, fields, text(fields, "destination"))? }))
+    let name = text(fields, "destination");
+    Ok(build!(EditRequest {
+        select: difference(listed, fields, name)?,
+        shape: changed_rules(listed, fields, name)
+    }))
+}
+
+/// Returns `None` if the rules are those that the page showed, and no key is typed.
+fn changed_rules(listed: &SelectableTables, fields: &Fields, name: &str) -> Option<ShapeEdit> {
+    let rules = fields.get("rules")?.as_str()?.replace("\r\n", "\n");
+    let mask_key = Some(text(fields, "mask_secret").to_owned()).filter(|key| !key.is_empty());
+    if rules.trim() == listed.rules && mask_key.is_none() {
+        return None;
+    }
+
+    let destination = Some(name.to_owned()).filter(|name| !name.is_empty());
+    Some(build!(ShapeEdit { destination, rules, mask_key }))
 }
 
 pub(super) fn removal(fields: &Fields) -> EditRequest {
@@ -99,7 +117,11 @@ pub(super) fn addition(
         mode: Some(text(fields, "mode").to_owned()).filter(|mode| is_webhook && !mode.is_empty()),
         overwrite: form.is_database && fields.contains_key("overwrite")
     });
-    Ok(build!(EditRequest { add: Some(new), select: difference(listed, fields, name)? }))
+    Ok(build!(EditRequest {
+        add: Some(new),
+        select: difference(listed, fields, name)?,
+        shape: changed_rules(listed, fields, name)
+    }))
 }
 
 #[cfg(test)]
