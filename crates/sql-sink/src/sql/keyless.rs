@@ -31,6 +31,7 @@ pub(crate) fn net_steps<'a>(
     let is_alike = |(other, _): &(&Binding, _)| other.shape.id == binding.shape.id;
     let finds_rows = |(_, action): &(_, &Action)| !matches!(action, Action::Insert(_));
     if !binding.shape.key.is_empty()
+        || binding.needs_no_values()
         || !changes.iter().all(is_alike)
         || changes.iter().copied().filter(finds_rows).count() < 2
     {
@@ -96,6 +97,7 @@ pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Ste
     let can_merge = |step: &Step<'_>| {
         let keeps_identity = |(old, new): &(&Row, &Row)| !step.binding.changes_identity(old, new);
         (step.verb == Verb::DeleteOne || step.verb == Verb::UpdateOne && merges_updates)
+            && !step.columns.is_empty()
             && step.unmatched().is_empty()
             && step.rows.first().is_some_and(keeps_identity)
     };

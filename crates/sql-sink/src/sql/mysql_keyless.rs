@@ -68,6 +68,9 @@ fn candidates(step: &Step<'_>, rows: &[&Row]) -> String {
 }
 
 fn finds(step: &Step<'_>, old: &Row) -> String {
+    if step.binding.needs_no_values() {
+        return "TRUE".to_owned();
+    }
     format!("{} AND {}", candidates(step, &[old]), equals(step, old))
 }
 

@@ -38,6 +38,8 @@ pub(crate) struct Reordering {
     pub(crate) parents: Vec<String>,
     /// The text columns whose values are equal only if their bytes are, apart from trailing spaces.
     pub(crate) exact_texts: Vec<String>,
+    /// The keys `WITHOUT OVERLAPS`. Different values conflict in them, so no upsert can use them.
+    pub(crate) temporal_keys: Vec<Vec<String>>,
 }
 
 /// The positions of a record's key cells, in an order that all records of the table share.

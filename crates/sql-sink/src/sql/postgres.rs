@@ -19,7 +19,16 @@ impl<'a> Source<'_, 'a> {
         old.chain(self.new.iter().map(|at| format!("n{at}")))
     }
 
+    /// Returns rows without values, for a table whose columns are all generated.
+    fn empty_rows(&self) -> Option<String> {
+        let is_empty = self.old.is_empty() && self.new.is_empty();
+        is_empty.then(|| format!("generate_series(1, {}) s(number)", self.step.rows.len()))
+    }
+
     fn relation(&self) -> String {
+        if let Some(rows) = self.empty_rows() {
+            return rows;
+        }
         let names = join(self.names(), ", ", |name| name);
         let arrays = join(1..=self.old.len() + self.new.len(), ", ", |at| format!("${at}::text[]"));
         format!("unnest({arrays}) s({names})")
@@ -28,6 +37,9 @@ impl<'a> Source<'_, 'a> {
     /// Like [`Self::relation`], for a statement that reads the rows once. In a select list, `unnest`
     /// does not copy the arrays first.
     fn single_pass(&self) -> String {
+        if let Some(rows) = self.empty_rows() {
+            return rows;
+        }
         let column = |(at, name)| format!("unnest(${at}::text[]) {name}");
         format!("(SELECT {}) s", join((1_usize..).zip(self.names()), ", ", column))
     }
@@ -58,12 +70,17 @@ fn assignments(step: &Step<'_>, value: impl Fn(usize) -> String) -> String {
     join(step.assigned(), ", ", |at| format!("{} = {}", step.binding.quoted(at), value(at)))
 }
 
+/// Returns the column list of an `INSERT`, which must be omitted if it is empty.
+fn column_list(names: &str) -> String {
+    if names.is_empty() { String::new() } else { format!(" ({names})") }
+}
+
 fn insert<'a>(step: &Step<'a>, tail: &str, count: Count) -> Statement<'a> {
     let source = Source { step, old: &[], new: &step.columns };
     let sql = format!(
-        "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {}{tail}",
+        "INSERT INTO {}{} OVERRIDING SYSTEM VALUE SELECT {} FROM {}{tail}",
         step.binding.name,
-        join(step.inserted(), ", ", |at| step.binding.quoted(at).to_owned()),
+        column_list(&join(step.inserted(), ", ", |at| step.binding.quoted(at).to_owned())),
         join(step.inserted(), ", ", |at| value(step, 'n', at)),
         source.single_pass(),
     );
@@ -209,6 +226,13 @@ fn replacement(step: &Step<'_>, found: &str) -> String {
             None => format!("t.{}", quoted(column)),
         }
     });
+    if values.is_empty() {
+        return format!(
+            "WITH replaced AS (DELETE FROM {rows} t USING {found} RETURNING 1) \
+             INSERT INTO {name} SELECT FROM replaced"
+        );
+    }
+
     format!(
         "WITH replaced AS (DELETE FROM {rows} t USING {found} RETURNING {values}) \
          INSERT INTO {name} ({}) OVERRIDING SYSTEM VALUE SELECT * FROM replaced",
@@ -264,7 +288,9 @@ fn one_row(source: &Source<'_, '_>) -> String {
             false => is_same,
         }
     };
-    let mut candidates = format!("{} m WHERE {}", step.binding.rows, join(matched, " AND ", equal));
+    let is_alike = step.binding.needs_no_values();
+    let is_equal = if is_alike { "TRUE".to_owned() } else { join(matched, " AND ", equal) };
+    let mut candidates = format!("{} m WHERE {is_equal}", step.binding.rows);
     let others = join(step.unmatched(), ", ", |name| format!("m.{name}"));
     if !others.is_empty() {
         candidates = format!(

@@ -95,7 +95,7 @@ impl Column {
 pub(crate) struct Table {
     pub(crate) name: TableName,
     pub(crate) columns: Vec<Column>,
-    /// The columns of each unique index that an upsert can use, the primary key first.
+    /// The columns of each unique index that identifies a row, the primary key first.
     pub(crate) keys: Vec<Vec<String>>,
     /// The number of unique indexes and exclusion constraints of any kind.
     pub(crate) unique_count: usize,
@@ -177,8 +177,8 @@ impl Binding {
         let is_key = |name: &String| {
             shape.key.iter().any(|at| columns[*at].as_ref().is_some_and(|it| it.1.name == *name))
         };
-        let has_unique_key =
-            table.keys.iter().any(|key| key.len() == shape.key.len() && key.iter().all(is_key));
+        let mut keys = table.keys.iter().filter(|it| !table.reordering.temporal_keys.contains(it));
+        let has_unique_key = keys.any(|key| key.len() == shape.key.len() && key.iter().all(is_key));
         let shape = Arc::clone(shape);
         let table = Arc::clone(table);
         let name = engine.qualified(&table.name);
@@ -239,6 +239,11 @@ impl Binding {
     /// Returns the indexes of the record columns that the sink writes to the target table.
     pub(crate) fn written(&self) -> impl Iterator<Item = usize> {
         (0..self.columns.len()).filter(|at| self.columns[*at].is_some())
+    }
+
+    /// Returns true if all columns are generated, so that the table's rows are alike.
+    pub(crate) fn needs_no_values(&self) -> bool {
+        self.shape.is_described && self.written().next().is_none() && !self.has_own_columns()
     }
 
     /// Returns true if the table stores a column that the records do not have.

@@ -187,6 +187,7 @@ impl MySql {
                 false => Coupling::None,
             },
             parents: own_keys.map(|key| key.parent.clone()).collect(),
+            temporal_keys: Vec::new(),
             exact_texts: columns.iter().filter_map(|row| exact_text(row)).collect(),
         };
         Ok(Table {

@@ -49,6 +49,12 @@ const KEYS: &str = "SELECT json_agg(
     FROM pg_catalog.pg_index WHERE (indisunique OR indisexclusion) AND indrelid = ANY {tree}
         AND (indrelid = c.oid OR NOT indisprimary AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhrelid = indexrelid))";
 
+/// The columns of each key `WITHOUT OVERLAPS` of the table `c`.
+const TEMPORAL_KEYS: &str =
+    "SELECT json_agg((SELECT json_agg(attname ORDER BY attname) FROM pg_catalog.pg_attribute
+        WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])))
+    FROM pg_catalog.pg_index WHERE indrelid = c.oid AND indisunique AND indisexclusion";
+
 /// Returns the SQL expression for the [`Coupling`] of the table `c`, as a number.
 fn coupling() -> String {
     format!(
@@ -89,6 +95,7 @@ struct FoundTable {
     oid: String,
     columns: Option<Vec<FoundColumn>>,
     keys: Option<Vec<Option<Vec<String>>>>,
+    temporal_keys: Option<Vec<Vec<String>>>,
     coupling: u8,
     parents: Vec<String>,
     /// Whether an index has a collation under which different texts can be equal.
@@ -122,6 +129,7 @@ impl FoundTable {
                 _ => Coupling::Triggers,
             },
             parents: self.parents,
+            temporal_keys: self.temporal_keys.unwrap_or_default(),
             exact_texts: exact.map(|column| column.name.clone()).collect(),
         };
         let column = |found: FoundColumn| Column {
@@ -140,7 +148,8 @@ impl FoundTable {
         Ok(Table {
             name: name.clone(),
             columns: columns.into_iter().map(column).collect(),
-            unique_count: indexes.len(),
+            // A temporal key is both a key and an exclusion constraint.
+            unique_count: indexes.len() + reordering.temporal_keys.len(),
             keys: indexes.into_iter().flatten().collect(),
             is_linked: self.is_linked,
             primary_key: self.primary_name.map(drop).zip(self.primary_key),
@@ -171,7 +180,7 @@ impl Postgres {
                     AS primary_key,
                 to_regclass('highwater_tables')::oid::text AS scope, c.oid::text AS oid,
                 (SELECT json_agg(own ORDER BY own.number) FROM ({COLUMNS}) own) AS columns, ({keys}) AS keys,
-                {coupling} AS coupling,
+                ({TEMPORAL_KEYS}) AS temporal_keys, {coupling} AS coupling,
                 ARRAY(SELECT p.relname::text FROM pg_catalog.pg_constraint f JOIN pg_catalog.pg_class p ON p.oid = f.confrelid
                     WHERE f.conrelid = c.oid) AS parents,
                 EXISTS (SELECT FROM pg_catalog.pg_index, unnest(indcollation::oid[]) used WHERE indrelid = c.oid

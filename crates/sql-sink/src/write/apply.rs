@@ -550,7 +550,7 @@ fn fit(settings: &Settings, binding: &Binding, action: &mut Action) -> Result<Co
         if !is_old {
             conversions = converted;
         }
-        if row.iter().all(|cell| *cell == Cell::Missing) {
+        if row.iter().all(|cell| *cell == Cell::Missing) && !binding.needs_no_values() {
             return Err(unreadable("it has neither a key nor a value of any column"));
         }
     }

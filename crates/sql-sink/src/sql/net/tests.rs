@@ -47,7 +47,7 @@ fn binding(name: &str, coupling: Coupling, key: SqlType) -> Binding {
         primary_key: None,
         is_inherited: false,
         marker: Marker::default(),
-        reordering: Reordering { coupling, parents, exact_texts: Vec::new() },
+        reordering: Reordering { coupling, parents, ..Reordering::default() },
     };
     Binding::new(Engine::Postgres, &shape, &Arc::new(table)).unwrap()
 }
