@@ -16,12 +16,16 @@ use super::{Scope, mysql};
 
 const WRITES: [&str; 3] = ["INSERT", "UPDATE", "DELETE"];
 
+/// The privileges that remain of `ALL` once the writes are revoked, and that a reader has no use for.
+const WRITERS_ONLY: [&str; 3] = ["TRUNCATE", "ALTER", "DROP"];
+
 /// The privileges that admit a role to a database, a schema or a sequence.
 const ENTRY: [&str; 2] = ["CONNECT", "USAGE"];
 
 /// Lists PostgreSQL's [`Holdings::local_users`].
 const LOCAL_USERS: &str = "SELECT rolname FROM pg_roles r
     WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname <> current_user
+    AND concat(rolconfig) !~* 'default_transaction_read_only=(on|t|y|1)'
     AND NOT EXISTS (SELECT FROM pg_auth_members WHERE member = r.oid)
     AND NOT EXISTS (SELECT FROM pg_shdepend, pg_database d
         WHERE refobjid = r.oid AND datname = current_database() AND d.oid NOT IN (dbid, objid)) ORDER BY 1";
@@ -61,6 +65,15 @@ impl Holding {
         !self.is_revoked && (self.writes() || self.has_any(&ENTRY))
     }
 
+    fn suggests_writer(&self) -> bool {
+        if !self.is_of_rows {
+            // Only a writer sets a sequence.
+            return self.has_any(&["UPDATE"]);
+        }
+        // Schema browsers get one of the last two, and backup tools the other.
+        self.has_any(&WRITERS_ONLY) || self.has_any(&["REFERENCES"]) && self.has_any(&["TRIGGER"])
+    }
+
     fn writes(&self) -> bool {
         self.is_of_rows && self.has_any(&WRITES)
     }
@@ -85,10 +98,11 @@ pub(crate) struct Loss {
 }
 
 impl Holdings {
-    /// Returns a warning about the roles that have privileges, but may write no table. The record
-    /// cannot show a freeze that precedes it, or one of later grants.
+    /// Returns a warning about the roles that have a writer's privileges, but may write no table.
+    /// The record cannot show a freeze that precedes it, or one of later grants.
     pub(crate) fn unrecorded_freeze(&self, losses: &[Loss]) -> Option<String> {
-        let mut roles: BTreeSet<_> = self.holdings.iter().map(|own| own.role.as_str()).collect();
+        let remnants = self.holdings.iter().filter(|own| own.suggests_writer());
+        let mut roles: BTreeSet<_> = remnants.map(|own| own.role.as_str()).collect();
         roles.retain(|role| {
             !role.is_empty()
                 && losses.iter().all(|loss| loss.role != *role)

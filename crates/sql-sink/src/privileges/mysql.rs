@@ -30,6 +30,7 @@ const GRANTS: [&str; 5] = [
 
 /// Lists the accounts that have no privilege on any database or table.
 const LOCAL_USERS: &str = "SELECT CONCAT(user, '@', host) FROM mysql.user u WHERE host <> ''
+    AND 'Y' NOT IN (select_priv, process_priv, repl_slave_priv, repl_client_priv)
     AND NOT EXISTS (SELECT 1 FROM mysql.db d WHERE d.user = u.user)
     AND NOT EXISTS (SELECT 1 FROM mysql.tables_priv t WHERE t.user = u.user) ORDER BY 1";
 

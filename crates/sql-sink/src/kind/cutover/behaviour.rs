@@ -7,17 +7,21 @@ use highwater_verify::{Database, Engine, Error, TableName};
 
 use crate::kind::obstacles::listed;
 
-/// Each row has a table and the fields of a [`Column`]. Any trigger before an update may set the time.
+/// Each row has a table and the fields of a [`Column`]. Any trigger before an update may set the time,
+/// and any trigger before an insert may supply a value.
 const POSTGRES: &str = "
     SELECT nspname, relname, attname, '', (typname = 'citext' OR NOT collisdeterministic)::int,
-        EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 19 = 19)::int
+        EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 19 = 19)::int, (attgenerated <> '')::int,
+        (attnotnull AND NOT atthasdef AND attidentity = ''
+            AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 7 = 7))::int
     FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
     JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation k ON k.oid = attcollation
     WHERE relkind IN ('r', 'p') AND attnum > 0 AND c.oid >= 16384 ORDER BY attnum";
 
 const MYSQL: &str = "
     SELECT table_schema, table_name, column_name, collation_name, RIGHT(collation_name, 3) = '_ci',
-        LOWER(extra) LIKE '%on update%'
+        LOWER(extra) LIKE '%on update%', generation_expression <> '',
+        is_nullable = 'NO' AND column_default IS NULL AND extra = ''
     FROM information_schema.columns WHERE table_schema = DATABASE() ORDER BY ordinal_position";
 
 struct Column {
@@ -27,6 +31,9 @@ struct Column {
     ignores_case: bool,
     /// Whether an update sets the column to the current time.
     is_stamped: bool,
+    is_generated: bool,
+    /// Whether an insert that omits the column fails.
+    is_required: bool,
 }
 
 #[derive(Default)]
@@ -39,13 +46,17 @@ pub(super) struct Findings {
 async fn read(database: &mut Database) -> Result<BTreeMap<TableName, Vec<Column>>, Error> {
     let sql = if database.engine == Engine::Postgres { POSTGRES } else { MYSQL };
     let mut tables = BTreeMap::<_, Vec<_>>::new();
-    let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 6]>::try_from);
-    for [schema, table, name, collation, ignores_case, is_stamped] in rows {
+    let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 8]>::try_from);
+    for [schema, table, name, collation, ignores_case, is_stamped, is_generated, is_required] in
+        rows
+    {
         let column = Column {
             name,
             collation,
             ignores_case: ignores_case == "1",
             is_stamped: is_stamped == "1",
+            is_generated: is_generated == "1",
+            is_required: is_required == "1",
         };
         tables.entry(TableName { schema, table }).or_default().push(column);
     }
@@ -98,6 +109,11 @@ pub(super) async fn compare(
                 note(needs_quotes, &name);
             }
 
+            // Within one engine, the comparison of definitions finds this.
+            if source.engine != target.engine && column.is_generated && other.is_required {
+                findings.differences.push(lost_expression(copy, other));
+            }
+
             if folds && is_sink_stopped && column.is_stamped && !other.is_stamped {
                 note(
                     "the target has no trigger in place of ON UPDATE CURRENT_TIMESTAMP for",
@@ -114,6 +130,13 @@ pub(super) async fn compare(
     findings.notes =
         groups.iter().map(|(what, names)| format!("{what}: {}", listed(names))).collect();
     Ok(findings)
+}
+
+fn lost_expression(table: &TableName, column: &Column) -> Difference {
+    let name = format!("expression of column {} of {table}", column.name);
+    let what = "is missing in the target, where the column is NOT NULL, so the applications' inserts \
+                would fail (make it a generated column there, or in PostgreSQL fill it with a trigger)";
+    Difference::new(&name, what, Impact::Essential)
 }
 
 /// Describes how the target compares a column's text differently, if it does.

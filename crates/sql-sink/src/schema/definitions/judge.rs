@@ -110,13 +110,26 @@ impl Survey {
         let item = gap.item();
         match (self.extent.level, gap, item.class()) {
             (None | Some(Level::Full), ..) | (.., Class::Local) => false,
-            (Some(Level::None), Gap::Missing(_), _) => true,
+            (Some(Level::None), Gap::Missing(_), _) => !self.fails_inserts(item),
             (_, Gap::Missing(_), Class::Column | Class::ColumnRule | Class::Unique) => false,
             (_, Gap::Missing(_), Class::Index) => false,
             (_, Gap::Surplus(_), Class::Column) => false,
             (_, _, Class::PrimaryKey | Class::Column) => self.is_managed(item),
             _ => matches!(gap, Gap::Missing(_)),
         }
+    }
+
+    /// Returns true if a missing item is the generation expression of a column that needs a value.
+    fn fails_inserts(&self, missing: &Item) -> bool {
+        let has = |kind: &str| {
+            let mut items = self.target.items.iter();
+            items.any(|it| {
+                it.kind == kind && it.relation == missing.relation && it.column == missing.column
+            })
+        };
+        missing.kind == "expression of column"
+            && has("NOT NULL of column")
+            && !has("default of column")
     }
 
     /// Returns true if the item refers to a table or a column that the pipeline excludes.
