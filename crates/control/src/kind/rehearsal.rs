@@ -1,5 +1,7 @@
 //! The record of `highwater cutover --check`, and the steps that depend on the two databases.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use highwater_verify::{Changes, CopyOptions, Listed, NamedKey, TableName};
 use serde::{Deserialize, Serialize};
@@ -68,6 +70,12 @@ pub trait RehearsalTarget {
         all: &[Listed],
         changes: &mut Changes,
     ) -> Result<(), CommandError>;
+
+    /// Reports the steps that grow with the data and must wait for the pause. Returns their
+    /// expected duration.
+    async fn estimate_remaining(&mut self, _pipeline: &Pipeline) -> Result<Duration, CommandError> {
+        Ok(Duration::ZERO)
+    }
 
     /// Does the part of [`CutoverTarget::complete`](super::CutoverTarget::complete) that is possible
     /// under writes. Returns the error of each step that has failed.

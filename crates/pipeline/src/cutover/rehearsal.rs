@@ -86,14 +86,14 @@ impl CutoverRun<'_> {
         rejected.retain(|object| object.is_essential);
         obstacles.extend(self.refuse_rejected(&rejected).await.err());
         obstacles.extend(self.refuse_differences(pipeline, false, &rejected).await.err());
-        if self.options.reverse {
-            obstacles.extend(Box::pin(self.plan_reversal(pipeline)).await.err());
-        }
+        obstacles.extend(Box::pin(self.plan_sequel(pipeline)).await.err());
 
         obstacles.dedup_by(|second, first| first.what == second.what);
         refuse_all(&obstacles)?;
         // The cut-over passes further barriers, and reads the definitions again after the sink's stop.
-        let estimated_pause = Some(began.elapsed() * 2);
+        let checks = began.elapsed() * 2;
+        let remaining = self.rehearsal_target()?.estimate_remaining(pipeline).await?;
+        let estimated_pause = Some(checks + remaining);
         Ok(CutoverReport { estimated_pause, ..self.report(pipeline).await? })
     }
 
@@ -147,12 +147,6 @@ impl CutoverRun<'_> {
             report.counts[DifferenceKind::Unsettled as usize] = 0;
             report.differences.retain(|row| row.verdict != DifferenceKind::Unsettled);
             report.differences.truncate(Options::default().max_keys);
-        }
-
-        if comparison.notes.iter().any(|note| note.kind == NoteKind::LargeObject)
-            || !self.rehearsal_target()?.unlogged_tables().await?.is_empty()
-        {
-            self.log.warn("the estimate leaves out the copy of large objects and unlogged tables");
         }
 
         comparison

@@ -3,6 +3,10 @@
 //! The sink writes through the partitioned table, and the source's catalog can be ahead of the
 //! records. So nothing here deletes a row: a partition is dropped only when it is empty, or when its
 //! rows move. Rows that no partition takes wait in a spare one, until a later record removes them.
+//!
+//! `mysql` plans the same for a MySQL table.
+
+pub(super) mod mysql;
 
 use std::collections::BTreeSet;
 
@@ -111,12 +115,20 @@ pub(super) struct Layout<'a> {
     outdated: Vec<&'a Partition>,
     /// The missing partitions that exist as the emptied copies of tables which the source has attached.
     emptied: Vec<&'a Partition>,
+    /// The clause that gives a MySQL table the source's newest partitions.
+    appended: Option<String>,
 }
 
 impl<'a> Layout<'a> {
     pub(super) fn new(source: &'a Table, actual: &'a Table, created: &BTreeSet<String>) -> Self {
-        let mut layout =
-            Self { actual, missing: Vec::new(), outdated: Vec::new(), emptied: Vec::new() };
+        let appended = mysql::appended(&actual.partitioning, &source.partitioning);
+        let mut layout = Self {
+            actual,
+            missing: Vec::new(),
+            outdated: Vec::new(),
+            emptied: Vec::new(),
+            appended,
+        };
         // Otherwise the name has come to mean another table, which the sink has yet to learn.
         if source.name != actual.name || source.partitioning != actual.partitioning {
             return layout;
@@ -135,7 +147,7 @@ impl<'a> Layout<'a> {
     }
 
     pub(super) fn lacks_partitions(&self) -> bool {
-        !self.missing.is_empty()
+        !self.missing.is_empty() || self.appended.is_some()
     }
 
     fn addition(&self, new: &Partition) -> String {
@@ -208,6 +220,14 @@ impl<'a> Layout<'a> {
     /// Changes the partitions. Empty ones are dropped only if `tidies` is true, because a batch that
     /// is being retried may need them. Returns false if a later check has more to do.
     pub(super) async fn apply(mut self, runner: &mut Runner<'_>, tidies: bool) -> Result<bool> {
+        if let Some(clause) = &self.appended {
+            let table = &self.actual.name;
+            let sql = format!("ALTER TABLE {} {clause}", Engine::MySql.qualified(table));
+            runner
+                .create_all(vec![Change::new("partitioning", &format!("of {table}"), sql)])
+                .await?;
+        }
+
         self.find_emptied(runner).await?;
         let mut failure = None;
         for new in std::mem::take(&mut self.missing) {

@@ -39,9 +39,9 @@ const MORE_RESULTS: u64 = 8;
 ///
 /// The sink's upsert raises 1242 deliberately to avoid overwriting another row. A trigger's
 /// `SIGNAL` raises 1644.
-const BAD_VALUE: [u16; 21] = [
-    1048, 1062, 1118, 1138, 1242, 1264, 1265, 1292, 1300, 1364, 1366, 1367, 1406, 1416, 1525, 1644,
-    1690, 3140, 3141, 3819, 4025,
+const BAD_VALUE: [u16; 22] = [
+    1048, 1062, 1118, 1138, 1242, 1264, 1265, 1292, 1300, 1364, 1366, 1367, 1406, 1416, 1525, 1526,
+    1644, 1690, 3140, 3141, 3819, 4025,
 ];
 
 pub(super) struct MySql {
@@ -265,6 +265,7 @@ const fn cause(number: u16) -> Cause {
         1242 => Cause::OtherRow,
         1216 | 1217 | 1451 | 1452 => Cause::ForeignKey,
         1048 | 1364 => Cause::NotNull,
+        1526 => Cause::Check,
         1050 | 1304 | 1359 => Cause::DuplicateObject,
         _ => Cause::Other,
     }

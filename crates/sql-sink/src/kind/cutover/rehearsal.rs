@@ -1,20 +1,27 @@
 //! The steps of `highwater cutover --check`, and the changes that a trail does not show.
 
+mod remaining;
+
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_connector::text::show_row_data;
 use highwater_control::connector::Pipeline;
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Rehearsal, RehearsalTarget};
+use highwater_control::kind::{Difference, Impact, Rehearsal, RehearsalTarget};
 use highwater_control::selection::selected;
 use highwater_verify::{
     Changes, CopyOptions, Database, Engine, ForeignKey, Listed, RowEffect, Scope, TableName,
 };
 
 use super::steps::Sessions;
-use super::{SqlCutover, marker};
+use super::{SqlCutover, extension_rows, marker};
 use crate::kind::access::record_privileges;
 use crate::kind::config::configure_comparison;
+use crate::kind::obstacles::listed;
+use crate::kind::schema::{Schema, failed};
+use crate::schema::{Omission, Reason};
 
 /// The `target_table` of the rehearsal's row in `highwater_tables`, as an SQL literal.
 const ROW: &str = "'=rehearsal'";
@@ -82,12 +89,21 @@ impl RehearsalTarget for SqlCutover<'_> {
         Ok(())
     }
 
+    async fn estimate_remaining(&mut self, pipeline: &Pipeline) -> Result<Duration, CommandError> {
+        self.report_remaining(pipeline).await
+    }
+
     async fn rehearse(
         &mut self,
         pipeline: &Pipeline,
         all: &[Listed],
         options: &mut CopyOptions,
     ) -> Result<Vec<CommandError>, CommandError> {
+        let endpoints = [&self.source, &self.target];
+        let mut differences =
+            Box::pin(extension_rows::copy(endpoints, pipeline, &self.narrowing, false)).await?;
+        differences.extend(Box::pin(self.rebuild_tables(pipeline)).await?);
+
         configure_comparison(&pipeline.sink, options);
         let captured = self.captured(pipeline, all, options).await?;
         let scope = captured.scope();
@@ -101,6 +117,7 @@ impl RehearsalTarget for SqlCutover<'_> {
         let copies: Vec<_> = existing.filter(|name| wanted.contains(name)).collect();
         let open = Unchecked::of(&mut sessions.target, &copies, scope, options).await?;
         let results = [
+            self.log.settle(&differences),
             self.set_counters(&mut sessions, scope).await,
             self.check_foreign_keys(&mut sessions.target, &open.foreign_keys, false).await,
             self.refresh_statistics(&mut sessions.writer, &open.tables).await,
@@ -114,6 +131,44 @@ impl RehearsalTarget for SqlCutover<'_> {
         }
         let unlogged = self.unlogged_obstacles(pipeline, options.clone()).await?;
         Ok(results.into_iter().filter_map(Result::err).chain(unlogged).collect())
+    }
+}
+
+impl SqlCutover<'_> {
+    /// Alters the MySQL tables that the pause would otherwise have to rebuild. Returns the failures.
+    async fn rebuild_tables(&self, pipeline: &Pipeline) -> Result<Vec<Difference>, CommandError> {
+        if [self.source.engine, self.target.engine] != [Engine::MySql; 2] {
+            return Ok(Vec::new());
+        }
+        let configs = [&pipeline.source.config, &pipeline.sink.config];
+        let Some(schema) = Schema::of([&self.source, &self.target], configs, &self.narrowing)
+        else {
+            return Ok(Vec::new());
+        };
+
+        let mut progress = self.log.operator.progress();
+        progress.say("giving the tables their final form");
+        let copier = schema.copier(self.log.operator).await?;
+        let mut altered = Vec::new();
+        let rejected = copier.rebuild_tables(|table| altered.push(table.to_string())).await;
+        drop(progress);
+        if !altered.is_empty() {
+            self.log.say("tables", &format!("{} altered ahead of the pause", listed(&altered)));
+        }
+
+        let difference = |Omission { reason, kind, name, .. }| {
+            let Reason::Rejected(cause) = reason else { return None };
+            let what = format!(
+                "is left to the pause, and is not in the estimate, because {}",
+                show_row_data(&cause)
+            );
+            Some(Difference::new(&format!("{kind} {name}"), what, Impact::Minor))
+        };
+        Ok(rejected
+            .map_err(|error| failed(error.into()))?
+            .into_iter()
+            .filter_map(difference)
+            .collect())
     }
 }
 

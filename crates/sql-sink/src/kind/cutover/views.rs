@@ -54,6 +54,11 @@ impl SqlCutover<'_> {
         Ok(views)
     }
 
+    /// Returns the quoted names of the views that the cut-over refreshes.
+    pub(super) async fn refreshed_views(&self) -> Result<Vec<String>, CommandError> {
+        Ok(self.views().await?.into_iter().map(|view| view.name).collect())
+    }
+
     /// Warns of a view that cannot be refreshed, and returns the name that `--accept` takes.
     fn unfilled(&self, name: &str, cause: &str) -> String {
         self.warn_once(&format!(
@@ -72,7 +77,7 @@ impl SqlCutover<'_> {
 
     /// Refreshes the views that are populated in the source. Returns a name for each failure.
     pub(super) async fn refresh_views(&self) -> Result<Vec<String>, CommandError> {
-        let mut waiting: Vec<_> = self.views().await?.into_iter().map(|view| view.name).collect();
+        let mut waiting = self.refreshed_views().await?;
         if waiting.is_empty() {
             return Ok(Vec::new());
         }

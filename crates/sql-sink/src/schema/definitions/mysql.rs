@@ -178,7 +178,8 @@ impl Parts<'_> {
         }
 
         if !table.partitioning.is_empty() {
-            let item = self.item("partitioning", "", &table.partitioning);
+            let removal = self.alter("REMOVE PARTITIONING");
+            let item = Item { removal, ..self.item("partitioning", "", &table.partitioning) };
             items.push(self.set_by(&table.partitioning, item));
         }
         items

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Survey;
 use super::compare::Gap;
 use super::item::{Class, Item};
+use crate::schema::partitions::mysql::adjustments;
 use crate::settings::Level;
+use crate::sql::Dialect as _;
 use crate::types::Engine;
 
 /// The earliest point at which a difference may be removed.
@@ -169,6 +171,15 @@ impl<'a> Planner<'a> {
             return;
         }
 
+        if source.class() == Class::Partitioning
+            && let Some(table) = &target.relation
+            && let Some(clauses) = adjustments(&target.content, &source.content)
+        {
+            let table = self.survey.engine.qualified(table);
+            let statements = clauses.iter().map(|it| format!("ALTER TABLE {table} {it}")).collect();
+            plan.attempts.push(Attempt { statements, dropped: Vec::new() });
+        }
+
         let alteration = format!("{}{}", target.subject, source.alteration);
         if !source.alteration.is_empty() {
             plan.add(alteration.clone());
@@ -190,7 +201,7 @@ impl<'a> Planner<'a> {
                 plan.add(format!("ALTER TYPE {} ADD ATTRIBUTE {added}", target.name));
             }
             // MySQL cannot undo the removal if the creation fails.
-            Class::PrimaryKey if self.survey.engine == Engine::MySql => {}
+            Class::PrimaryKey | Class::Partitioning if self.survey.engine == Engine::MySql => {}
             _ if target.removal.is_empty() => {}
             _ => self.after_dependents(target, &[&target.removal, &source.creation], plan),
         }

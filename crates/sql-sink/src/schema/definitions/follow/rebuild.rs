@@ -1,0 +1,97 @@
+//! Gives MySQL tables their final form during a rehearsal, because MySQL copies a whole table for
+//! its partitions, its column order and most column types.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_database::ReadOnlySession;
+
+use super::{Pass, is_respelled, omission, run};
+use crate::error::Result;
+use crate::record::TableName;
+use crate::schema::definitions::compare::Gap;
+use crate::schema::definitions::item::{Class, Item};
+use crate::schema::definitions::repair::Planner;
+use crate::schema::runner::Runner;
+
+/// Returns true if removing the gap may take long, and does not disturb the sink.
+fn may_rebuild(gap: &Gap<'_>) -> bool {
+    let item = gap.item();
+    // The sink recognizes its tables by their comments.
+    item.commented_kind.is_none() && !matches!(item.class(), Class::TriggerOrder | Class::Switch)
+}
+
+/// Returns true if the sink has yet to add or rename this column.
+fn is_missing_column(gap: &Gap<'_>) -> bool {
+    matches!(gap, Gap::Missing(item) if item.class() == Class::Column)
+}
+
+fn definition<'a>(items: &'a [Item], table: &TableName) -> Vec<[&'a String; 3]> {
+    let own = items.iter().filter(|item| item.relation.as_ref() == Some(table));
+    own.map(|item| [&item.kind, &item.name, &item.content]).collect()
+}
+
+impl Pass {
+    /// Removes the differences that may need a rebuild, while the sink runs. Returns the altered tables.
+    pub(in crate::schema) async fn rebuild_tables(
+        &mut self,
+        runner: &mut Runner<'_>,
+        source: &mut ReadOnlySession,
+    ) -> Result<BTreeSet<TableName>> {
+        let planner = Planner::new(&self.survey);
+        let mut gaps = self.survey.gaps();
+        gaps.retain(may_rebuild);
+        // Partitions need the final keys and types.
+        gaps.sort_by_key(|gap| {
+            (!matches!(gap, Gap::Surplus(_)), gap.item().class() == Class::Partitioning)
+        });
+        let lagging: BTreeSet<_> = gaps
+            .iter()
+            .filter(|gap| is_missing_column(gap))
+            .filter_map(|gap| gap.item().relation.clone())
+            .collect();
+
+        let mut altered = BTreeSet::new();
+        let mut rewritten = Vec::new();
+        for gap in &gaps {
+            let item = gap.item();
+            let Some(table) = item.relation.as_ref().filter(|it| !lagging.contains(it)) else {
+                continue;
+            };
+            let attempts = planner.plan(gap).attempts;
+            if attempts.is_empty() || !self.is_unchanged(source, table).await? {
+                continue;
+            }
+
+            let mut failure = None;
+            for attempt in attempts {
+                let error = run(runner, &attempt, item).await?;
+                failure =
+                    error.map(|it| omission(item, it.what.clone(), attempt.statements.join("; ")));
+                if failure.is_none() {
+                    altered.insert(table.clone());
+                    rewritten.extend(is_respelled(item).then(|| item.clone()));
+                    break;
+                }
+            }
+            self.failures.extend(failure);
+        }
+
+        drop(gaps);
+        if !altered.is_empty() {
+            self.refresh().await?;
+        }
+        self.record_spellings(&rewritten).await?;
+        Ok(altered)
+    }
+
+    /// Returns true if the source of `copy` is still as this pass has read it. The earlier rebuilds
+    /// can take hours, and an outdated statement would undo a migration that the sink has applied.
+    async fn is_unchanged(&self, source: &mut ReadOnlySession, copy: &TableName) -> Result<bool> {
+        let mut names = self.survey.extent.names.iter();
+        let Some((table, _)) = names.find(|(_, own)| *own == copy) else { return Ok(false) };
+
+        let only = BTreeMap::from([(table.clone(), copy.clone())]);
+        let present = self.survey.read(source, &only, "").await?;
+        Ok(definition(&present.items, table) == definition(&self.survey.source.items, copy))
+    }
+}
