@@ -11,7 +11,7 @@ use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 use crate::remedy;
 use crate::remedy::{RENAME, RETRY, Remedy};
-use crate::selection::internal::with_present_names;
+use crate::selection::internal::{selectable_tables, with_present_names};
 use crate::selection::{Narrowing, selected};
 use crate::server::findings::prerequisites_of;
 use crate::server::{Server, configs};
@@ -85,6 +85,8 @@ pub struct ReplicateOptions {
     pub was_applied: bool,
     /// The sink in the opposite direction, which a cut-over removes before this pipeline starts.
     pub reverses: Option<String>,
+    /// Whether the source's tables that lack a replica identity may be given one.
+    pub sets_replica_identity: bool,
     /// Whether only the target's SQL is wanted.
     pub dry_run: bool,
     /// Whether the operation ends as soon as both connectors run.
@@ -155,7 +157,8 @@ impl Draft {
         operator: &dyn Operator,
     ) -> Result<Option<Database>, CommandError> {
         let Some(mut database) = self.connect_source(operator).await? else { return Ok(None) };
-        self.tables = Some(selected(&self.source_config, &database.tables().await?)?);
+        let all = selectable_tables(&mut database, &self.source_config).await?;
+        self.tables = Some(selected(&self.source_config, &all)?);
         Ok(Some(database))
     }
 
@@ -168,7 +171,7 @@ impl Draft {
         let mut source = self.connect_source(api.operator()).await?;
         if let Some(database) = &mut source {
             let config = with_present_names(api, &self.name, &self.source_config).await?;
-            self.tables = Some(selected(&config, &database.tables().await?)?);
+            self.tables = Some(selected(&config, &selectable_tables(database, &config).await?)?);
         }
 
         let narrowing = self.narrowing(api).await?;

@@ -1,7 +1,9 @@
 //! Applies a source connector's include and exclude lists to the tables of its database.
 //!
 //! `narrowing` applies a sink's own lists to those tables, and `renames` finds their present names.
+//! `extensions` finds the tables that only their exact names select.
 
+mod extensions;
 mod narrowing;
 mod renames;
 
@@ -17,6 +19,10 @@ pub use narrowing::{Narrowing, narrow_comparison};
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::extensions::{
+        EXTENSION_TABLES, extension_tables, omitted_extension_tables, selectable_tables,
+    };
+    pub use super::narrowing::versions;
     pub use super::renames::{described_renames, with_present_names};
 }
 

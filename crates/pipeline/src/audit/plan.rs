@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use highwater_cdc::baseline::ReadState;
 use highwater_control::kind::{Verifier, setting};
+use highwater_control::selection::internal::selectable_tables;
 use highwater_control::selection::qualified;
 use highwater_control::server::Server;
 use highwater_verify::{CopiedTable, CopyOptions, Engine, Listed, Sessions};
@@ -37,7 +38,13 @@ impl AuditPlan {
         sessions: &mut Sessions,
         meter: &mut BusyMeter,
     ) -> Result<Self, Hindrance> {
-        let all = sessions.tables().await?;
+        let pipeline = seen.connectors();
+        let all = match sessions {
+            Sessions::Databases(both) if both[0].engine == Engine::Postgres => {
+                selectable_tables(&mut both[0], &pipeline.source.config).await?
+            }
+            _ => sessions.tables().await?,
+        };
         let partly_published = match sessions {
             Sessions::Databases(both) if both[0].engine == Engine::Postgres => {
                 both[0].partly_published(setting(&seen.settings[0], "publication.name")).await?
@@ -45,7 +52,6 @@ impl AuditPlan {
             _ => Vec::new(),
         };
 
-        let pipeline = seen.connectors();
         let mut options = CopyOptions::default();
         let selecting = seen.pipeline.select(api, verifier, &pipeline, &all, &mut options);
         let selected = meter.wait(selecting).await?;

@@ -12,6 +12,7 @@ use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::DefinitionReader;
 use highwater_control::operator::Operator;
+use highwater_control::selection::internal::selectable_tables;
 use highwater_control::selection::selected;
 use highwater_verify::{Engine, Listed, ListedColumn, TableName};
 use serde_json::Value;
@@ -52,7 +53,7 @@ impl OfferedCatalog {
     ) -> Result<Option<Self>, CommandError> {
         let mut database = source.connect(operator, STATEMENT_TIMEOUT).await?;
         let engine = database.engine;
-        let mut roots = selected(config, &database.tables().await?)?;
+        let mut roots = selected(config, &selectable_tables(&mut database, config).await?)?;
         let captured: BTreeSet<_> = roots.iter().map(|table| table.name.clone()).collect();
         roots.retain(|table| !table.ancestors.iter().any(|name| captured.contains(name)));
         if roots.len() > MAX_TABLES {

@@ -24,6 +24,9 @@ use crate::model::settings_of;
 use crate::plan::defaults::{TrailReader, keeps_unchanged, of_new_source};
 use crate::plan::direct;
 use crate::source::plan::{SourceConfigBuilder, SourceRequest, TABLES};
+use crate::source::replica_identity::{
+    MissingIdentities, after_setting, consents_to_identity, may_lack_identity,
+};
 use crate::source::{checked_config, sharing};
 
 /// A source and one copy, as a command describes them.
@@ -106,7 +109,7 @@ impl RequestedCopy {
             self.copy.draft.connect_source(api.operator()).await?;
         }
 
-        self.check_source(api).await?;
+        Box::pin(self.prepare_source(api)).await?;
         self.copy.draft.sink_config = match &self.copy.draft.stored_sink {
             // Only a password that has just logged in may replace the stored one.
             Some(stored) if is_unchanged => stored.clone(),
@@ -212,6 +215,7 @@ impl RequestedCopy {
         if examined.as_ref().is_err_and(|error| error.code == REJECTED)
             && let Err(error) = self.check_source(api).await
         {
+            let error = self.with_identity_offer(error).await;
             api.operator().report(Event::SourceNotReady(&error));
             let cause = self.plan.form.kind().cause_of(&error.code);
             if matches!(cause, Some(FindingCause::ForeignPosition(_))) {
@@ -219,6 +223,52 @@ impl RequestedCopy {
             }
         }
         examined
+    }
+
+    pub(crate) async fn missing_identities(
+        &self,
+    ) -> Result<Option<MissingIdentities>, CommandError> {
+        let draft = &self.copy.draft;
+        // A cut-over has no flag for this, and its rehearsal asks no questions.
+        if draft.options.reverses.is_some() {
+            return Ok(None);
+        }
+        MissingIdentities::find(draft.source.clone(), &draft.source_config).await
+    }
+
+    async fn with_identity_offer(&self, error: CommandError) -> CommandError {
+        // Another attempt with a wrong password could lock the account (rule R8).
+        if !self.copy.draft.has_source_login {
+            return error;
+        }
+        match self.missing_identities().await {
+            Ok(Some(missing)) => missing.offer(error),
+            _ => error,
+        }
+    }
+
+    /// Checks the source, and sets the missing replica identities if the operator consents.
+    async fn prepare_source(&mut self, api: &dyn Server) -> Result<(), CommandError> {
+        let operator = api.operator();
+        let has_flag = self.copy.draft.options.sets_replica_identity;
+        let checked = match self.check_source(api).await {
+            Ok(()) if !has_flag => return Ok(()),
+            Err(error) if !may_lack_identity(&error) => {
+                return Err(self.with_identity_offer(error).await);
+            }
+            checked => checked,
+        };
+
+        self.copy.draft.connect_source(operator).await?;
+        let Some(missing) = self.missing_identities().await? else { return checked };
+        if let Err(error) = checked
+            && !(missing.can_be_set() && (has_flag || consents_to_identity(operator, &error)?))
+        {
+            return Err(missing.offer(error));
+        }
+
+        missing.set(operator).await?;
+        self.check_source(api).await.map_err(after_setting)
     }
 
     async fn check_source(&mut self, api: &dyn Server) -> Result<(), CommandError> {

@@ -4,6 +4,7 @@ use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
 use highwater_connector::UrlForm;
 use highwater_control::kind::{Settings, setting};
+use highwater_control::selection::internal::EXTENSION_TABLES;
 use highwater_control::text::plain;
 use highwater_verify::Engine;
 use serde_json::{Map, Value};
@@ -93,6 +94,13 @@ pub(crate) fn of_new_source(
         |it: &TrailReader<'_>| KEEPS_ROWS.iter().any(|key| it.settings.contains_key(*key));
     if engine == Some(Engine::Postgres) && has_only_copies && !readers.iter().any(keeps_rows) {
         set(READ_ORDER, "auto");
+    }
+
+    // An extension fills its own tables, and the application's user may not publish them. A
+    // file can get its first copy with any later edit (rule U10).
+    let may_copy = policy.is_recorded || readers.iter().any(|it| it.kind == Kind::Copy);
+    if engine == Some(Engine::Postgres) && may_copy {
+        set(EXTENSION_TABLES, "false");
     }
 
     // The other sources deliver every change during a snapshot anyway.

@@ -68,6 +68,12 @@ impl Replication {
     pub async fn preview(&mut self, operator: &dyn Operator) -> Result<String, CommandError> {
         self.requested.copy.draft.connect_source(operator).await?;
         self.requested.update_draft()?;
+        if let Some(missing) = self.requested.missing_identities().await? {
+            operator.warn(&format!(
+                "these tables need a primary key, or --set-replica-identity: {}",
+                missing.names()
+            ));
+        }
 
         let CheckedCopy { draft, target, .. } = &mut self.requested.copy;
         let sql = target.preview(operator, draft).await?;

@@ -7,6 +7,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator;
 use highwater_control::remedy;
 use highwater_control::remedy::{RETRY, Remedy};
+use highwater_control::selection::internal::EXTENSION_TABLES;
 use highwater_control::server::findings::keys;
 use highwater_control::text::{plain, safe};
 use serde_json::Value;
@@ -75,6 +76,16 @@ impl Review {
             what
         };
         self.findings.iter().filter(|finding| finding["code"] == NOT_CAPTURED).map(report).collect()
+    }
+
+    /// Names the tables that are left out because they belong to extensions.
+    pub(super) fn report_extension_tables(&self, operator: &dyn Operator) {
+        for finding in
+            self.findings.iter().filter(|it| is_about(it, EXTENSION_TABLES) == Some(true))
+        {
+            let [what, remedy] = ["what", "do"].map(|it| safe(plain(&finding[it])));
+            operator.note(&format!("{what}; {remedy}"));
+        }
     }
 
     /// Returns the step that follows the findings' own remedies.

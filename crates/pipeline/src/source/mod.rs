@@ -2,12 +2,13 @@
 //!
 //! `plan` derives its configuration from a request, and `findings` judges the server's checks of it.
 //! `lists` keeps what an earlier run has hidden, and `sharing` what other readers need.
-//! `consequences` reports what a change means for them.
+//! `consequences` reports what a change means for them. `replica_identity` prepares tables without a key.
 
 pub(crate) mod consequences;
 mod findings;
 pub(crate) mod lists;
 pub(crate) mod plan;
+pub(crate) mod replica_identity;
 pub(crate) mod sharing;
 pub(crate) mod spelling;
 #[cfg(test)]
@@ -34,6 +35,12 @@ use self::plan::{EXCLUDED_COLUMNS, SourceConfigBuilder};
 
 pub(crate) use findings::is_login_refused;
 pub use plan::SourceRequest;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::replica_identity::{consents_to_identity, may_lack_identity};
+}
 
 /// The value of `recovery.policy` that a new pipeline gets.
 pub(crate) const DEFAULT_POLICY: &str = "safe";
@@ -89,6 +96,7 @@ pub(crate) async fn checked_config(
 
         operator.report(Event::Findings(&review.findings));
         let next = if needs_password { with_password } else { review.next_step(kind) };
+        review.report_extension_tables(operator);
         prerequisites(&review.findings, next)?;
         plan.left_out = review.report_left_out(operator);
         report_deletes(operator, &review.findings);
@@ -146,6 +154,7 @@ pub(crate) async fn check_connector(
     }
 
     report_deletes(api.operator(), &review.findings);
+    review.report_extension_tables(api.operator());
     let is_foreign = |finding: &Value| {
         let cause = plan.form.kind().cause_of(&plain(&finding["code"]));
         matches!(cause, Some(FindingCause::ForeignPosition(_)))

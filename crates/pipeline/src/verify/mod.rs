@@ -22,7 +22,9 @@ use highwater_control::kind::{
     Comparison, INCOMPLETE, Kinds, SourceTables, VerifyOptions, recheck_for,
 };
 use highwater_control::operator::Operator;
-use highwater_control::selection::internal::with_present_names;
+use highwater_control::selection::internal::{
+    EXTENSION_TABLES, omitted_extension_tables, with_present_names,
+};
 use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::{Server, fetch, own_path};
 use highwater_control::text::safe;
@@ -99,8 +101,13 @@ impl Verification {
             }
         }
 
+        let is_whole = named.is_empty() && tables.len() == listed;
+        if options.tables.is_empty() {
+            omit_extension_tables(operator, &mut database, pipeline.as_ref(), &mut tables).await?;
+        }
+
         let mut side = SourceTables::new(database, source.address(), &tables, options.copy);
-        side.is_whole = named.is_empty() && tables.len() == listed;
+        side.is_whole = is_whole;
         let sink = pipeline.as_ref().map(|pipeline| &pipeline.sink);
         let comparison = verifier.compare(operator, side, sink).await?;
         Ok(Self { comparison, pipeline, tables: all, recheck })
@@ -171,6 +178,27 @@ fn named_tables(
         }
     }
     select(named)
+}
+
+/// Removes the tables of extensions, unless the pipeline is known to capture them.
+async fn omit_extension_tables(
+    operator: &dyn Operator,
+    source: &mut Database,
+    pipeline: Option<&Pipeline>,
+    tables: &mut Vec<Listed>,
+) -> Result<(), CommandError> {
+    let usual = serde_json::json!({ EXTENSION_TABLES: "false" });
+    let config = pipeline.map_or(&usual, |it| &it.source.config);
+    let omitted = omitted_extension_tables(source, config).await?;
+
+    let removed = tables.extract_if(.., |table| omitted.contains(&table.name));
+    let names: Vec<_> = removed.map(|table| table.name.to_string()).collect();
+    if !names.is_empty() {
+        let names = safe(crate::model::listed(&names));
+        operator
+            .note(&format!("The tables of extensions are compared only with --tables: {names}"));
+    }
+    Ok(())
 }
 
 async fn require_columns(source: &mut Database, columns: &[String]) -> Result<(), CommandError> {

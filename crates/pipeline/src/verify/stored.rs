@@ -19,7 +19,7 @@ use highwater_control::internal::reads_only;
 use highwater_control::kind::{
     Comparison, INCOMPLETE, Kinds, Settings, SourceRows, SourceTables, TargetKind, Verifier,
 };
-use highwater_control::selection::internal::with_present_names;
+use highwater_control::selection::internal::{selectable_tables, with_present_names};
 use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::{Server, fetch, own_path};
 use highwater_database::Address;
@@ -348,7 +348,7 @@ impl StoredPipeline {
             let mut database =
                 Database::connect(&address, "source", options.base.statement_timeout).await?;
             verifier.connect(api.operator(), options.base.statement_timeout).await?;
-            let all = database.tables().await?;
+            let all = selectable_tables(&mut database, &pipeline.source.config).await?;
             let tables = self.select(api, &*verifier, pipeline, &all, &mut options).await?;
             options.base.max_keys =
                 (MAX_KEYS / tables.len().max(1)).clamp(options.base.max_keys, MAX_TABLE_KEYS);
@@ -361,6 +361,7 @@ impl StoredPipeline {
             whole.definitions.extend(part.definitions);
             whole.access.extend(part.access);
             whole.remarks.extend(part.remarks);
+            whole.unchecked.extend(part.unchecked);
             whole.is_cut_over |= part.is_cut_over;
             listed.extend(all);
         }

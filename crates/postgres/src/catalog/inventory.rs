@@ -45,7 +45,10 @@ impl Catalog {
         let sql = TABLES.replace("{hides rows}", HIDES_ROWS).replace("{is original}", IS_ORIGINAL);
         let sql = sql.replace("{partition key}", PARTITION_KEY);
         let rows = self.rows("reading the tables", &sql, &[]).await?;
-        let tables = rows.iter().map(table).collect::<Result<_, _>>()?;
+        let tables: Vec<_> = rows.iter().map(table).collect::<Result<_, _>>()?;
+        let members = tables.iter().zip(&rows).filter(|(_, row)| row.get("is_of_extension"));
+        settings.filter.note_extension_tables(members.map(|(table, _)| table.name.clone()));
+
         let mut inventory = Inventory::new(tables, publication, &settings.filter);
         let parents = inventory.tables.values().flat_map(|it| it.inherits.iter().copied());
         let related: HashSet<u32> =
@@ -261,7 +264,9 @@ const TABLES: &str = "
            t.xmin = born.xmin AND t.cmin = born.cmin AND age(n.xmin) > age(born.xmin),
            EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND {is original}),
            ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition),
-           pg_get_expr(c.relpartbound, 0), CASE c.relkind WHEN 'p' THEN {partition key} END
+           pg_get_expr(c.relpartbound, 0), CASE c.relkind WHEN 'p' THEN {partition key} END,
+           EXISTS (SELECT FROM pg_depend WHERE classid = 1259 AND objid = c.oid AND deptype = 'e')
+               AS is_of_extension
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_type t ON t.oid = c.reltype
     JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
     LEFT JOIN pg_inherits h ON h.inhrelid = c.oid AND c.relispartition

@@ -88,6 +88,7 @@ async fn findings(
     );
     findings.extend(preflight::server_warnings(settings, &capacity));
     findings.extend(preflight::stall(settings, &capacity));
+    findings.extend(preflight::extension_note(settings));
     if is_ready {
         let published = plan.applied(settings, &inventory);
         findings.extend(preflight::hidden_keys(settings, &published));

@@ -29,6 +29,7 @@ use crate::error::{begin_again, code};
 use crate::inventory::{Inventory, Publication, Table};
 use crate::name::{TableName, list, quoted};
 use crate::pgoutput::ReplicaIdentity;
+use crate::settings::filter::EXTENSION_TABLES;
 use crate::settings::{Settings, Skipped};
 pub(crate) use keys::hidden_keys;
 use plan::Plan;
@@ -254,11 +255,8 @@ pub(crate) fn table_problems(
     let published = plan.applied(settings, inventory);
     problems.extend(lineage::check(settings, &published).err());
     if is_first {
-        let identities = identity::problems(settings, &plan, inventory);
-        // A table without a replica identity has no usable key either.
-        let has_keys = is_streamed && identities.is_empty();
-        problems.extend(identities);
-        let keys = keys::problems(settings, &published).filter(|_| has_keys);
+        problems.extend(identity::problems(settings, &plan, inventory));
+        let keys = keys::problems(settings, &published).filter(|_| is_streamed);
         let keys = keys.chain(keys::unpublished_choice(settings, &published));
         problems.extend(keys.map(|problem| refusal(code::KEY, problem.what, problem.remedy)));
         if settings.snapshot.reads_data() {
@@ -291,6 +289,20 @@ pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
     findings.extend(keys::of_column_rules(settings, inventory));
     findings.extend(keys::of_snapshot_rules(settings, inventory));
     findings
+}
+
+/// Returns a note that names the tables of extensions which are left out.
+pub(crate) fn extension_note(settings: &Settings) -> Option<Finding> {
+    let tables = settings.filter.omitted_extension_tables();
+    if tables.is_empty() {
+        return None;
+    }
+
+    let what = format!("changes to the tables of extensions are not captured: {}", list(&tables));
+    let reason = "an extension creates and fills its own tables";
+    let remedy = format!("to capture them, list their exact names, or set {EXTENSION_TABLES}=true");
+    let note = Finding::new(Severity::Note, code::NOT_PUBLISHED, what, reason, remedy);
+    Some(note.about(EXTENSION_TABLES))
 }
 
 fn check_matches(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {

@@ -1,6 +1,6 @@
 //! Selects the captured tables by include and exclude lists, as Debezium does.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use highwater_cdc::debezium::Options;
@@ -13,6 +13,9 @@ use crate::name::TableName;
 
 /// Schemas that are never captured.
 const SYSTEM_SCHEMAS: [&str; 3] = ["pg_catalog", "information_schema", "pg_toast"];
+
+/// The setting that is false if the tables of extensions are left out.
+pub(crate) const EXTENSION_TABLES: &str = "extension.tables.enabled";
 
 /// The reason that a table is not captured although the include and exclude lists select it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,6 +36,8 @@ pub(crate) struct Filter {
     extra: Option<String>,
     /// Whether PostGIS's `spatial_ref_sys` counts as a system table, as in Debezium.
     ignores_postgis: bool,
+    /// The tables of extensions as of the last catalog query. `None` if they are captured.
+    extension_tables: Option<Arc<Mutex<BTreeSet<TableName>>>>,
     pub(crate) listed: ListedTables,
     /// The names in the task's stored state by OID, from which a catalog query detects renames.
     stored_names: Arc<Mutex<HashMap<u32, TableName>>>,
@@ -65,6 +70,27 @@ impl Filter {
     /// Returns this filter, which follows renamed tables if `config` is that of a pipeline.
     pub(crate) fn following_renames(self, config: &Config) -> Self {
         Self { listed: ListedTables::read(config), ..self }
+    }
+
+    /// Returns this filter, which leaves out the tables of extensions if `config` asks for that.
+    pub(crate) fn with_extension_rule(self, config: &Config) -> Self {
+        Self { extension_tables: (!config.flag(EXTENSION_TABLES)).then(Arc::default), ..self }
+    }
+
+    /// Records the tables that belong to extensions. One that is listed by its exact name is captured.
+    pub(crate) fn note_extension_tables(&self, names: impl Iterator<Item = TableName>) {
+        if let Some(tables) = &self.extension_tables {
+            let is_named = |it: &TableName| self.tables.include.spells_out(&it.plain(), &it.table);
+            *tables.lock() = names.filter(|name| !is_named(name)).collect();
+        }
+    }
+
+    /// Returns the tables that are left out only because they belong to extensions.
+    pub(crate) fn omitted_extension_tables(&self) -> Vec<TableName> {
+        let names = self.extension_tables.iter().flat_map(|tables| tables.lock().clone());
+        names
+            .filter(|it| self.schemas.accepts(&it.schema) && self.tables.accepts(&it.plain()))
+            .collect()
     }
 
     /// Records the name that a table has in the stored state.
@@ -124,6 +150,7 @@ impl Filter {
         let schema = name.schema.as_str();
         let system = SYSTEM_SCHEMAS.contains(&schema)
             || schema.starts_with("pg_temp")
+            || self.extension_tables.as_ref().is_some_and(|tables| tables.lock().contains(name))
             || self.ignores_postgis && name.table == "spatial_ref_sys";
         let plain = name.plain();
         let is_listed = self.tables.accepts(&plain) || self.listed.is_renamed(&plain);

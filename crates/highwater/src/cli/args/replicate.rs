@@ -105,6 +105,10 @@ pub(crate) struct ReplicateArguments {
     /// [default: those of the earlier run]
     #[arg(long, value_name = "OLD=NEW")]
     pub(crate) map_role: Vec<String>,
+    /// Set REPLICA IDENTITY on the selected PostgreSQL tables that have no usable key, in the source.
+    /// --yes does not imply it.
+    #[arg(long)]
+    pub(crate) set_replica_identity: bool,
     /// Print the SQL that a new pipeline would run in the target, and change nothing. Needs no server.
     #[arg(long)]
     pub(crate) dry_run: bool,

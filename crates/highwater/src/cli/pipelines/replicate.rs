@@ -139,6 +139,7 @@ fn options(arguments: &ReplicateArguments) -> Result<ReplicateOptions, CommandEr
     options.copies_directly = arguments.copy.map(|copy| copy == CopyFlag::Direct);
     options.lower_case_names = arguments.lower_case_names;
     options.overwrite = arguments.overwrite;
+    options.sets_replica_identity = arguments.set_replica_identity;
     options.dry_run = arguments.dry_run;
     options.detach = arguments.detach;
     options.until_caught_up = arguments.until_caught_up;

@@ -42,6 +42,7 @@ pub(crate) async fn run(
     let terminal = Terminal::of(cli);
     let mut request = plans::read_request(&arguments.file)?;
     request.yes = arguments.yes;
+    request.set_replica_identity = arguments.set_replica_identity;
     request.unattended = true;
     let mut flags = arguments.server.clone();
     let settings = settings::load(&flags)?;
@@ -168,6 +169,7 @@ impl FileRun<'_> {
             {
                 request.text = current.text;
                 request.yes = false;
+                request.set_replica_identity = false;
             }
 
             if !self.is_stored(&request).await || self.apply(&request).await.unwrap_or(true) {

@@ -7,6 +7,7 @@ use highwater_control::connector::Pipeline;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{CUTOVER_REFUSED, CutoverTarget as _, Difference, Marker, refused};
 use highwater_control::remedy::RETRY;
+use highwater_control::selection::internal::omitted_extension_tables;
 use highwater_control::selection::selected;
 use highwater_control::text::{indented, printable};
 use highwater_database::WritableSession;
@@ -54,15 +55,19 @@ impl SqlCutover<'_> {
         all: &'t [Listed],
         options: &CopyOptions,
     ) -> Result<Captured<'t>, CommandError> {
-        let source = self.connect_source().await?;
-        let tables = self.narrowing.tables(selected(&pipeline.source.config, all)?);
+        let mut source = self.connect_source().await?;
+        let mut tables = self.narrowing.tables(selected(&pipeline.source.config, all)?);
+        let omitted = omitted_extension_tables(&mut source, &pipeline.source.config).await?;
+        let of_extensions: Vec<_> =
+            tables.extract_if(.., |it| omitted.contains(&it.name)).collect();
+
         let format = options.base.table_format.as_deref();
         let names = self.connect_target().await?.target_names(&source, format).await?;
         let names = names.folded(options.folds_names);
         let own = all.iter().map(|table| &table.name);
         let left_out = own
             .filter(|name| source.engine == Engine::Postgres || name.schema == source.name)
-            .filter(|name| !tables.iter().any(|table| table.name == **name))
+            .filter(|name| !tables.iter().chain(&of_extensions).any(|table| table.name == **name))
             .collect();
         Ok(Captured { tables, names, left_out })
     }

@@ -1,0 +1,60 @@
+//! Leaves out the tables of PostgreSQL's extensions, as the source connector does.
+
+use std::collections::BTreeSet;
+
+use highwater_verify::{Database, Engine, Listed, TableName};
+use serde_json::Value;
+
+use super::{name_filter, selected};
+use crate::connector::is_set;
+use crate::error::CommandError;
+
+/// The source's setting that is false if it leaves out the tables of extensions.
+pub const EXTENSION_TABLES: &str = "extension.tables.enabled";
+
+const MEMBERS: &str =
+    "SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e'
+    WHERE relkind IN ('r', 'p')";
+
+/// Lists the tables that belong to extensions.
+pub async fn extension_tables(
+    database: &mut Database,
+) -> Result<BTreeSet<TableName>, CommandError> {
+    if database.engine != Engine::Postgres {
+        return Ok(BTreeSet::new());
+    }
+    let rows = database.rows(MEMBERS).await?.into_iter().flat_map(<[String; 2]>::try_from);
+    Ok(rows.map(|[schema, table]| TableName { schema, table }).collect())
+}
+
+/// Lists the extensions' tables that a source connector with this `config` leaves out.
+pub async fn omitted_extension_tables(
+    source: &mut Database,
+    config: &Value,
+) -> Result<BTreeSet<TableName>, CommandError> {
+    if !is_set(config, EXTENSION_TABLES, "false") {
+        return Ok(BTreeSet::new());
+    }
+
+    let listed = name_filter(config, "table")?.include;
+    let mut tables = extension_tables(source).await?;
+    tables.retain(|name| !listed.spells_out(&name.to_string(), &name.table));
+    Ok(tables)
+}
+
+/// Lists the tables from which the lists of a source connector with this `config` choose.
+pub async fn selectable_tables(
+    source: &mut Database,
+    config: &Value,
+) -> Result<Vec<Listed>, CommandError> {
+    let omitted = omitted_extension_tables(source, config).await?;
+    let mut tables = source.tables().await?;
+    if !omitted.is_empty() {
+        // Those that the lists leave out anyway stay, so that an exclusion can still name one.
+        let chosen: BTreeSet<_> =
+            selected(config, &tables)?.into_iter().map(|it| it.name).collect();
+        tables.retain(|table| !(omitted.contains(&table.name) && chosen.contains(&table.name)));
+    }
+    Ok(tables)
+}

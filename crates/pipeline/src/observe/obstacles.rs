@@ -1,0 +1,85 @@
+//! Collects the obstacles in a file's source and targets, so that one attempt shows them all.
+
+use highwater_connector::FindingCause;
+use highwater_control::error::CommandError;
+use highwater_control::kind::REJECTED;
+use serde_json::json;
+
+use super::checks::Checks;
+use crate::plan::changes::Changes;
+use crate::source::replica_identity::{MissingIdentities, may_lack_identity};
+
+/// The failed checks of one file.
+#[derive(Default)]
+pub(super) struct FileObstacles(Vec<CommandError>);
+
+impl FileObstacles {
+    /// Adds a target's error. Fails unless more targets may be checked: a wrong password must not be
+    /// tried for each of them (rule R8).
+    pub(super) fn add_target(&mut self, error: CommandError) -> Result<(), CommandError> {
+        let may_continue = error.code == REJECTED;
+        self.0.push(error);
+        if may_continue { Ok(()) } else { std::mem::take(self).refuse() }
+    }
+
+    /// Fails with one error that has every obstacle and its remedy.
+    pub(super) fn refuse(mut self) -> Result<(), CommandError> {
+        // The error has the first one's code, which must not start a change of the source too early.
+        self.0.sort_by_key(may_lack_identity);
+        let [first, _, ..] = &self.0[..] else { return self.0.pop().map_or(Ok(()), Err) };
+
+        let mut what = format!("{} databases are not ready", self.0.len());
+        let mut remedy = "remove each obstacle".to_owned();
+        for (number, obstacle) in (1..).zip(&self.0) {
+            what += &format!("\n  ({number}) {}", obstacle.what);
+            remedy += &format!("\n  ({number}) {}", obstacle.remedy);
+        }
+        Err(CommandError::unchanged(first.exit, &first.code, what).remedy(remedy))
+    }
+}
+
+impl Checks<'_> {
+    /// Begins the list with the source's error. Fails with it if the targets cannot be judged.
+    pub(super) async fn source_obstacle(
+        &self,
+        mut error: CommandError,
+        changes: &Changes<'_>,
+        has_login: bool,
+    ) -> Result<FileObstacles, CommandError> {
+        error = self.located(&self.wanted.source, error);
+        let cause = changes.form.and_then(|form| form.kind().cause_of(&error.code));
+        let is_prerequisite = matches!(cause, None | Some(FindingCause::TableUnusable));
+        if !(has_login && is_prerequisite && error.details.lists_source_findings) {
+            return Err(error);
+        }
+
+        if let Ok(Some(missing)) = self.missing_identities(changes).await {
+            error = missing.offer(error);
+        }
+        Ok(FileObstacles(vec![error]))
+    }
+
+    /// Sets the missing replica identities, if the source's user may. Returns true if it has set any.
+    pub(crate) async fn set_identities(&self, changes: &Changes<'_>) -> Result<bool, CommandError> {
+        let operator = self.context.api.operator();
+        let Some(missing) = self.missing_identities(changes).await? else { return Ok(false) };
+        if !missing.can_be_set() {
+            operator.warn(&format!(
+                "only their owner may set the replica identity of {}",
+                missing.names()
+            ));
+            return Ok(false);
+        }
+
+        missing.set(operator).await?;
+        Ok(true)
+    }
+
+    async fn missing_identities(
+        &self,
+        changes: &Changes<'_>,
+    ) -> Result<Option<MissingIdentities>, CommandError> {
+        let config = &changes.source.after;
+        MissingIdentities::find(self.endpoint(config)?, &json!(config)).await
+    }
+}

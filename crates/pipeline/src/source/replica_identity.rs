@@ -1,0 +1,159 @@
+//! Gives a replica identity to the selected PostgreSQL tables that lack one, with the operator's
+//! consent. Publishing such a table would make the application's updates and deletes fail.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use highwater_control::connector::is_set;
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::CommandError;
+use highwater_control::operator::Operator;
+use highwater_control::remedy::{RETRY, Remedy};
+use highwater_control::selection::internal::selectable_tables;
+use highwater_control::selection::selected;
+use highwater_control::text::safe;
+use highwater_verify::{Cause, Database, Engine, TableName};
+use serde_json::Value;
+
+use crate::model::listed;
+
+/// The wait for a table's lock. The application's statements queue behind that wait.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const ATTEMPTS: usize = 3;
+
+/// Lists the tables whose updates would identify no row, each with the identity that fixes that and
+/// with the user's right to set it. A generated key is published only from release 18 on, and a
+/// virtual column rules out `FULL`.
+const CANDIDATES: &str = "
+    WITH usable AS (SELECT indrelid, indisprimary, indisreplident FROM pg_index
+        WHERE indisvalid AND indimmediate AND (current_setting('server_version_num')::int >= 180000
+            OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = indrelid AND attgenerated <> ''
+                AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]))))
+    SELECT nspname, relname, CASE WHEN k.indisprimary THEN 'DEFAULT' ELSE 'FULL' END, pg_has_role(relowner, 'USAGE')
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    LEFT JOIN usable k ON k.indrelid = c.oid AND k.indisprimary
+    WHERE relkind IN ('r', 'p') AND relpersistence = 'p'
+        AND CASE relreplident WHEN 'f' THEN false WHEN 'd' THEN k.indrelid IS NULL
+            ELSE c.oid NOT IN (SELECT indrelid FROM usable WHERE indisreplident) END
+        AND (k.indisprimary OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v'))
+    ORDER BY 1, 2";
+
+/// Returns true if a replica identity may remove the first cause of a failed check.
+pub fn may_lack_identity(error: &CommandError) -> bool {
+    matches!(&*error.code, "PG_REPLICA_IDENTITY" | "PG_KEY_UNUSABLE" | "PG_TABLE_NOT_PUBLISHED")
+}
+
+/// Shows the obstacles on a terminal, and asks whether to set the replica identities.
+pub fn consents_to_identity(
+    operator: &dyn Operator,
+    error: &CommandError,
+) -> Result<bool, CommandError> {
+    let question = format!(
+        "{}\nREPLICA IDENTITY FULL writes each changed row's old values to the WAL. Setting it can block \
+         a table for {} s.\nSet the replica identity of the selected tables that lack one?",
+        error.what,
+        LOCK_TIMEOUT.as_secs()
+    );
+    Ok(operator.confirm(&question)? == Some(true))
+}
+
+/// Corrects the error of a check that follows [`MissingIdentities::set`].
+pub(crate) fn after_setting(error: CommandError) -> CommandError {
+    error.kept("the replica identities that were set; nothing else was changed")
+}
+
+struct IdentityChange {
+    table: TableName,
+    statement: String,
+    is_allowed: bool,
+}
+
+/// The tables of one source that need a replica identity.
+pub(crate) struct MissingIdentities {
+    source: Endpoint,
+    changes: Vec<IdentityChange>,
+}
+
+impl MissingIdentities {
+    /// Finds those that a connector with this `config` would publish. Returns `None` if there are none.
+    pub(crate) async fn find(
+        source: Option<Endpoint>,
+        config: &Value,
+    ) -> Result<Option<Self>, CommandError> {
+        let Some(source) = source.filter(|it| it.engine == Engine::Postgres) else {
+            return Ok(None);
+        };
+        if is_set(config, "snapshot.mode", "initial_only") {
+            return Ok(None);
+        }
+
+        let mut database = Database::connect(source.address(), "source", STATEMENT_TIMEOUT).await?;
+        let mut tables = selectable_tables(&mut database, config).await?;
+        let captured: BTreeSet<_> =
+            selected(config, &tables)?.into_iter().map(|it| it.name).collect();
+        // An excluded partition is published with its parent.
+        tables
+            .retain(|it| it.ancestors.iter().chain([&it.name]).any(|name| captured.contains(name)));
+        if !is_set(config, "publish.via.partition.root", "true") {
+            tables.retain(|table| !table.is_partitioned);
+        }
+        let published: BTreeSet<_> = tables.into_iter().map(|table| table.name).collect();
+
+        let mut changes = Vec::new();
+        let rows = database.rows(CANDIDATES).await?.into_iter().flat_map(<[String; 4]>::try_from);
+        for [schema, table, identity, is_owned] in rows {
+            let table = TableName { schema, table };
+            if published.contains(&table) {
+                let name = table.quoted(Engine::Postgres);
+                let statement = format!("ALTER TABLE ONLY {name} REPLICA IDENTITY {identity}");
+                changes.push(IdentityChange { table, statement, is_allowed: is_owned == "t" });
+            }
+        }
+        Ok((!changes.is_empty()).then_some(Self { source, changes }))
+    }
+
+    /// Returns true if the source's user owns all the tables.
+    pub(crate) fn can_be_set(&self) -> bool {
+        self.changes.iter().all(|change| change.is_allowed)
+    }
+
+    pub(crate) fn names(&self) -> String {
+        safe(listed(&Vec::from_iter(self.changes.iter().map(|it| it.table.to_string()))))
+    }
+
+    /// Adds the flag to the remedy of a failed check.
+    pub(crate) fn offer(&self, error: CommandError) -> CommandError {
+        let offer = if self.can_be_set() {
+            ". With --set-replica-identity, Highwater sets the replica identities itself"
+        } else {
+            ". Only a table's owner may set its replica identity"
+        };
+        let remedy = error.details.remedy.clone().then(Remedy::either(offer, ""));
+        error.remedy(remedy)
+    }
+
+    /// Alters each table in a transaction of its own, so that only one is locked at a time.
+    pub(crate) async fn set(&self, operator: &dyn Operator) -> Result<(), CommandError> {
+        let mut session = self.source.connect_writable(STATEMENT_TIMEOUT).await?;
+        for IdentityChange { table, statement, .. } in &self.changes {
+            let sql = format!("SET LOCAL lock_timeout = {}; {statement}", LOCK_TIMEOUT.as_millis());
+            let mut outcome = session.rows(&sql).await;
+            for _ in 1..ATTEMPTS {
+                if outcome.as_ref().is_err_and(|error| error.cause == Cause::Statement) {
+                    // The statements that have queued run meanwhile.
+                    tokio::time::sleep(LOCK_TIMEOUT).await;
+                    outcome = session.rows(&sql).await;
+                }
+            }
+
+            if let Err(error) = outcome {
+                let context = safe(format!("the replica identity of {table} was not set: "));
+                let remedy =
+                    format!("fix the cause, such as a long transaction on the table; then {RETRY}");
+                return Err(after_setting(error.into()).after(&context).remedy(remedy));
+            }
+            operator.note(&safe(format!("Ran in the source: {statement}")));
+        }
+        Ok(())
+    }
+}
