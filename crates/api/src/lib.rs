@@ -20,6 +20,7 @@
 pub mod audit;
 pub mod backup;
 mod connect;
+pub mod cutover;
 pub mod delivery;
 pub mod edits;
 pub mod events;

@@ -130,6 +130,12 @@ pub static ROUTES: &[Route] = &[
         "Record a cut-over, so that no pipeline overwrites its target",
     )
     .body::<lifecycle::RecordedCutover>(),
+    route::<crate::cutover::CutoverState>(
+        "post",
+        "/pipelines/{pipeline}/cutover",
+        "Record the progress of a pipeline's cut-over",
+    )
+    .body::<crate::cutover::CutoverState>(),
     route::<lifecycle::PipelineList>("get", "/pipelines", "List the pipelines"),
     route::<lifecycle::PipelinePlan>(
         "post",

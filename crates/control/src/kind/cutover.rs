@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use super::difference::{Tolerance, refusal};
 use super::{
-    Comparison, Difference, Impact, RehearsalTarget, Reversal, ReversalTarget, TargetCheck,
+    Comparison, Difference, FallbackTarget, Impact, LostSource, RehearsalTarget, Relocation,
+    Reversal, ReversalTarget, TargetCheck,
 };
 use crate::connector::Pipeline;
 use crate::endpoint::Endpoint;
@@ -87,6 +88,12 @@ pub struct Marker {
     /// The pipeline that replaces this one, under `--reverse`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reversal: Option<Reversal>,
+    /// The source connectors that continue from the target, with their destinations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relocation: Option<Relocation>,
+    /// Set if the cut-over did without its source. The sink is then never resumed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_source: Option<LostSource>,
 }
 
 impl Marker {
@@ -105,6 +112,8 @@ impl Marker {
             until: 0,
             source_objects: BTreeMap::new(),
             reversal: None,
+            relocation: None,
+            lost_source: None,
         }
     }
 
@@ -225,6 +234,11 @@ pub trait CutoverTarget {
 
     /// Returns the steps of `--reverse`, if the target can be a source.
     fn reversal(&mut self) -> Option<&mut dyn ReversalTarget> {
+        None
+    }
+
+    /// Returns the steps of `--source-lost`, if the target has them.
+    fn fallback(&mut self) -> Option<&mut dyn FallbackTarget> {
         None
     }
 

@@ -10,10 +10,12 @@ mod definitions;
 mod description;
 mod difference;
 mod draft;
+mod fallback;
 mod form;
 mod location;
 mod registry;
 mod rehearsal;
+mod relocation;
 mod reversal;
 mod setting_changes;
 mod sink_lists;
@@ -26,6 +28,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::{AllowedPaths, SinkConnector};
 
+use crate::connector::Pipeline;
+use crate::endpoint::Endpoint;
 use crate::error::CommandError;
 use crate::host::{Host, Permission};
 use crate::login::Login;
@@ -37,12 +41,14 @@ pub use definitions::DefinitionReader;
 pub use description::{Naming, Settings, dotted, literal_setting, origin, setting};
 pub use difference::{Difference, Impact};
 pub use draft::{Draft, REJECTED, ReplicateOptions, SchemaLevel, name_taken, rejected};
+pub use fallback::{FallbackTarget, LostSource};
 pub use form::{Field, Form};
 pub use highwater_api::pipelines::DestinationRequest;
 pub use highwater_api::target::Place;
 pub use location::Location;
 pub use registry::Kinds;
 pub use rehearsal::{Rehearsal, RehearsalTarget, Unconfirmed};
+pub use relocation::Relocation;
 pub use reversal::{Reversal, ReversalTarget};
 pub use stored::SinkUrl;
 pub use target::{SinkMatch, Target};
@@ -127,6 +133,16 @@ pub trait TargetKind: Send + Sync {
     /// Returns true if a cut-over has stopped a sink permanently. By default there are no cut-overs.
     async fn is_cut_over(&self, _sink: &str, _resolved: &Settings) -> Result<bool, CommandError> {
         Ok(false)
+    }
+
+    /// Keeps the target of a way back ready for the loss of `source`, as by advancing its sequences.
+    /// The connectors' secrets are resolved. The default does nothing.
+    async fn refresh_standby(
+        &self,
+        _way_back: &Pipeline,
+        _source: &Endpoint,
+    ) -> Result<(), CommandError> {
+        Ok(())
     }
 
     /// Stores the record of a pipeline's exclusions and masks in a sink's target, for

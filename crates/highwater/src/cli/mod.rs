@@ -41,7 +41,7 @@ pub(crate) async fn run(cli: &Cli, registry: &Registry) -> Result<(), CommandErr
         Command::Cutover(arguments) => cutover::run(cli, arguments, registry).await,
         Command::AllowOverwrite(arguments) => allow_overwrite::run(cli, arguments, registry).await,
         Command::Run(arguments) => Box::pin(pipelines::run::run(cli, arguments, registry)).await,
-        Command::Pipeline { command } => pipeline::run(cli, command).await,
+        Command::Pipeline { command } => pipeline::run(cli, command, registry).await,
         Command::Server(flags) => server::run(flags, registry).await,
         Command::Status { watch, check } => status::run(cli, *watch, *check).await,
         Command::Connector { command } => {

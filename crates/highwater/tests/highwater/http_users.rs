@@ -30,6 +30,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("post", "/highwater/v1/restore", "admin"),
     ("get", "/highwater/v1/pipelines/cutovers", "view"),
     ("post", "/highwater/v1/pipelines/cutovers", "admin"),
+    ("post", "/highwater/v1/pipelines/{pipeline}/cutover", "admin"),
     ("get", "/highwater/v1/streams", "view"),
     ("get", "/highwater/v1/streams/{stream}", "view"),
     ("get", "/services/v2/stream", "view"),

@@ -1,46 +1,97 @@
 //! The choices of a cut-over. No I/O.
 
+use highwater_cdc::rules::shape::{self, ShapeSpec};
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Marker, Phase, Rejected, refused};
+use highwater_control::kind::{Difference, Impact, Marker, Rejected, refused};
 
 use super::CutoverOptions;
 
-/// The point at which a run begins.
-#[derive(Debug)]
-pub(super) enum Entry {
-    /// The target must catch up and be verified.
-    Prepare,
-    /// An interrupted run has verified the target and stopped the sink.
-    Switch(Marker),
-    /// Applications may be using the target.
-    Repeat(Marker),
-    /// Only `--finish` may continue.
-    RemovalBegun,
-    /// There is no cut-over after which changes could be applied.
-    NotCutOver,
+/// Returns true if something replaces the pipeline once its target is complete.
+pub(super) const fn has_sequel(marker: &Marker) -> bool {
+    marker.reversal.is_some() || marker.relocation.is_some()
 }
 
-pub(super) fn entry(
-    marker: Option<Marker>,
-    is_sink_stopped: bool,
-    options: &CutoverOptions,
-) -> Entry {
-    match marker {
-        Some(marker) if is_sink_stopped && marker.phase == Phase::Removing => Entry::RemovalBegun,
-        Some(marker) if marker.is_final() => Entry::Repeat(marker),
-        _ if options.apply_changes => Entry::NotCutOver,
-        // A sink that still runs may have written since the verification.
-        Some(marker) if is_sink_stopped && marker.phase == Phase::Verified => Entry::Switch(marker),
-        _ => Entry::Prepare,
+/// Returns true if a command with these options continues the replacement that `marker` plans.
+pub(super) const fn continues(marker: &Marker, options: &CutoverOptions) -> bool {
+    if options.check || options.apply_changes {
+        return false;
     }
+    if options.reverse { marker.reversal.is_some() } else { marker.relocation.is_some() }
 }
 
-/// Returns the pipeline of the source connector `name`, or else the one whose addresses match.
-/// Returns `None` if that is not exactly one.
-pub(super) fn wanted<'a>(pipelines: &'a [Pipeline], name: Option<&str>) -> Option<&'a Pipeline> {
+/// Returns true if the pipeline has the name and the setting that `--reverse` gives it in any release.
+pub(super) fn is_way_back(pipeline: &Pipeline) -> bool {
+    let name = pipeline.source.name.trim_end_matches(|it: char| it.is_ascii_digit());
+    name.ends_with("-back") && pipeline.sink.setting("source.check.enabled") == "false"
+}
+
+/// Fails unless the cut-over can do without its source. `removal` is the command that ends it.
+pub(super) fn refuse_fallback(
+    pipeline: &Pipeline,
+    options: &CutoverOptions,
+    removal: &str,
+) -> Result<(), CommandError> {
+    let name = &pipeline.source.name;
+    if !is_way_back(pipeline) {
+        let what =
+            format!("pipeline {name} is no way back, so only its source can complete its target");
+        return Err(refused(
+            &what,
+            "name the pipeline that --reverse has created, or omit --source-lost",
+        ));
+    }
+
+    if options.check || options.finish || options.reverse || options.apply_changes {
+        let what = format!("pipeline {name} has given up its source");
+        return Err(refused(&what, format!("to remove it, run {removal}")));
+    }
+    Ok(())
+}
+
+/// Fails if the sink changes values or names. Returns a difference for each of its row filters.
+pub(super) fn judge_shape(
+    sink: &Connector,
+    options: &CutoverOptions,
+) -> Result<Vec<Difference>, CommandError> {
+    let name = &sink.name;
+    let spec = ShapeSpec::parse(sink.config[shape::SETTING].as_str().unwrap_or_default());
+    let spec = spec.map_err(|cause| {
+        refused(&format!("the shape of connector {name} cannot be read: {cause}"), "correct it")
+    })?;
+
+    let obstacles = [
+        (spec.has_masks(), "mask", "masked values"),
+        (spec.has_column_lists(), "columns", "only some columns"),
+        (spec.has_renames(), "rename", "other names"),
+    ];
+    if let Some((_, rule, effect)) = obstacles.into_iter().find(|(applies, ..)| *applies) {
+        let what =
+            format!("the copy of connector {name} has {effect}, so it cannot replace its source");
+        return Err(refused(&what, format!("cut over to a destination without `{rule}`")));
+    }
+    if spec.has_filters() && options.reverse {
+        let what =
+            format!("connector {name} filters rows, so --reverse could overwrite the others");
+        return Err(refused(&what, "omit --reverse"));
+    }
+
+    let filters = spec.0.iter().filter_map(|(table, rules)| {
+        let effect = format!("leaves the target only the rows where {}", rules.condition.as_ref()?);
+        Some(Difference::new(&format!("filter of {table}"), &effect, Impact::Minor))
+    });
+    Ok(filters.collect())
+}
+
+/// Returns the pipeline that the options name, or else the one whose addresses match. Returns `None`
+/// if that is not exactly one.
+pub(super) fn wanted<'a>(
+    pipelines: &'a [Pipeline],
+    options: &CutoverOptions,
+) -> Option<&'a Pipeline> {
     let is_wanted = |pipeline: &&Pipeline| {
-        name.map_or(pipeline.has_same_hosts, |name| pipeline.source.name == name)
+        options.name.as_ref().map_or(pipeline.has_same_hosts, |name| pipeline.source.name == *name)
+            && options.sink.as_ref().is_none_or(|sink| pipeline.sink.name == *sink)
     };
     let mut wanted: Vec<_> = pipelines.iter().filter(is_wanted).collect();
     if wanted.len() > 1 {

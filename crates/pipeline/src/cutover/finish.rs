@@ -2,13 +2,16 @@
 
 use highwater_control::connector::{Connector, Pipeline, adopts_position};
 use highwater_control::error::CommandError;
+use highwater_control::internal::{Client, if_found};
 use highwater_control::kind::{Marker, Phase, Settings, refused};
 use highwater_control::remedy::RETRY;
 use highwater_control::server::url_flag;
 use highwater_control::text::shell_word;
 
+use super::state::moves;
 use super::{CutoverReport, CutoverRun};
 use crate::observe::topics::visible_topology;
+use crate::waiting::catch_up::through_outage;
 
 const PUBLICATION: &str = "publication.name";
 
@@ -26,6 +29,8 @@ impl CutoverRun<'_> {
         };
         self.record_in_server(&marker.sink).await?;
         self.complete_removal(&mut marker).await?;
+        self.record_handover(&marker).await?;
+
         let way_back = marker.reversal.as_ref().map(|plan| &plan.name);
         if let Some(name) = way_back.filter(|name| connectors.iter().any(|it| it.name == **name)) {
             let what = format!("pipeline {name} still reads the new database, as the way back");
@@ -34,6 +39,7 @@ impl CutoverRun<'_> {
         }
 
         Ok(CutoverReport {
+            has_moved_destinations: moves(&marker, &marker.connector),
             source: marker.connector,
             sink: marker.sink,
             ..CutoverReport::default()
@@ -50,6 +56,7 @@ impl CutoverRun<'_> {
             marker.phase >= Phase::Removing
                 && marker.database == self.source.part("dbname")
                 && self.options.name.as_ref().is_none_or(|name| *name == marker.connector)
+                && self.options.sink.as_ref().is_none_or(|sink| *sink == marker.sink)
                 && connectors.iter().all(|connector| connector.name != marker.sink)
         };
         let wanted = markers.into_iter().filter(is_wanted);
@@ -60,13 +67,24 @@ impl CutoverRun<'_> {
         &mut self,
         marker: &mut Marker,
     ) -> Result<(), CommandError> {
-        if marker.phase == Phase::Removing {
+        if marker.phase != Phase::Removing {
+            return Ok(());
+        }
+
+        if marker.relocation.is_some() {
+            // The sink would write the new database's changes back to it.
+            let client = Client::new(self.api);
+            if_found(through_outage(async || client.delete(&marker.sink).await).await)?;
+
+            let kept = "the target; do not write to it before this command has succeeded";
+            Box::pin(self.move_along(marker)).await.map_err(|error| error.kept(kept))?;
+        } else {
             let kept = "the target; the pipeline may be partly removed";
             Box::pin(self.remove_pipeline(marker)).await.map_err(|error| error.kept(kept))?;
-            marker.phase = Phase::Removed;
-            self.databases.store(marker).await?;
         }
-        Ok(())
+
+        marker.phase = Phase::Removed;
+        self.databases.store(marker).await
     }
 
     /// Checks that the pipeline has been cut over and is safe to remove. Then stores the phase
@@ -85,7 +103,9 @@ impl CutoverRun<'_> {
             return Err(refused(&what, format!("first run {}", self.command(pipeline))));
         };
         self.stop_resumed_sink(pipeline, &mut marker).await?;
-        self.refuse_other_readers(connectors, &marker.sink, &marker.trail).await?;
+        if !moves(&marker, &marker.connector) {
+            self.refuse_other_readers(connectors, &marker.sink, &marker.trail).await?;
+        }
         self.refuse_later_changes(pipeline, &marker).await?;
         marker.source_objects = self.source_objects(connectors, &pipeline.source);
         marker.phase = Phase::Removing;

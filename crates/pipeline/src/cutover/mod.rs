@@ -1,22 +1,31 @@
 //! Prepares a target for use by applications, and stops its sink. The target stores the progress,
 //! so that an interrupted cut-over can be repeated.
 //!
-//! `decision` has the choices. `steps` completes and verifies the target, and `changes` detects
+//! `plan::cutover` orders the steps, `switch` runs them, and `state` reports them to the server.
+//! `locate` finds the databases of a named pipeline, and `along` moves its other destinations.
+//! `decision` has the refusals. `steps` completes and verifies the target, and `changes` detects
 //! writes to the source. `live_target` repeats a cut-over without harm to the applications' data.
 //! `finish` checks that the pipeline may go, and `removal` removes it.
 //! `by_hand` prints the steps for a source that is not supported.
 //! `rehearsal` does the slow work beforehand, and `trail` finds the rows that have changed since.
-//! `reverse` keeps the old database current afterwards.
+//! `reverse` keeps the old database current afterwards. `lost_source` returns to it without the new
+//! one, once `drain` has applied the trail.
 
-mod by_hand;
+mod along;
+pub(crate) mod by_hand;
 mod changes;
 mod decision;
+mod drain;
 mod finish;
 mod live_target;
+pub(crate) mod locate;
+mod lost_source;
 mod rehearsal;
 mod removal;
 mod reverse;
+mod state;
 mod steps;
+mod switch;
 mod trail;
 
 use std::time::Duration;
@@ -24,7 +33,7 @@ use std::time::Duration;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::internal::{Client, ConnectorState, record_cutover};
+use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::{
     CUTOVER_REFUSED, CutoverLog, CutoverTarget, Kinds, Marker, Phase, SinkMatch, Target, refused,
 };
@@ -33,14 +42,13 @@ use highwater_control::selection::internal::with_present_names;
 use highwater_control::server::{Server, url_flag};
 use highwater_control::text::shell_word;
 
-use self::decision::Entry;
-use self::steps::names_of;
 use crate::membership::{between, reads};
 use crate::waiting::catch_up::{POLL_INTERVAL, through_outage};
 use crate::waiting::goal::Goal;
 use crate::waiting::halted;
 
 pub use by_hand::refuse_unproven_source;
+pub use lost_source::FallbackReport;
 pub use reverse::WayBack;
 
 /// The note that an error message includes if the cut-over failed before stopping the sink.
@@ -71,6 +79,14 @@ pub struct CutoverOptions {
     pub apply_changes: bool,
     /// The limit on each statement.
     pub statement_timeout: Duration,
+    /// Whether to return to the old database without the new one, whose server is lost.
+    pub source_lost: bool,
+    /// Whether the operator consents to that without being asked.
+    pub yes: bool,
+    /// The target's name in its pipeline, under `highwater pipeline cutover`.
+    destination: Option<String>,
+    /// That destination's connector.
+    sink: Option<String>,
 }
 
 /// The result of a cut-over, or of the removal of its pipeline.
@@ -93,6 +109,10 @@ pub struct CutoverReport {
     pub writable_sql: Vec<String>,
     /// The pipeline that has replaced this one.
     pub way_back: Option<WayBack>,
+    /// Whether other destinations continue from the target.
+    pub has_moved_destinations: bool,
+    /// The result of a return without the source.
+    pub fallback: Option<FallbackReport>,
 }
 
 /// A requested cut-over.
@@ -177,79 +197,105 @@ impl CutoverRun<'_> {
         }
 
         let markers = self.databases.markers().await?;
+        let chosen = self.choose(pipelines);
+        let marker = chosen.as_ref().ok().and_then(|pipeline| {
+            markers.iter().find(|marker| marker.sink == pipeline.sink.name).cloned()
+        });
+        if self.options.source_lost || marker.as_ref().is_some_and(|it| it.lost_source.is_some()) {
+            return Box::pin(self.fall_back(connectors, chosen?, marker)).await;
+        }
         if self.options.finish {
             return self.finish(connectors, pipelines, markers).await;
         }
 
-        let pipeline = match self.choose(pipelines) {
-            Err(absent) if self.options.reverse && !self.options.check => {
-                return Box::pin(self.resume_reversal(connectors, markers, absent)).await;
+        let pipeline = match chosen {
+            Ok(pipeline) => pipeline,
+            Err(absent) => {
+                let marker = self.begun_handover(connectors, markers).ok_or(absent)?;
+                return Box::pin(self.hand_over(connectors, marker, false)).await;
             }
-            chosen => chosen?,
         };
+        let report = Box::pin(self.cut_over(connectors, pipeline, marker)).await?;
+        if !self.options.check {
+            self.warn_of_other_writers(pipelines, pipeline).await?;
+        }
+        Ok(report)
+    }
+
+    /// Rehearses or runs the cut-over of a pipeline that has both its connectors.
+    async fn cut_over(
+        &mut self,
+        connectors: &[Connector],
+        pipeline: &Pipeline,
+        marker: Option<Marker>,
+    ) -> Result<CutoverReport, CommandError> {
+        let is_live = marker.as_ref().is_some_and(Marker::is_final);
+        if !is_live {
+            self.log.settle(&decision::judge_shape(&pipeline.sink, &self.options)?)?;
+        }
+        if decision::is_way_back(pipeline) {
+            self.require_new_database(pipeline).await?;
+        }
+
         let narrowing = Narrowing::load(self.api, &pipeline.source.name, &pipeline.sink.config);
         self.databases.narrow(narrowing.await?);
-        let marker = markers.into_iter().find(|marker| marker.sink == pipeline.sink.name);
         if self.options.check {
-            if marker.as_ref().is_some_and(Marker::is_final) {
+            if is_live {
                 let what = format!("pipeline {} has been cut over", pipeline.source.name);
                 return Err(refused(&what, "omit --check"));
             }
             return Box::pin(self.rehearse(pipeline)).await;
         }
 
-        let is_stopped = self.is_sink_stopped(pipeline).await?;
-        let is_reversing = |it: &Marker| {
-            self.options.reverse && it.phase == Phase::Removing && it.reversal.is_some()
-        };
-        if let Some(marker) = marker.clone().filter(is_reversing) {
-            return Box::pin(self.reverse(connectors, marker, false)).await;
-        }
-
-        let entry = decision::entry(marker, is_stopped, &self.options);
-        let is_unused = matches!(entry, Entry::Prepare);
-        let marker = match entry {
-            Entry::Prepare => Box::pin(self.prepare(pipeline)).await?,
-            Entry::Switch(marker) => marker,
-            Entry::Repeat(marker) => Box::pin(self.repeat(pipeline, marker)).await?,
-            Entry::RemovalBegun => {
-                let what = format!("the removal of pipeline {} has begun", pipeline.source.name);
-                return Err(refused(&what, format!("run {} --finish", self.command(pipeline))));
+        match marker {
+            Some(marker)
+                if marker.phase == Phase::Removing
+                    && decision::continues(&marker, &self.options) =>
+            {
+                Box::pin(self.hand_over(connectors, marker, false)).await
             }
-            Entry::NotCutOver => {
-                let what = format!("pipeline {} has not been cut over", pipeline.source.name);
-                return Err(refused(&what, "omit --apply-changes"));
-            }
-        };
-        let mut reversal = None;
-        if self.options.reverse {
-            // The target has all its tables and keys by now, and the sink has not been stopped yet.
-            reversal = Some(Box::pin(self.plan_reversal(pipeline)).await?);
+            marker => Box::pin(self.switch(connectors, pipeline, marker)).await,
+        }
+    }
+
+    /// Returns the marker of a pipeline whose sink an earlier run has deleted in order to replace it.
+    fn begun_handover(&self, connectors: &[Connector], mut markers: Vec<Marker>) -> Option<Marker> {
+        let named = |name: &str| connectors.iter().find(|connector| connector.name == name);
+        let target = Endpoint::new("target", &self.databases.url(), &|_| None).ok()?;
+
+        // The way back may have been removed since, and the destinations may have moved on.
+        for marker in markers.iter_mut().filter(|marker| marker.phase == Phase::Removed) {
+            marker.reversal.take_if(|plan| plan.is_established && named(&plan.name).is_none());
+            marker.relocation.take_if(|moved| {
+                !connectors.iter().any(|it| moved.moves(&it.name) && reads(it, &target))
+            });
         }
 
-        self.switch(pipeline, marker).await?;
-        if reversal.is_some() {
-            let mut markers = self.databases.markers().await?;
-            markers.iter_mut().for_each(|marker| marker.reversal.clone_from(&reversal));
-            let marker = self.begin_removal(connectors, pipeline, markers).await?;
-            return Box::pin(self.reverse(connectors, marker, is_unused)).await;
-        }
+        markers.retain(|marker| decision::continues(marker, &self.options));
+        self.begun_removal(connectors, markers)
+    }
 
-        for other in pipelines.iter().filter(|other| other.sink.name != pipeline.sink.name) {
+    async fn warn_of_other_writers(
+        &self,
+        all: &[Pipeline],
+        own: &Pipeline,
+    ) -> Result<(), CommandError> {
+        for other in all.iter().filter(|other| other.sink.name != own.sink.name) {
             if other.has_same_hosts && !self.is_sink_stopped(other).await? {
                 let name = shell_word(&other.source.name);
-                self.log.warn(&format!(
-                    "another pipeline still writes to the target; run this command with --name {name}"
-                ));
+                self.log.warn(&match self.options.destination {
+                    None => format!("another pipeline still writes to the target; run this command with --name {name}"),
+                    Some(_) => format!("connector {} still writes to the target", other.sink.name),
+                });
             }
         }
-        self.report(pipeline).await
+        Ok(())
     }
 
     /// Selects the pipeline to cut over: the one named by `--name`, or else the only pipeline
     /// between the source and target databases.
     fn choose<'p>(&self, pipelines: &'p [Pipeline]) -> Result<&'p Pipeline, CommandError> {
-        if let Some(pipeline) = decision::wanted(pipelines, self.options.name.as_deref()) {
+        if let Some(pipeline) = decision::wanted(pipelines, &self.options) {
             return Ok(pipeline);
         }
 
@@ -260,6 +306,17 @@ impl CutoverRun<'_> {
                 format!("no pipeline of {} replicates {source} into {target}", self.api.url());
             return Err(refused(&what, "").exit(Exit::NotFound).remedy(
                 "check that the source URL comes first, and pass the server of highwater replicate with --url or --data-dir",
+            ));
+        }
+
+        if let [first, _, ..] = pipelines
+            && pipelines.iter().all(|own| own.source.name == first.source.name)
+        {
+            let name = shell_word(&first.source.name);
+            let what = format!("pipeline {name} has several copies in a database named {target}");
+            return Err(refused(
+                &what,
+                format!("highwater pipeline cutover {name} --to DESTINATION"),
             ));
         }
 
@@ -278,35 +335,18 @@ impl CutoverRun<'_> {
         through_outage(async || client.resume(&pipeline.sink.name).await).await
     }
 
-    /// Stops the sink, and waits until its tasks have ended.
     async fn stop_sink(&self, pipeline: &Pipeline) -> Result<(), CommandError> {
+        self.stop_connector(&pipeline.sink.name).await
+    }
+
+    /// Stops a connector, and waits until its tasks have ended.
+    async fn stop_connector(&self, name: &str) -> Result<(), CommandError> {
         let client = Client::new(self.api);
-        through_outage(async || client.stop(&pipeline.sink.name).await).await?;
-        while !self.is_sink_stopped(pipeline).await? {
+        through_outage(async || client.stop(name).await).await?;
+        while !self.has_stopped(name).await? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
-    }
-
-    /// Waits for the target to catch up, and prepares and verifies it while the sink runs.
-    async fn prepare(&mut self, pipeline: &Pipeline) -> Result<Marker, CommandError> {
-        let sink = &pipeline.sink;
-        decision::refuse_kept_rows(sink)?;
-        // A marker beside a running sink is from a cut-over that did not stop the sink.
-        if !self.is_sink_stopped(pipeline).await? {
-            self.databases.remove_marker(&sink.name).await?;
-        }
-
-        let offset = self.catch_up(pipeline).await?;
-        let mut marker = Marker::new(pipeline, self.source.part("dbname"), offset);
-        if let Err(error) = self.run_steps(pipeline, &mut marker).await {
-            // A change of the source explains most failures of a step, so it is reported instead.
-            let changed = self.refuse_changes(pipeline, &marker).await.err();
-            let error = changed.filter(|own| own.code == changes::CHANGED).unwrap_or(error);
-            return Err(error.kept(STILL_REPLICATING));
-        }
-        self.databases.store(&marker).await?;
-        Ok(marker)
     }
 
     /// Waits until the target has everything that is committed. Returns the trail's offset.
@@ -327,80 +367,14 @@ impl CutoverRun<'_> {
         Ok(offset)
     }
 
-    /// Completes the cut-over: stops the sink, and creates the remaining schema objects in the
-    /// target database.
-    ///
-    /// Fails if the source database has changed since the target was verified.
-    async fn switch(
-        &mut self,
-        pipeline: &Pipeline,
-        mut marker: Marker,
-    ) -> Result<(), CommandError> {
-        let sink = &pipeline.sink.name;
-        if marker.phase == Phase::Verified {
-            self.stop_sink(pipeline).await?;
-            match self.refuse_changes(pipeline, &marker).await {
-                Err(error) if error.code == changes::CHANGED => {
-                    self.resume_sink(pipeline).await?;
-                    self.databases.remove_marker(sink).await?;
-                    return Err(error);
-                }
-                checked => checked.map_err(|error| error.kept("the sink, which is stopped"))?,
-            }
-            self.forget_rehearsal(pipeline).await?;
-            marker.phase = Phase::Stopped;
-            self.databases.store(&marker).await?;
-        } else {
-            self.refuse_later_changes(pipeline, &marker).await?;
-        }
-
-        if !marker.was_done {
-            let kept = |error: CommandError| {
-                error.kept("the sink, which is stopped; the cut-over is not complete")
-            };
-            self.databases.reach_source().await.map_err(kept)?;
-            let rejected = self.databases.create_definitions(pipeline, true).await.map_err(kept)?;
-            self.refuse_rejected(&rejected).await.map_err(kept)?;
-            self.refuse_differences(pipeline, true, &rejected).await.map_err(kept)?;
-            if !rejected.is_empty() {
-                self.log.warn(&format!(
-                    "the target rejected {}; create these before applications use the target",
-                    names_of(&rejected)
-                ));
-            }
-        }
-
-        if marker.phase < Phase::Done {
-            (marker.phase, marker.was_done) = (Phase::Done, true);
-            self.databases.store(&marker).await?;
-        }
-
-        self.record_in_server(sink).await?;
-        self.log.say("sink", &format!("connector {sink} is stopped"));
-        Ok(())
-    }
-
-    /// Records the cut-over in the server's data too, in case somebody drops the target's markers.
-    async fn record_in_server(&self, sink: &str) -> Result<(), CommandError> {
-        match through_outage(async || record_cutover(self.api, sink, &self.target_label).await)
-            .await
-        {
-            // The server is of an earlier release, or the user is no administrator.
-            Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => {
-                self.log.warn(&format!(
-                    "only the target's tables highwater_* record the cut-over, so keep them: {}",
-                    error.what
-                ));
-                Ok(())
-            }
-            recorded => recorded,
-        }
-    }
-
-    /// Returns true once the sink and all its tasks have stopped.
     async fn is_sink_stopped(&self, pipeline: &Pipeline) -> Result<bool, CommandError> {
+        self.has_stopped(&pipeline.sink.name).await
+    }
+
+    /// Returns true once a connector and all its tasks have stopped.
+    async fn has_stopped(&self, name: &str) -> Result<bool, CommandError> {
         let client = Client::new(self.api);
-        let status = through_outage(async || client.status(&pipeline.sink.name).await).await?;
+        let status = through_outage(async || client.status(name).await).await?;
         Ok(status.connector.state == ConnectorState::Stopped
             && status.tasks.iter().all(|task| task.state != ConnectorState::Running))
     }
@@ -419,11 +393,19 @@ impl CutoverRun<'_> {
         })
     }
 
-    /// Returns the `highwater cutover` command line for this pipeline, with passwords omitted.
+    /// Returns the command line for this pipeline, in the operator's form and without passwords.
     fn command(&self, pipeline: &Pipeline) -> String {
+        let name = shell_word(&pipeline.source.name);
+        let at = url_flag(self.api);
+        if let Some(destination) = &self.options.destination {
+            return format!(
+                "highwater pipeline cutover {name} --to {}{at}",
+                shell_word(destination)
+            );
+        }
+
         let [source, target] =
             [self.source.url(true), self.databases.url()].map(|url| shell_word(&url));
-        let name = shell_word(&pipeline.source.name);
-        format!("highwater cutover {source} {target} --name {name}{}", url_flag(self.api))
+        format!("highwater cutover {source} {target} --name {name}{at}")
     }
 }

@@ -17,8 +17,8 @@ use highwater_control::text::{plain, shell_word};
 use super::CutoverRun;
 use crate::execute::removal::{CleanupFailure, RemovalHost, run_removal_step};
 use crate::model::pipeline::{Kind, Member};
-use crate::model::removal::{SourceDatabase, SourceRelease};
-use crate::model::{StoredConnector, route, settings_of};
+use crate::model::removal::{RemovalStep, SourceDatabase, SourceRelease};
+use crate::model::{NOT_FOUND, StoredConnector, route, settings_of};
 use crate::observe::topics::{group_of, visible_topology};
 use crate::plan::removal::plan_removal;
 use crate::plan::wanted::CLASS;
@@ -28,8 +28,8 @@ use crate::waiting::catch_up::through_outage;
 type Result<T> = std::result::Result<T, CommandError>;
 
 impl CutoverRun<'_> {
-    /// Deletes the pipeline's connectors, slot, publication, topics and record. Skips those that are
-    /// already deleted.
+    /// Deletes the pipeline's connectors, slot, publication and topics. Skips those that are already
+    /// deleted.
     pub(super) async fn remove_pipeline(&mut self, marker: &Marker) -> Result<()> {
         let connectors = through_outage(async || Client::new(self.api).connectors().await).await?;
         let named = |name: &str| connectors.iter().find(|connector| connector.name == name);
@@ -60,7 +60,7 @@ impl CutoverRun<'_> {
         let host = CommandRemoval { run: self, sink: &marker.sink, brokers };
         let plan =
             plan_removal(&marker.connector, std::slice::from_ref(&sink), &release, &verdicts);
-        for step in &plan.steps {
+        for step in plan.steps.iter().filter(|it| !matches!(it, RemovalStep::DeleteRecord)) {
             through_outage(async || run_removal_step(&host, plan.name, step, &mut verdicts).await)
                 .await?;
         }
@@ -69,6 +69,17 @@ impl CutoverRun<'_> {
             self.log.warn(&warning);
         }
         Ok(())
+    }
+
+    /// Deletes the record of a removed pipeline, unless another pipeline has taken its name.
+    pub(super) async fn delete_remaining_record(&self, marker: &Marker) -> Result<()> {
+        let name = &marker.connector;
+        if through_outage(async || Client::new(self.api).config(name).await).await?.is_some() {
+            return Ok(());
+        }
+
+        let host = CommandRemoval { run: self, sink: &marker.sink, brokers: None };
+        through_outage(async || host.delete_record(name).await).await
     }
 
     /// Decides which topics go. Keeps them all if the brokers need a login, or are reachable only
@@ -166,6 +177,8 @@ impl RemovalHost for CommandRemoval<'_, '_> {
             post::<PipelinePlan>(api, &route(name, "delete"), &request).await
         };
         match deleted.await {
+            // The server removes the record of a command's pipeline by itself.
+            Err(error) if error.code == NOT_FOUND => Ok(()),
             Err(error) if error.details.is_unchanged && error.exit != Exit::Unreachable => {
                 self.warn(&format!(
                     "the server still lists pipeline {name}: {}. Remove its file, and run as an \

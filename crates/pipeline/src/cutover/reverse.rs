@@ -8,7 +8,6 @@ use highwater_control::error::CommandError;
 use highwater_control::internal::Client;
 use highwater_control::kind::{Marker, ReplicateOptions, Reversal, ReversalTarget, refused};
 use highwater_control::remedy;
-use highwater_control::remedy::RETRY;
 use highwater_control::server::configs::reconfigure;
 use highwater_control::server::url_flag;
 use highwater_control::text::shell_word;
@@ -16,7 +15,7 @@ use http::Method;
 use serde_json::json;
 
 use super::rehearsal::RECHECK;
-use super::{Cutover, CutoverOptions, CutoverReport, CutoverRun};
+use super::{Cutover, CutoverOptions, CutoverRun};
 use crate::membership::sink_name;
 use crate::replicate::Replication;
 use crate::source::plan::{MAX_NAME, SourceRequest, TABLES};
@@ -39,14 +38,16 @@ pub struct WayBack {
 }
 
 impl CutoverRun<'_> {
-    fn reversal_target(&mut self) -> Result<&mut dyn ReversalTarget, CommandError> {
+    pub(super) fn reversal_target(&mut self) -> Result<&mut dyn ReversalTarget, CommandError> {
         self.databases.reversal().ok_or_else(|| refused("this target cannot be a source", OMIT))
     }
 
     /// Plans the reversal, and checks both databases as for any new pipeline. Changes nothing.
+    /// `keeps_trail` tells whether the other destinations move along.
     pub(super) async fn plan_reversal(
         &mut self,
         pipeline: &Pipeline,
+        keeps_trail: bool,
     ) -> Result<Reversal, CommandError> {
         if !pipeline.has_same_hosts {
             let what = "--reverse gives these URLs to the server, which knows other hosts or ports";
@@ -57,7 +58,10 @@ impl CutoverRun<'_> {
         let options = self.comparison_options(pipeline, &all).await?;
         let mut plan = self.reversal_target()?.plan(pipeline, &all, options).await?;
         let connectors = Client::new(self.api).connectors().await?;
-        self.refuse_other_readers(&connectors, &pipeline.sink.name, &pipeline.trail()).await?;
+        if !keeps_trail {
+            self.refuse_other_readers(&connectors, &pipeline.sink.name, &pipeline.trail()).await?;
+        }
+
         plan.name = name_after(&pipeline.source.name);
         while connectors.iter().any(|it| it.name == plan.name || it.name == sink_name(&plan.name)) {
             plan.name = name_after(&plan.name);
@@ -68,8 +72,8 @@ impl CutoverRun<'_> {
             // The triggers are still there, and this setting makes the checks accept them.
             trial.sink_settings.insert("foreign.key.checks".to_owned(), "true".into());
             self.log.warn(&format!(
-                "MySQL cannot suspend triggers, so --reverse drops these in the old database, and a \
-                 cut-over back copies them from the new one: {}",
+                "MySQL cannot suspend triggers, so --reverse saves and drops these in the old \
+                 database, until you go back: {}",
                 plan.triggers.join(", ")
             ));
         }
@@ -119,67 +123,38 @@ impl CutoverRun<'_> {
         Ok(replication)
     }
 
-    /// Continues a reversal whose forward pipeline is gone. `absent` is the error if there is none.
-    pub(super) async fn resume_reversal(
+    /// Starts the pipeline that the marker plans. The forward sink must be gone.
+    pub(super) async fn start_way_back(
         &mut self,
         connectors: &[Connector],
-        mut markers: Vec<Marker>,
-        absent: CommandError,
-    ) -> Result<CutoverReport, CommandError> {
-        let is_open = |plan: &Reversal| {
-            !plan.is_established || connectors.iter().any(|it| it.name == plan.name)
-        };
-        markers.retain(|marker| marker.reversal.as_ref().is_some_and(is_open));
-        let marker = self.begun_removal(connectors, markers).ok_or(absent)?;
-        self.reverse(connectors, marker, false).await
+        marker: &mut Marker,
+    ) -> Result<(), CommandError> {
+        let Some(plan) = &mut marker.reversal else { return Ok(()) };
+        let sink = sink_name(&plan.name);
+        if connectors.iter().all(|connector| connector.name != sink) {
+            if let Some(target) = self.databases.fallback() {
+                target.save_suspended(plan).await?;
+            }
+            self.reversal_target()?.clear_the_way(plan, &marker.sink, &sink).await?;
+        }
+
+        Box::pin(self.start_backward(plan, &marker.sink)).await?;
+        self.announce_way_back(&plan.name, &marker.connector).await?;
+        plan.is_established = true;
+        self.databases.store(marker).await
     }
 
-    /// Removes the forward pipeline, and starts the one that the marker plans. `is_unused` tells
-    /// whether this run has verified the new database, and so nobody was told to use it yet.
-    pub(super) async fn reverse(
-        &mut self,
-        connectors: &[Connector],
-        mut marker: Marker,
-        is_unused: bool,
-    ) -> Result<CutoverReport, CommandError> {
-        let mut plan = marker.reversal.clone().unwrap_or_default();
-        let sink = sink_name(&plan.name);
-        let kept = |error: CommandError| {
-            let error = if error.remedy.is_empty() { error.remedy(RETRY) } else { error };
-            error.kept("the cut-over; the old database is not known to follow the new one")
-        };
-        self.complete_removal(&mut marker).await?;
-        if !plan.is_established {
-            if connectors.iter().all(|connector| connector.name != sink) {
-                let target = self.reversal_target()?;
-                target.clear_the_way(&plan, &marker.sink, &sink).await.map_err(kept)?;
-            }
-            Box::pin(self.start_backward(&plan, &marker.sink)).await.map_err(kept)?;
-            plan.is_established = true;
-            marker.reversal = Some(plan.clone());
-            self.databases.store(&marker).await.map_err(kept)?;
-        }
-
-        if !is_unused {
-            Box::pin(self.verify_backward(&plan.name)).await.map_err(kept)?;
-        }
-
-        let name = plan.name;
+    /// Reports the running way back `name`, and returns its commands.
+    pub(super) fn describe_way_back(&self, name: String) -> WayBack {
         self.log.say("reverse", &format!("pipeline {name} keeps the old database current"));
+
         let [new, old] = [self.databases.url(), self.source.url(true)].map(|url| shell_word(&url));
         let at = url_flag(self.api);
-        Ok(CutoverReport {
-            source: marker.connector,
-            sink: marker.sink,
-            read_only_sql: self.reversal_target()?.guarding_sql().await?,
-            writable_sql: self.reversal_target()?.releasing_sql().await?,
-            way_back: Some(WayBack {
-                cutover: format!("highwater cutover {new} {old} --name {name}{at}"),
-                removal: format!("highwater pipeline delete {name}{at}"),
-                name,
-            }),
-            ..CutoverReport::default()
-        })
+        let cutover = match self.options.destination {
+            Some(_) => format!("highwater pipeline cutover {name} --to sink{at}"),
+            None => format!("highwater cutover {new} {old} --name {name}{at}"),
+        };
+        WayBack { cutover, removal: format!("highwater pipeline delete {name}{at}"), name }
     }
 
     async fn start_backward(&mut self, plan: &Reversal, forward: &str) -> Result<(), CommandError> {
@@ -200,7 +175,7 @@ impl CutoverRun<'_> {
     }
 
     /// Fails if the old database lacks rows that were written before the new one was captured.
-    async fn verify_backward(&mut self, name: &str) -> Result<(), CommandError> {
+    pub(super) async fn verify_backward(&mut self, name: &str) -> Result<(), CommandError> {
         let api = self.api;
         let client = Client::new(api);
         let pipeline =

@@ -2,6 +2,7 @@
 
 mod connectors;
 mod copies;
+pub(crate) mod cutover_state;
 pub(crate) mod executor;
 pub(crate) mod overwrite;
 mod publication;
@@ -9,4 +10,5 @@ pub(crate) mod removal;
 pub(crate) mod reservation;
 mod schema_job;
 pub(crate) mod schema_supervisor;
+pub(crate) mod standby;
 pub(crate) mod webhooks;

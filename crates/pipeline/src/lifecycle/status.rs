@@ -14,6 +14,7 @@ use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
 use crate::model::selection::{Lists, names_of};
 use crate::model::{Context, StoredConnector, refused};
 use crate::plan::export::{source_url, spec};
+use crate::plan::shape::effects::shape_sentences;
 use crate::plan::wanted::WEBHOOK_URL;
 use crate::recovery;
 
@@ -116,6 +117,7 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         let mut part = described(&member.stored, &Lists::of(&member.stored.shown, None));
         (part.name, part.kind) = (member.key.clone(), member.kind.name().to_owned());
         part.place = place(context, member);
+        part.shape = shape_sentences(&member.stored.shown, &member.key);
         part.state = state(
             if member.kind == Kind::Stream { StepKind::Stream } else { StepKind::Sink },
             &part.part,
@@ -135,6 +137,7 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         needs_attention: judged.and_then(|it| it.needs_attention),
         concerns: judged.map(|it| it.concerns.clone()).unwrap_or_default(),
         file: record.file.clone(),
+        cutover: record.cutover.clone(),
         held: record.held.clone(),
         source,
         destinations: destinations.collect(),

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_api::cutover::{CutoverStage, CutoverState};
 use highwater_api::lifecycle::{Phase, PlanStep};
 use highwater_control::error::CommandError;
 use highwater_control::kind::Settings;
-use highwater_control::text::hex;
+use highwater_control::text::{hex, shell_word};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -86,6 +87,9 @@ pub(crate) struct Record {
     /// The times of the recent automatic recoveries, in seconds since the Unix epoch.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) recovered_at: Vec<u64>,
+    /// The last cut-over. The marker in its target decides which steps remain.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cutover: Option<CutoverState>,
 }
 
 /// The error of a file. The worker reads it too, for the overview and the doctor.
@@ -149,6 +153,7 @@ impl Default for Record {
             removal: None,
             recovery: None,
             recovered_at: Vec::new(),
+            cutover: None,
         }
     }
 }
@@ -169,6 +174,21 @@ impl Record {
             Phase::Other(_) => Err(refused(
                 format!("pipeline {name} was changed by a later release"),
                 "send the request to a server of that release",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails while a cut-over replaces the pipeline's source.
+    pub(crate) fn require_settled_source(&self, name: &str) -> Result<(), CommandError> {
+        match &self.cutover {
+            Some(CutoverState { stage: CutoverStage::Moving, destination, .. }) => Err(refused(
+                format!("the cut-over of pipeline {name} has not finished"),
+                format!(
+                    "highwater pipeline cutover {} --to {}",
+                    shell_word(name),
+                    shell_word(destination)
+                ),
             )),
             _ => Ok(()),
         }

@@ -15,7 +15,7 @@ use super::incident::{self, Incident};
 use super::pause::{Guard, is_paused};
 use super::policy::{self, Policy, policy_of};
 use super::{Failure, Recovery, Result, Stage, plan, recorder, steps, store};
-use crate::execute::schema_supervisor;
+use crate::execute::{cutover_state, schema_supervisor, standby};
 use crate::model::Context;
 use crate::model::pipeline::{Observed, Pipeline};
 use crate::model::record::Record;
@@ -52,6 +52,8 @@ pub async fn supervise(context: Context<'_>, is_needed: impl Fn() -> Option<bool
     tokio::select! {
         never = Box::pin(recover_all(context, &is_needed)) => never,
         never = Box::pin(recorder::run(context, || is_needed().is_some())) => never,
+        never = Box::pin(standby::run(context, || is_needed().is_some())) => never,
+        never = Box::pin(cutover_state::clear_abandoned(context, || is_needed().is_some())) => never,
         never = Box::pin(schema_supervisor::run(context, || is_needed().is_some())) => never,
     }
 }

@@ -132,7 +132,7 @@ pub(super) async fn confirmed_offset(
 }
 
 /// Fails if a table needs an operator. The sink runs on for its other tables, but confirms nothing.
-async fn no_stopped_table(api: &dyn Server, sink: &str) -> Result<(), CommandError> {
+pub(crate) async fn no_stopped_table(api: &dyn Server, sink: &str) -> Result<(), CommandError> {
     let status = Client::new(api).status(sink).await?;
     let Some(task) = status.tasks.first() else { return Ok(()) };
     match task.fact("table_failure").zip(task.fact("table_remedy")) {

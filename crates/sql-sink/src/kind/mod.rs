@@ -39,6 +39,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{AllowedPaths, SinkConnector, name_parts};
+use highwater_control::connector::Pipeline;
 use highwater_control::endpoint::{Endpoint, unusable_login};
 use highwater_control::error::CommandError;
 use highwater_control::host::Host;
@@ -48,6 +49,7 @@ use highwater_control::kind::{
 };
 use highwater_control::login::Login;
 use highwater_control::operator::Operator;
+use highwater_control::selection::Narrowing;
 
 use self::replication::SqlTarget;
 use self::verifier::StoredVerifier;
@@ -144,6 +146,14 @@ impl TargetKind for SqlKind {
         stored::is_cut_over(sink, resolved).await
     }
 
+    async fn refresh_standby(
+        &self,
+        way_back: &Pipeline,
+        source: &Endpoint,
+    ) -> Result<(), CommandError> {
+        cutover::standby::refresh(way_back, source).await
+    }
+
     async fn store_rules(
         &self,
         sink: &str,
@@ -155,7 +165,7 @@ impl TargetKind for SqlKind {
     }
 
     fn copy_name(&self, naming: &Naming<'_>, table: &str, topic: &str) -> Option<String> {
-        let mut parts = name_parts(table);
+        let mut parts = name_parts(&Narrowing::renamed_table(naming.shown, table));
         let table = parts.pop()?;
         description::copy_name(naming, parts.last()?, &table, topic).map(dotted)
     }

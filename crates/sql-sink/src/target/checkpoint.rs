@@ -42,6 +42,14 @@ pub(crate) fn is_own_table(name: &str) -> bool {
     OWN_TABLES.iter().any(|(own, _)| *own == name)
 }
 
+/// Returns the statement that creates [`TABLES`] in a MySQL database that has no sink yet.
+pub(crate) fn mysql_registry_definition(is_mariadb: bool) -> String {
+    let [_, (table, columns), _] = OWN_TABLES;
+    let collation = if is_mariadb { "utf8mb4_nopad_bin" } else { "utf8mb4_0900_bin" };
+    let columns = columns.replace("{text}", &format!(" CHARACTER SET utf8mb4 COLLATE {collation}"));
+    format!("CREATE TABLE IF NOT EXISTS {table} ({columns}) ENGINE=InnoDB")
+}
+
 /// The sink's progress in one topic partition. It is stored in the target, in the same transaction
 /// as the rows.
 #[derive(Clone, Debug, Default)]

@@ -28,7 +28,9 @@ use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Generation, Retry};
 use highwater_database::{Address, TextRows as Rows};
 
-pub(crate) use self::checkpoint::{Checkpoint, Checkpoints, Fence, is_own_table};
+pub(crate) use self::checkpoint::{
+    Checkpoint, Checkpoints, Fence, is_own_table, mysql_registry_definition,
+};
 pub(crate) use self::cleanup::Cleanup;
 pub(crate) use self::constraints::Violation;
 pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissal};

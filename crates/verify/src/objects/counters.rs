@@ -1,5 +1,7 @@
 //! Compares sequences and auto-increment counters, which logical replication does not carry.
 
+mod skip;
+
 use std::fmt;
 
 use super::{Scope, name_at, schema_list};
@@ -8,6 +10,7 @@ use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
 
 /// A query that lists each PostgreSQL sequence, with one row for each column that owns or uses it.
 ///
+/// An extension's sequence counts if `pg_dump` copies its value, or the rows that it numbers.
 /// The last field is true if the column stores the sequence's values unmodified.
 const POSTGRES_SEQUENCES: &str = r"
     SELECT n.nspname, c.relname, seqincrement, seqmin, seqmax, tn.nspname, t.relname, attname,
@@ -19,11 +22,15 @@ const POSTGRES_SEQUENCES: &str = r"
         WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass AND deptype IN ('a', 'i')
         UNION SELECT refobjid, adrelid, adnum FROM pg_attrdef f JOIN pg_depend ON objid = f.oid
         WHERE classid = 'pg_attrdef'::regclass AND refclassid = 'pg_class'::regclass) u ON seq = c.oid
+        AND NOT EXISTS (SELECT FROM pg_extension WHERE rel = ANY (extconfig))
     LEFT JOIN pg_class t ON t.oid = rel LEFT JOIN pg_namespace tn ON tn.oid = t.relnamespace
     LEFT JOIN pg_attribute ON attrelid = rel AND attnum = number
     LEFT JOIN pg_attrdef ON adrelid = rel AND adnum = number
-    WHERE n.nspname !~ '^pg_' AND NOT EXISTS (
-        SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e')
+    WHERE n.nspname !~ '^pg_' AND (NOT EXISTS (
+            SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e')
+        OR EXISTS (SELECT FROM pg_extension WHERE c.oid = ANY (extconfig))
+        OR EXISTS (SELECT FROM pg_extension JOIN pg_depend ON refobjid = ANY (extconfig)
+            WHERE classid = 'pg_class'::regclass AND objid = c.oid AND has_table_privilege(c.oid, 'SELECT')))
     ORDER BY 1, 2, 6, 7, 8";
 
 /// A statement that disables MySQL's cache of table statistics, so that auto-increment values are
@@ -73,7 +80,7 @@ impl Counter {
     fn replaces(&self, original: &Self, names: &TargetNames) -> bool {
         let feeds = |wanted: &CounterColumn| {
             let table = names.of(&wanted.table);
-            let name = wanted.name.to_lowercase();
+            let name = names.column(&wanted.table, &wanted.name).to_lowercase();
             self.columns.iter().any(|own| own.table == table && own.name.to_lowercase() == name)
         };
         let has_name =
@@ -149,6 +156,17 @@ impl fmt::Display for CounterGap {
 }
 
 impl Database {
+    /// Does what [`counter_gaps`] does for this target, without the auto-increment counters, whose
+    /// change locks a table.
+    #[doc(hidden)]
+    pub async fn sequence_gaps(
+        &mut self,
+        source: &mut Self,
+        scope: Scope<'_>,
+    ) -> Result<Vec<CounterGap>, Error> {
+        gaps_among(source, self, scope, |counter| counter.is_sequence).await
+    }
+
     /// Lists the database's sequences and auto-increment counters, without reading the sequences'
     /// current values. In MySQL, only the databases of `tables` are searched.
     async fn counters(&mut self, tables: &[TableName]) -> Result<Vec<Counter>, Error> {
@@ -253,7 +271,16 @@ impl Database {
 pub async fn counter_gaps(
     source: &mut Database,
     target: &mut Database,
+    scope: Scope<'_>,
+) -> Result<Vec<CounterGap>, Error> {
+    gaps_among(source, target, scope, |_| true).await
+}
+
+async fn gaps_among(
+    source: &mut Database,
+    target: &mut Database,
     Scope { tables, names, is_whole }: Scope<'_>,
+    is_compared: fn(&Counter) -> bool,
 ) -> Result<Vec<CounterGap>, Error> {
     let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
     let tables: Vec<_> = lineages.cloned().collect();
@@ -281,7 +308,7 @@ pub async fn counter_gaps(
         }
     }
 
-    for mut counter in counters {
+    for mut counter in counters.into_iter().filter(is_compared) {
         let replaced = originals.iter().filter(|original| counter.replaces(original, names));
         let replaced: Vec<_> = replaced.map(|original| original.next).collect();
         if replaced.is_empty() && !feeds(&counter, &copies) {

@@ -86,7 +86,7 @@ pub async fn notes(
     let checks = [
         (NoteKind::Column, Ok(columns.collect())),
         (NoteKind::Parent, missing_parents(source, target, scope, reports).await),
-        (NoteKind::Index, indexes::missing(source, target, reports).await),
+        (NoteKind::Index, indexes::lacking(source, target, reports, &options.shapes).await),
         (NoteKind::Sequence, gaps.map(|gaps| gaps.iter().map(ToString::to_string).collect())),
         (NoteKind::LargeObject, large_objects::differences(source, target, scope, reports).await),
     ];

@@ -13,6 +13,12 @@ Examples:
   highwater cutover postgres://app@db1/shop postgres://app@db2/shop
   highwater cutover postgres://app@db1/shop postgres://app@db2/shop --finish";
 
+const PIPELINE_EXAMPLES: &str = "\
+Examples:
+  highwater pipeline cutover shop --to moved --check
+  highwater pipeline cutover shop --to moved --reverse
+  highwater pipeline cutover shop-back --to sink --source-lost";
+
 /// The arguments of `highwater cutover`.
 #[derive(Debug, Args)]
 #[command(after_help = format!("{EXAMPLES}\n{PASSWORDS}"))]
@@ -22,6 +28,26 @@ pub(crate) struct CutoverArguments {
     /// Name of the pipeline's source connector. [default: the only pipeline between the two URLs]
     #[arg(long)]
     pub(crate) name: Option<String>,
+    #[command(flatten)]
+    pub(crate) flags: CutoverFlags,
+}
+
+/// The arguments of `highwater pipeline cutover`.
+#[derive(Debug, Args)]
+#[command(after_help = format!("{PIPELINE_EXAMPLES}\n{PASSWORDS}"))]
+pub(crate) struct PipelineCutoverArguments {
+    /// The pipeline.
+    pub(crate) name: String,
+    /// The copy that becomes the live database.
+    #[arg(long, value_name = "DESTINATION")]
+    pub(crate) to: String,
+    #[command(flatten)]
+    pub(crate) flags: CutoverFlags,
+}
+
+/// The flags of both commands.
+#[derive(Debug, Args)]
+pub(crate) struct CutoverFlags {
     /// Rehearse while the source is written: list the obstacles, and estimate the pause. A cut-over
     /// within an hour compares only the rows that have changed since.
     #[arg(long, conflicts_with_all = ["finish", "apply_changes"])]
@@ -50,6 +76,13 @@ pub(crate) struct CutoverArguments {
     /// again. They overwrite the target's rows with the same keys.
     #[arg(long, conflicts_with = "finish")]
     pub(crate) apply_changes: bool,
+    /// Go back to the old database although the new one is lost: apply the trail, stop the way back
+    /// for good, advance the sequences and restore the triggers. Asks first.
+    #[arg(long, conflicts_with_all = ["check", "verify_all", "reverse", "finish", "strict", "apply_changes"])]
+    pub(crate) source_lost: bool,
+    /// Consent to --source-lost without being asked.
+    #[arg(long)]
+    pub(crate) yes: bool,
     /// The limit on each statement, from 1s to 24h.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = statement_timeout)]
     pub(crate) statement_timeout: Duration,

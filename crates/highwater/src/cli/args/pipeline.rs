@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use super::cutover::PipelineCutoverArguments;
 use crate::settings::ServerFlags;
 
 const EXAMPLE: &str = "\
@@ -33,6 +34,10 @@ pub(crate) struct RunArguments {
     /// With --recover, also send what the lost pipeline hid, or may have hidden.
     #[arg(long, requires = "recover")]
     pub(crate) reveal_missing: bool,
+    /// Set REPLICA IDENTITY on the selected PostgreSQL tables that have no usable key, in the source.
+    /// --yes does not imply it.
+    #[arg(long)]
+    pub(crate) set_replica_identity: bool,
     /// Also print what needs no action, such as the lists of tables and of objects that are left out.
     #[arg(long)]
     pub(crate) verbose: bool,
@@ -67,6 +72,9 @@ pub(crate) enum PipelineCommand {
     Plan {
         /// The pipeline file, or - for standard input.
         file: PathBuf,
+        /// Also show a few rows of each table, as each destination would get them.
+        #[arg(long)]
+        preview: bool,
     },
     /// Create or change a pipeline from its file. Run it again after an interruption.
     ///
@@ -84,6 +92,10 @@ pub(crate) enum PipelineCommand {
         /// With --recover, also send what the lost pipeline hid, or may have hidden.
         #[arg(long, requires = "recover")]
         reveal_missing: bool,
+        /// Set REPLICA IDENTITY on the selected PostgreSQL tables that have no usable key, in the source.
+        /// --yes does not imply it.
+        #[arg(long)]
+        set_replica_identity: bool,
         /// Also print what needs no action, such as the lists of tables and of objects that are left out.
         #[arg(long)]
         verbose: bool,
@@ -123,6 +135,11 @@ pub(crate) enum PipelineCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Make a copy the live database. The other destinations continue from it.
+    ///
+    /// Logs in to both databases, with the passwords of the pipeline's file if it can read them. Run it
+    /// again after an interruption.
+    Cutover(Box<PipelineCutoverArguments>),
     /// Remove a pipeline with its connectors, streams, topics, slot and publication. Copied data stays.
     Delete {
         #[command(flatten)]

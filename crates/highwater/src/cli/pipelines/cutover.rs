@@ -1,17 +1,25 @@
-//! `highwater cutover`: makes a copy the live database, and prints the remaining steps.
+//! `highwater cutover` and `highwater pipeline cutover`: make a copy the live database, and print the
+//! remaining steps.
 
+use std::path::Path;
+
+use highwater_api::build;
+use highwater_api::cutover::{CutoverStage, CutoverState};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::CutoverLog;
 use highwater_control::remedy::RETRY;
-use highwater_control::text::indented;
+use highwater_control::server::Server;
+use highwater_control::text::{indented, safe};
 use highwater_control::units::duration;
-use highwater_pipeline::cutover::{Cutover, CutoverOptions, CutoverReport, refuse_unproven_source};
+use highwater_pipeline::cutover::{Cutover, CutoverOptions, CutoverReport, FallbackReport};
+use highwater_pipeline::internal::{CutoverEnds, refuse_by_hand};
 use serde_json::json;
 
 use super::foreground::with_server;
+use super::plans;
 use crate::cli::api::Api;
 use crate::cli::args::Cli;
-use crate::cli::args::cutover::CutoverArguments;
+use crate::cli::args::cutover::{CutoverArguments, CutoverFlags, PipelineCutoverArguments};
 use crate::cli::terminal::Terminal;
 use crate::output::Report;
 use crate::server::Registry;
@@ -21,33 +29,83 @@ pub(crate) async fn run(
     arguments: &CutoverArguments,
     registry: &Registry,
 ) -> Result<(), CommandError> {
-    let mut options = CutoverOptions::default();
-    options.name = arguments.name.clone();
-    options.check = arguments.check;
-    options.verify_all = arguments.verify_all;
-    options.reverse = arguments.reverse;
-    options.finish = arguments.finish;
-    options.strict = arguments.strict;
-    options.accept_rejected = arguments.accept_rejected;
-    options.accept = arguments.accept.clone();
-    options.apply_changes = arguments.apply_changes;
-    options.statement_timeout = arguments.statement_timeout;
     let terminal = Terminal::of(cli);
     let log = CutoverLog::new(&terminal);
     let kinds = &registry.kinds;
     let urls = [&*arguments.urls.source, &arguments.urls.target];
-    Box::pin(refuse_unproven_source(kinds, &terminal, urls, arguments.name.as_deref())).await?;
+    let mut options = options_of(&arguments.flags);
+    options.name.clone_from(&arguments.name);
+
+    let listener = arguments.flags.foreground.http_listen;
+    let url = listener.map_or_else(|| cli.url.clone(), |it| format!("http://{it}"));
+    let api = Api::at(cli, &url).ok();
+    let server = api.as_ref().map(|api| api as &dyn Server);
+    Box::pin(refuse_by_hand(kinds, &terminal, server, urls, &options)).await?;
+
     let cutover = Cutover::new(kinds, &log, urls, options)?;
+    run_and_print(cli, &arguments.flags, registry, &log, async |api| cutover.run(api).await).await
+}
+
+pub(super) async fn run_for_pipeline(
+    cli: &Cli,
+    PipelineCutoverArguments { name, to, flags }: &PipelineCutoverArguments,
+    registry: &Registry,
+) -> Result<(), CommandError> {
+    let terminal = Terminal::of(cli);
+    let log = CutoverLog::new(&terminal);
+    let kinds = &registry.kinds;
+
+    let work = async |api: &Api| {
+        let mut options = options_of(flags);
+        let mut ends = CutoverEnds::locate(api, name, to, &mut options).await?;
+        // The file may be on another machine.
+        if let Some(file) = ends.file.as_ref().map(Path::new).filter(|file| file.is_file())
+            && let Ok((_, spec)) = plans::read_file(file)
+        {
+            ends.add_passwords(&spec, &terminal);
+        }
+
+        let urls = ends.urls.each_ref().map(String::as_str);
+        Box::pin(refuse_by_hand(kinds, &terminal, Some(api), urls, &options)).await?;
+        Cutover::new(kinds, &log, urls, options)?.run(api).await
+    };
+    run_and_print(cli, flags, registry, &log, work).await
+}
+
+fn options_of(flags: &CutoverFlags) -> CutoverOptions {
+    build!(CutoverOptions {
+        check: flags.check,
+        verify_all: flags.verify_all,
+        reverse: flags.reverse,
+        finish: flags.finish,
+        strict: flags.strict,
+        accept_rejected: flags.accept_rejected,
+        accept: flags.accept.clone(),
+        apply_changes: flags.apply_changes,
+        source_lost: flags.source_lost,
+        yes: flags.yes,
+        statement_timeout: flags.statement_timeout,
+    })
+}
+
+async fn run_and_print(
+    cli: &Cli,
+    flags: &CutoverFlags,
+    registry: &Registry,
+    log: &CutoverLog<'_>,
+    cutover: impl AsyncFnOnce(&Api) -> Result<CutoverReport, CommandError>,
+) -> Result<(), CommandError> {
     let mut is_done = false;
     let work = async |api: &Api, _, is_foreground| {
-        if is_foreground && arguments.reverse {
+        if is_foreground && flags.reverse {
             log.warn("the way back advances only while a server runs on this data folder");
         }
-        report(&cutover.run(api).await?).print(cli.output)?;
+        report(&Box::pin(cutover(api)).await?, flags).print(cli.output)?;
         is_done = true;
         Ok(())
     };
-    Box::pin(with_server(cli, Some(&arguments.foreground), Vec::new(), registry, work)).await?;
+    Box::pin(with_server(cli, Some(&flags.foreground), Vec::new(), registry, work)).await?;
+
     // A signal stops the foreground server without an error.
     if !is_done {
         let what = "the command was stopped before it had finished";
@@ -58,7 +116,20 @@ pub(crate) async fn run(
     Ok(())
 }
 
-fn report(result: &CutoverReport) -> Report {
+/// Describes a pipeline's cut-over in one line.
+pub(super) fn summary(state: &CutoverState) -> String {
+    let CutoverState { stage, destination, target, .. } = state;
+    safe(match &state.way_back_of {
+        Some(name) if *stage == CutoverStage::Replicating => format!("the way back of {name}"),
+        _ => format!("{stage}, to {destination} at {target}"),
+    })
+}
+
+fn report(result: &CutoverReport, flags: &CutoverFlags) -> Report {
+    if let Some(fallback) = &result.fallback {
+        return fallback_report(result, fallback);
+    }
+
     let CutoverReport {
         source, sink, warnings, read_only_sql, writable_sql, finish, way_back, ..
     } = result;
@@ -80,12 +151,18 @@ fn report(result: &CutoverReport) -> Report {
         return Report::new(document, text);
     }
 
-    let Some(finish) = way_back.as_ref().map(|it| &it.removal).or(finish.as_ref()) else {
+    if flags.finish {
         let document =
             json!({ "finished": true, "source": source, "sink": sink, "warnings": warnings });
-        return Report::new(document, "The pipeline is removed. Both databases keep their tables.");
-    };
+        let text = if result.has_moved_destinations {
+            "Nothing reads the old database. The pipeline stays, for its other destinations."
+        } else {
+            "The pipeline is removed. Both databases keep their tables."
+        };
+        return Report::new(document, text);
+    }
 
+    let finish = way_back.as_ref().map(|it| &it.removal).or(finish.as_ref());
     let document = json!({
         "cut_over": true,
         "source": source,
@@ -94,27 +171,70 @@ fn report(result: &CutoverReport) -> Report {
         "read_only_sql": read_only_sql,
         "finish": finish,
         "writable_sql": writable_sql,
+        "destinations_moved": result.has_moved_destinations,
         "reverse": way_back.as_ref().map(|it| json!({ "name": it.name, "go_back": it.cutover })),
     });
-    let release = match writable_sql.is_empty() {
-        true => String::new(),
-        false => format!(
-            "The target is still read-only for them, so first run this SQL there:\n{}\n",
-            indented(writable_sql)
+    let release = release_advice(writable_sql);
+    let remainder = match (way_back, finish) {
+        (Some(back), _) => format!(
+            "Pipeline {} still writes there, until you go back or remove it. If the new database is \
+             lost, go back with --source-lost.\nGo back {}\nFinish  {}",
+            back.name, back.cutover, back.removal
         ),
-    };
-    let remainder = match way_back {
-        Some(back) => format!(
-            "Pipeline {} still writes there, until you go back or remove it:\nGo back {}",
-            back.name, back.cutover
+        (None, Some(finish)) => format!(
+            "Connector {source} watches the source until you remove the pipeline:\nFinish  {finish}"
         ),
-        None => format!("Connector {source} watches the source until you remove the pipeline:"),
+        (None, None) => "Nothing watches the source for further writes.".to_owned(),
     };
     let text = format!(
         "\nThe cut-over is complete. Point the applications at the target.\n{release}\
          To keep them from writing to the source, run this SQL there as an administrator:\n{}\n\
-         {remainder}\nFinish  {finish}",
+         {remainder}",
         indented(read_only_sql)
+    );
+    Report::new(document, text)
+}
+
+fn release_advice(writable_sql: &[String]) -> String {
+    if writable_sql.is_empty() {
+        return String::new();
+    }
+    format!(
+        "The target is still read-only for them, so first run this SQL there:\n{}\n",
+        indented(writable_sql)
+    )
+}
+
+fn fallback_report(result: &CutoverReport, fallback: &FallbackReport) -> Report {
+    let CutoverReport { source, sink, warnings, writable_sql, finish, .. } = result;
+    let FallbackReport { changes_until, possibly_ahead, .. } = fallback;
+    let document = json!({
+        "cut_over": true,
+        "source": source,
+        "sink": sink,
+        "warnings": warnings,
+        "finish": finish,
+        "writable_sql": writable_sql,
+        "changes_until": changes_until,
+        "possibly_ahead": possibly_ahead,
+    });
+
+    let mut text = "\nThe old database is live again. Point the applications at it.\n".to_owned();
+    text += &release_advice(writable_sql);
+    text += &match changes_until {
+        Some(time) => format!("It has the changes that were committed up to {time}.\n"),
+        None => "The trail does not show the time of its last change since the move.\n".to_owned(),
+    };
+    if !possibly_ahead.is_empty() {
+        text += &format!(
+            "These destinations may be ahead of it: {}.\n",
+            safe(possibly_ahead.join(", "))
+        );
+    }
+    text += &format!(
+        "After migrations since the move, check its owners, privileges, triggers, views and routines.\n\
+         If the lost server returns, keep the applications away from it.\nFinish  {}",
+        finish.as_deref().unwrap_or_default()
     );
     Report::new(document, text)
 }

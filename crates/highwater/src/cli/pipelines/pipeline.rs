@@ -18,44 +18,60 @@ use highwater_pipeline::repair::REFUSED;
 use highwater_reports::internal::FileTerms;
 use serde_json::{Value, json};
 
-use super::{plans, recover};
+use super::{cutover, plans, recover};
 use crate::cli::api::Api;
 use crate::cli::args::Cli;
 use crate::cli::args::pipeline::{ComparedCopies, PipelineCommand, PipelineName};
 use crate::cli::terminal::Terminal;
 use crate::output::{self, Output, Report};
-use crate::server::TIME_LIMIT;
+use crate::server::{Registry, TIME_LIMIT};
 
 /// The number of recent events that `pipeline show` prints. Its JSON has all.
 const SHOWN_EVENTS: usize = 10;
 
-pub(crate) async fn run(cli: &Cli, command: &PipelineCommand) -> Result<(), CommandError> {
+pub(crate) async fn run(
+    cli: &Cli,
+    command: &PipelineCommand,
+    registry: &Registry,
+) -> Result<(), CommandError> {
     let mut api = Api::of(cli)?;
     // The server ends a change at this limit, and says why.
     api.response_timeout += TIME_LIMIT;
-    Box::pin(perform(&api, cli.output, command)).await.map_err(|error| match error.code.as_str() {
-        "PATH_UNKNOWN" | "METHOD_NOT_ALLOWED" => {
-            error.remedy("upgrade the server: it has no routes for whole pipelines")
+    Box::pin(perform(&api, cli, command, registry)).await.map_err(|error| {
+        match error.code.as_str() {
+            "PATH_UNKNOWN" | "METHOD_NOT_ALLOWED" => {
+                error.remedy("upgrade the server: it has no routes for whole pipelines")
+            }
+            _ => error,
         }
-        _ => error,
     })
 }
 
-async fn perform(api: &Api, format: Output, command: &PipelineCommand) -> Result<(), CommandError> {
+async fn perform(
+    api: &Api,
+    cli: &Cli,
+    command: &PipelineCommand,
+    registry: &Registry,
+) -> Result<(), CommandError> {
+    let format = cli.output;
     let terminal = Terminal::new(format);
     let report = match command {
         PipelineCommand::Schema => return Ok(output::line(JSON_SCHEMA.trim_end())?),
-        PipelineCommand::Plan { file } => {
-            let (request, _) = plans::read_file(file)?;
+        PipelineCommand::Plan { file, preview } => {
+            let (mut request, _) = plans::read_file(file)?;
+            request.preview = *preview;
             let plan: PipelinePlan = post(api, &format!("{PIPELINES}/plan"), &request).await?;
             plans::print_notes(&plan, &[]);
             let consent =
                 if plan.needs_consent { "\nThe steps marked with ! need consent." } else { "" };
-            Report::new(json!(plan), plans::text(&plan) + consent)
+            Report::new(json!(plan), plans::text(&plan) + consent + &plans::preview_text(&plan))
         }
-        PipelineCommand::Apply { file, yes, recover, reveal_missing, .. } => {
+        PipelineCommand::Apply {
+            file, yes, recover, reveal_missing, set_replica_identity, ..
+        } => {
             let (mut request, spec) = plans::read_file(file)?;
             request.yes = *yes;
+            request.set_replica_identity = *set_replica_identity;
             if *recover {
                 recover::with_file(api, format, spec.name(), &request, *reveal_missing).await?;
             }
@@ -69,6 +85,9 @@ async fn perform(api: &Api, format: Output, command: &PipelineCommand) -> Result
                 format,
                 &plans::confirmed(api, &terminal, &path, &request, approved).await?,
             );
+        }
+        PipelineCommand::Cutover(arguments) => {
+            return Box::pin(cutover::run_for_pipeline(cli, arguments, registry)).await;
         }
         PipelineCommand::List => list(&fetch(api, PIPELINES).await?),
         PipelineCommand::Show(pipeline) => {
@@ -304,12 +323,15 @@ pub(super) fn show(api: &dyn Server, pipeline: &PipelineStatus) -> String {
         lines.extend(output::concern_lines(&concern, pipeline.sentence.as_deref()));
     }
     lines.extend(pipeline.file.iter().map(|file| ("file", safe(file))));
+    lines.extend(pipeline.cutover.iter().map(|state| ("cutover", cutover::summary(state))));
     lines.extend(pipeline.held.iter().map(|step| ("held", safe(&step.sentence))));
     for part in &pipeline.destinations {
         lines.extend(
             part.audit.iter().map(|it| ("audit", format!("{}: {}", part.name, it.sentence))),
         );
     }
+    let rules = pipeline.source.iter().chain(&pipeline.destinations).flat_map(|it| &it.shape);
+    lines.extend(rules.map(|rule| ("rule", safe(rule))));
     lines.push(("status", format!("highwater status{}", url_flag(api))));
 
     let row = |part: &PartStatus| {

@@ -16,7 +16,7 @@ use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
 use highwater_pipeline::file::PipelineSpec;
-use highwater_pipeline::internal::{export_for_team, with_log_inspector};
+use highwater_pipeline::internal::{export_for_team, store_cutover_state, with_log_inspector};
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
 use highwater_reports::internal::FileTerms;
 use highwater_worker::ConnectorSummary;
@@ -46,6 +46,7 @@ pub(super) fn routes() -> Router<Arc<Operations>> {
         .route("/highwater/v1/pipelines/{pipeline}/resume", post(resume))
         .route("/highwater/v1/pipelines/{pipeline}/delete", post(delete))
         .route("/highwater/v1/pipelines/{pipeline}/recover", post(recover))
+        .route("/highwater/v1/pipelines/{pipeline}/cutover", post(cutover))
 }
 
 pub(super) async fn list(caller: Caller) -> Response {
@@ -144,6 +145,12 @@ async fn recover(caller: Caller, Path(name): Path<String>, body: Bytes) -> Respo
         Box::pin(recovery::recover(context, &name, &parsed(&body)?)).await
     };
     respond_with_plan(caller, work).await
+}
+
+async fn cutover(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
+    let work =
+        async move |context: Context<'_>| store_cutover_state(context, &name, parsed(&body)?).await;
+    respond(perform(caller, work).await)
 }
 
 /// Writes the warnings of recoveries to the server's log.

@@ -165,7 +165,7 @@ impl State {
             ("POST", ["connectors", name, "offsets", "plan"]) => self.move_to_end(name),
             ("POST", ["connectors", _, "config", "plan"]) => json!(EditPlan::default()),
             ("POST", ["connectors", _, "test"]) => json!(Attempt::default()),
-            ("POST", ["pipelines", "cutovers"]) => body.clone(),
+            ("POST", ["pipelines", "cutovers"] | ["pipelines", _, "cutover"]) => body.clone(),
             ("GET", ["overview", "granted"]) => json!(ServerOverview::default()),
             ("GET", ["topics"]) => {
                 let topics = self.topics.iter().map(|it| build!(ListedTopic { name: it.clone() }));

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_api::cutover::CutoverStage;
 use highwater_api::lifecycle::Phase;
 use highwater_api::overview::{
     Concern, ConcernKind, Condition, ConnectorHealth, Origin, PipelineOverview, Step, StepKind,
@@ -11,6 +12,7 @@ use highwater_connector::remedy::Action;
 use highwater_control::text::shell_word;
 
 use super::concerns::{concern, worst};
+use super::cutover::of_cutover;
 use super::declared::{DeclaredPipeline, RunningRecovery};
 
 /// The number of rejected objects that a concern names.
@@ -52,6 +54,9 @@ pub(super) fn judge(
 
     let mut concerns = Vec::new();
     for (name, declared) in asked {
+        if let Some(state) = &declared.cutover {
+            concerns.extend(of_cutover(name, state, wiring, &mut of_steps));
+        }
         concerns.extend(of_file(declared));
         concerns.extend(of_change(name, declared, wiring, &of_steps));
         concerns.extend(declared.recovery.as_ref().map(of_recovery));
@@ -149,6 +154,8 @@ fn of_change(
             let remedy = format!("if no change is running, apply the file again: {apply}");
             advise(ConcernKind::Change, Condition::Degraded, &unfinished(of_steps), remedy)
         }
+        // The cut-over removes parts itself.
+        _ if declared.cutover.as_ref().is_some_and(|it| it.stage == CutoverStage::Moving) => None,
         // A file that was never applied has no part yet.
         Phase::Adopted if wiring.name.is_none() => None,
         _ if wiring.sources.is_empty() => {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_api::cutover::CutoverState;
 use highwater_api::lifecycle::{Phase, PlanStep};
 use highwater_worker::internal::FileProblem;
 use serde::Deserialize;
@@ -21,6 +22,7 @@ pub(crate) struct DeclaredPipeline {
     pub(super) trail: Option<String>,
     pub(super) held: Vec<PlanStep>,
     pub(super) recovery: Option<RunningRecovery>,
+    pub(super) cutover: Option<CutoverState>,
     /// The sinks whose schemas are finished when their targets have caught up.
     pub(super) finishing: BTreeSet<String>,
     pub(super) schemas: BTreeMap<String, SchemaOutcome>,

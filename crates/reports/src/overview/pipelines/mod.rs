@@ -6,6 +6,7 @@
 
 mod concerns;
 mod condition;
+mod cutover;
 mod declared;
 mod step;
 #[cfg(test)]

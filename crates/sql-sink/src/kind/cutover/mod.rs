@@ -5,15 +5,21 @@
 //!
 //! `steps`, `views` and `large_objects` prepare the target, `marker` stores the progress in it, and
 //! `privileges` builds the SQL for administrators. `rehearsal` works while the source is written.
-//! `reversal` prepares the way back.
+//! `extension_rows` copies what users have added to the tables of extensions.
+//! `reversal` prepares the way back. `saved_triggers` and `standby` store in the old database what
+//! `fallback` needs when the new one is lost.
 
 mod access;
 mod behaviour;
+pub(super) mod extension_rows;
+mod fallback;
 mod large_objects;
 pub(super) mod marker;
 mod privileges;
 mod rehearsal;
 mod reversal;
+mod saved_triggers;
+pub(super) mod standby;
 mod steps;
 pub(super) mod unlogged;
 pub(super) mod unlogged_names;
@@ -26,8 +32,8 @@ use highwater_control::connector::{Pipeline, is_set};
 use highwater_control::endpoint::{Endpoint, READ_WRITE_OPTION};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{
-    Comparison, CutoverLog, CutoverTarget, Difference, Marker, RehearsalTarget, Rejected,
-    ReversalTarget, TargetCheck,
+    Comparison, CutoverLog, CutoverTarget, Difference, FallbackTarget, Marker, RehearsalTarget,
+    Rejected, ReversalTarget, TargetCheck,
 };
 use highwater_control::selection::{Narrowing, is_bookkeeping};
 use highwater_verify::{CopyOptions, CounterGap, Database, Engine, Listed, counter_gaps};
@@ -96,6 +102,10 @@ impl CutoverTarget for SqlCutover<'_> {
     }
 
     fn reversal(&mut self) -> Option<&mut dyn ReversalTarget> {
+        Some(self)
+    }
+
+    fn fallback(&mut self) -> Option<&mut dyn FallbackTarget> {
         Some(self)
     }
 
@@ -203,6 +213,11 @@ impl CutoverTarget for SqlCutover<'_> {
     ) -> Result<(), CommandError> {
         configure_comparison(&pipeline.sink, options);
         let captured = self.captured(pipeline, all, options).await?;
+        if !marker.is_final() {
+            let endpoints = [&self.source, &self.target];
+            let copy = extension_rows::copy(endpoints, pipeline, &self.narrowing, true);
+            self.log.settle(&Box::pin(copy).await?)?;
+        }
         self.copy_unlogged(pipeline, captured.scope(), options, marker).await?;
         self.run_steps(&captured, options, marker).await
     }

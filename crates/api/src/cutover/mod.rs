@@ -1,0 +1,47 @@
+//! The state of a pipeline's cut-over.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::open_enum::open_enum;
+
+open_enum! {
+    /// The progress of a cut-over.
+    CutoverStage {
+        /// The source is the live database.
+        Replicating = "replicating",
+        /// Replication has stopped, and the target is not ready for applications yet.
+        Switching = "switching",
+        /// The target is complete. The other destinations or the way back do not read it yet.
+        Moving = "moving",
+        /// The target is the live database.
+        Complete = "complete",
+    }
+}
+
+/// A pipeline's cut-over, as the command has last reported it.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct CutoverState {
+    /// Its progress.
+    pub stage: CutoverStage,
+    /// The name of the destination that becomes the live database. The server sets it.
+    pub destination: String,
+    /// That destination's connector.
+    pub sink: String,
+    /// The URL of the database that applications leave, without its password.
+    pub source: String,
+    /// The URL of the destination, without its password.
+    pub target: String,
+    /// Whether the other destinations continue from the target.
+    pub moves_source: bool,
+    /// The pipeline that keeps the old database current.
+    pub way_back: Option<String>,
+    /// The pipeline of which this one is the way back.
+    pub way_back_of: Option<String>,
+    /// Whether the cut-over does without the source, whose server is lost.
+    pub source_lost: bool,
+    /// Whether the applications have since gone back to the old database.
+    pub returned: bool,
+}

@@ -1,0 +1,124 @@
+//! Keeps the progress of a cut-over in its pipeline's record.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use highwater_api::build;
+use highwater_api::cutover::{CutoverStage, CutoverState};
+use highwater_connector::mask_url_passwords;
+use highwater_control::error::CommandError;
+use highwater_control::internal::{Client, ConnectorState};
+use serde_json::{Value, json};
+
+use super::reservation::{is_reserved, reserve_within};
+use crate::model::Context;
+use crate::model::pipeline::Observed;
+use crate::model::record::{BACKGROUND_UPDATE, Record};
+use crate::observe::checks::resolve;
+
+const TICK: Duration = Duration::from_secs(1);
+
+/// The wait for another change of the pipeline.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Stores the progress that a command reports, and returns it with what only the server knows.
+pub async fn store_cutover_state(
+    context: Context<'_>,
+    name: &str,
+    mut state: CutoverState,
+) -> Result<CutoverState, CommandError> {
+    if matches!(state.stage, CutoverStage::Other(_)) {
+        return Err(CommandError::usage("the stage of the cut-over is missing or unknown")
+            .remedy("send one of the stages that /openapi.json lists"));
+    }
+
+    let _reservation = reserve_within(name, QUEUE_TIMEOUT).await?;
+    let observed = Observed::read(context).await?;
+    let pipeline = observed.named(name)?;
+    let mut record = pipeline.record.clone();
+    record.require_known(name)?;
+
+    let earlier = record.cutover.take().unwrap_or_default();
+    let member = pipeline.member(&state.sink, false);
+    state.destination = member.map_or(earlier.destination, |it| it.key.clone());
+    state.way_back_of = state.way_back_of.or(earlier.way_back_of);
+    state.returned |= earlier.returned && state.stage == CutoverStage::Complete;
+    state.source = mask_url_passwords(&state.source);
+    state.target = mask_url_passwords(&state.target);
+
+    // The destination has become the source, and so is not missing.
+    if state.moves_source && member.is_none() {
+        record.keys.remove(&state.sink);
+        record.known_keys.remove(&state.sink);
+        record.finishing.remove(&state.sink);
+        record.schemas.remove(&state.sink);
+        record.urls.remove(&state.sink);
+    }
+
+    record.cutover = Some(state.clone());
+    record.store(context.platform, name).await?;
+    Ok(state)
+}
+
+/// Removes the states of cut-overs that an operator has abandoned, while `leads` returns true.
+pub(crate) async fn clear_abandoned(context: Context<'_>, leads: impl Fn() -> bool) -> Infallible {
+    loop {
+        tokio::time::sleep(TICK).await;
+        if !leads() {
+            continue;
+        }
+
+        for (name, stored) in context.platform.records() {
+            if let Some(record) = without_abandoned(context, &name, Record::read(&stored)).await {
+                replace(context, &name, &stored, &record).await;
+            }
+        }
+    }
+}
+
+/// Returns the corrected record if its source is deleted, or if its sink replicates again.
+async fn without_abandoned(context: Context<'_>, name: &str, mut record: Record) -> Option<Record> {
+    let state = record.cutover.take().filter(|it| it.stage != CutoverStage::Moving)?;
+    let connectors = context.platform.connectors();
+    if connectors.iter().all(|it| it.name != name) {
+        return (record == Record::default()).then_some(record);
+    }
+    if state.stage == CutoverStage::Replicating || state.moves_source {
+        return None;
+    }
+
+    let sink = connectors.iter().find(|it| it.name == state.sink)?;
+    let status = Client::new(context.api).status(&sink.name).await.ok()?;
+    if status.task_state() != Some(ConnectorState::Running) {
+        return None;
+    }
+
+    // The sink also runs under `--apply-changes`. A failed login is not repeated (rule R8), and
+    // leaves the running sink as the only evidence.
+    let kind = context.kinds.target_of_class(&sink.class)?;
+    let settings = resolve(context, &sink.config).ok()?;
+    if kind.is_cut_over(&sink.name, &settings).await.unwrap_or(false) {
+        return None;
+    }
+
+    if state.way_back_of.is_some() {
+        let CutoverState { destination, sink, source, target, way_back_of, .. } = state;
+        let stage = CutoverStage::Replicating;
+        record.cutover =
+            Some(build!(CutoverState { stage, destination, sink, source, target, way_back_of }));
+    }
+    Some(record)
+}
+
+/// Stores `record`, unless a request has changed the pipeline since it was `stored`.
+async fn replace(context: Context<'_>, name: &str, stored: &Value, record: &Record) {
+    let _guard = BACKGROUND_UPDATE.lock().await;
+    if is_reserved(name) || context.platform.records().get(name) != Some(stored) {
+        return;
+    }
+
+    let value = (*record != Record::default()).then(|| json!(record));
+    if let Err(error) = context.platform.store(name, value).await {
+        context.api.operator().warn(&error.what);
+    }
+}

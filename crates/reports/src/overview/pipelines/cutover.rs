@@ -1,0 +1,70 @@
+//! The concerns of a pipeline that is being cut over, or has been. No I/O.
+
+use highwater_api::cutover::{CutoverStage, CutoverState};
+use highwater_api::overview::{Concern, ConcernKind, Condition, PipelineOverview, Step, StepKind};
+use highwater_control::text::shell_word;
+
+use super::concerns::concern;
+
+/// Returns the cut-over's concerns. Removes from `of_steps` the advice to resume what it has stopped.
+pub(super) fn of_cutover(
+    name: &str,
+    state: &CutoverState,
+    wiring: &PipelineOverview,
+    of_steps: &mut Vec<Concern>,
+) -> Vec<Concern> {
+    if state.stage == CutoverStage::Replicating {
+        return Vec::new();
+    }
+
+    let is_fenced = |part: &str| part == state.sink || state.source_lost && part == name;
+    of_steps.retain(|it| {
+        it.condition != Condition::Paused || !it.part.as_deref().is_some_and(is_fenced)
+    });
+
+    let destination = &state.destination;
+    let name = shell_word(name);
+    let command = format!("highwater pipeline cutover {name} --to {}", shell_word(destination));
+    if state.stage != CutoverStage::Complete {
+        let flag = if state.source_lost { " --source-lost" } else { "" };
+        let sentence = format!("Its cut-over to {destination} has not finished");
+        let remedy = format!("unless the command is running, repeat it: {command}{flag}");
+        return vec![advice(Condition::Degraded, sentence, remedy)];
+    }
+    if state.moves_source && !state.returned {
+        return Vec::new();
+    }
+
+    let is_own = |step: &&Step| step.kind == StepKind::Sink && step.name == state.sink;
+    let (own, others): (Vec<_>, Vec<_>) = wiring.readers.iter().partition(is_own);
+    let mut concerns: Vec<_> = others.into_iter().map(|it| left_behind(it, state)).collect();
+    if !own.is_empty() {
+        let removal = if state.source_lost {
+            format!("highwater pipeline delete {name} --force")
+        } else {
+            command + " --finish"
+        };
+        let sentence = format!("It has been cut over to {destination}");
+        concerns.push(advice(Condition::Paused, sentence, format!("to remove it: {removal}")));
+    }
+    concerns
+}
+
+fn advice(condition: Condition, sentence: String, remedy: String) -> Concern {
+    let mut found = concern(ConcernKind::Change, condition, sentence);
+    found.remedy = Some(remedy);
+    found
+}
+
+fn left_behind(reader: &Step, state: &CutoverState) -> Concern {
+    let database = if state.returned { "abandoned" } else { "old" };
+    let sentence = format!(
+        "Destination {} stays with the {database} database, and lacks the writes since the cut-over",
+        reader.name
+    );
+    let remedy = "remove it here, and add it to a pipeline from the live database".to_owned();
+
+    let mut found = advice(Condition::Degraded, sentence, remedy);
+    found.part = Some(reader.name.clone());
+    found
+}

@@ -1,0 +1,186 @@
+//! Makes the old database usable again, without any access to the new one.
+
+use async_trait::async_trait;
+use highwater_control::connector::Pipeline;
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{CUTOVER_REFUSED, FallbackTarget, Rejected, Reversal};
+use highwater_control::remedy::RETRY;
+use highwater_control::selection::selected;
+use highwater_control::text::indented;
+use highwater_verify::{Cause, CounterGap, Database, Engine, TableName};
+
+use super::SqlCutover;
+use super::privileges::grantee;
+use super::saved_triggers::{self, SavedTrigger};
+use super::standby::StandbyRecord;
+
+/// The values that each sequence skips for transactions that never reached the trail.
+const LOST_VALUES: u64 = 1_000;
+
+const DISABLED_EVENTS: &str = "SELECT event_name FROM information_schema.events \
+                               WHERE event_schema = DATABASE() AND status = 'DISABLED'";
+
+/// Names the data of a PostgreSQL database that only a cut-over with its source copies.
+const UNFOLLOWED: &str = "\
+    SELECT 'unlogged table ' || oid::regclass FROM pg_class WHERE relkind = 'r' AND relpersistence = 'u'
+    UNION SELECT 'materialized view ' || oid::regclass FROM pg_class WHERE relkind = 'm'
+    UNION SELECT 'the large objects' WHERE EXISTS (SELECT FROM pg_largeobject_metadata) ORDER BY 1";
+
+#[async_trait(?Send)]
+impl FallbackTarget for SqlCutover<'_> {
+    fn target_login(&self) -> Endpoint {
+        self.target.clone()
+    }
+
+    async fn save_suspended(&mut self, plan: &Reversal) -> Result<(), CommandError> {
+        if self.source.engine != Engine::MySql {
+            return Ok(());
+        }
+
+        let mut old = self.connect_source().await?;
+        saved_triggers::save(&mut old, &self.source, plan).await
+    }
+
+    async fn skip_sequences(
+        &mut self,
+        way_back: &Pipeline,
+        offset: u64,
+    ) -> Result<(), CommandError> {
+        let mut old = self.connect_target().await?;
+        let mut writer = self.target.connect_writable(self.timeout).await?;
+        let tables = self.followed_tables(&mut old, way_back).await?;
+
+        // Each later record may have used a value that no column shows, as in 'INV-' || nextval().
+        let observed = StandbyRecord::read(&mut old, &way_back.sink.name).await?;
+        let margin = LOST_VALUES + offset.saturating_sub(observed.offset);
+
+        let mut count = 0;
+        let mut denied = Vec::new();
+        for gap in old.sequence_skips(&tables, margin).await? {
+            match gap {
+                CounterGap::Behind { object, statement, .. } => match writer.rows(&statement).await
+                {
+                    Ok(_) => count += 1,
+                    Err(error) if error.cause == Cause::Denied => denied.push(object),
+                    Err(error) => return Err(error.into()),
+                },
+                CounterGap::Unreadable { object, .. } => denied.push(object),
+                CounterGap::Missing { .. } => {}
+            }
+        }
+
+        refuse_denied_sequences(&mut old, &denied).await?;
+        self.log
+            .say("sequences", &format!("{count} advanced, with a gap of up to {margin} values"));
+        Ok(())
+    }
+
+    async fn restore_suspended(
+        &mut self,
+        way_back: &Pipeline,
+    ) -> Result<Vec<Rejected>, CommandError> {
+        let mut old = self.connect_target().await?;
+        if old.engine == Engine::Postgres {
+            let names = old.rows(UNFOLLOWED).await?.concat().join(", ");
+            if !names.is_empty() {
+                self.log.warn(&format!("these have not followed the lost database: {names}"));
+            }
+            return Ok(Vec::new());
+        }
+
+        for name in old.rows(DISABLED_EVENTS).await?.concat() {
+            self.log.warn(&format!(
+                "event {name} is disabled; if it ran before the move, run: ALTER EVENT {} ENABLE",
+                old.engine.quoted(&name)
+            ));
+        }
+
+        let saved = saved_triggers::saved(&mut old, &way_back.source.name).await?;
+        match StandbyRecord::read(&mut old, &way_back.sink.name).await?.triggers {
+            Some(latest) => self.warn_of_changed_triggers(&saved, &latest),
+            None if saved.is_empty() => {
+                self.log.warn("no triggers were saved; create any that the move has dropped");
+            }
+            None => {}
+        }
+        self.create_triggers(&mut old, &saved).await
+    }
+}
+
+impl SqlCutover<'_> {
+    /// Lists the old database's tables that the way back writes, with their partitioned tables.
+    async fn followed_tables(
+        &self,
+        old: &mut Database,
+        way_back: &Pipeline,
+    ) -> Result<Vec<TableName>, CommandError> {
+        let mut tables = old.tables().await?;
+        match old.engine {
+            Engine::Postgres => tables = selected(&way_back.source.config, &tables)?,
+            // MariaDB's sequences belong to a database, and not to a table.
+            Engine::MySql => tables.retain(|table| table.name.schema == old.name),
+        }
+        Ok(tables.into_iter().flat_map(|it| it.ancestors.into_iter().chain([it.name])).collect())
+    }
+
+    fn warn_of_changed_triggers(&self, saved: &[SavedTrigger], latest: &[SavedTrigger]) {
+        for trigger in latest.iter().filter(|own| !saved.iter().any(|it| it.acts_like(own))) {
+            self.log.warn(&format!(
+                "trigger {} was created or changed after the move, and this version is not restored: {}",
+                trigger.name, trigger.definition
+            ));
+        }
+
+        for trigger in saved.iter().filter(|own| latest.iter().all(|it| it.name != own.name)) {
+            let name = &trigger.name;
+            self.log.warn(&format!("trigger {name} is restored, but the lost database lacked it"));
+        }
+    }
+
+    async fn create_triggers(
+        &self,
+        old: &mut Database,
+        saved: &[SavedTrigger],
+    ) -> Result<Vec<Rejected>, CommandError> {
+        let existing = saved_triggers::existing(old).await?;
+        let mut writer = self.target.connect_writable(self.timeout).await?;
+
+        let mut rejected = Vec::new();
+        for trigger in saved.iter().filter(|own| existing.iter().all(|it| it.name != own.name)) {
+            let SavedTrigger { name, definition, .. } = trigger;
+            writer.rows(&trigger.session_settings()).await?;
+            match writer.rows(definition).await {
+                Ok(_) => self.log.say("trigger", &format!("{name} restored")),
+                Err(error) if error.cause == Cause::Connection => return Err(error.into()),
+                Err(error) => {
+                    self.log.warn(&format!("trigger {name} was not restored: {}", error.what));
+                    let lines: Vec<_> = definition.lines().map(str::to_owned).collect();
+                    self.log.operator.note(&indented(&lines));
+                    rejected.push(Rejected::new(format!("trigger {name}"), true));
+                }
+            }
+        }
+        Ok(rejected)
+    }
+}
+
+async fn refuse_denied_sequences(old: &mut Database, names: &[String]) -> Result<(), CommandError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    let user = grantee(old).await?;
+    let privileges = match old.engine {
+        Engine::Postgres => "SELECT, UPDATE ON SEQUENCE",
+        Engine::MySql => "SELECT, INSERT ON",
+    };
+    let grants: Vec<_> =
+        names.iter().map(|name| format!("GRANT {privileges} {name} TO {user};")).collect();
+
+    let what = "the user may not read or set some sequences";
+    Err(CommandError::new(Exit::Denied, CUTOVER_REFUSED, what).remedy(format!(
+        "run this SQL in the target as an administrator, then {RETRY}\n{}",
+        indented(&grants)
+    )))
+}

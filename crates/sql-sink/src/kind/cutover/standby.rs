@@ -1,0 +1,87 @@
+//! Gives the old database what the way back's trail lacks, while the new database can be read.
+
+use highwater_control::connector::Pipeline;
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::CommandError;
+use highwater_control::kind::refused;
+use highwater_control::selection::selected;
+use highwater_verify::{CounterGap, Database, Engine, Scope};
+use serde::{Deserialize, Serialize};
+
+use super::saved_triggers::{self, SavedTrigger};
+use crate::kind::checks::OFFSETS;
+use crate::kind::config::as_settings;
+use crate::kind::document::Document;
+use crate::kind::stored::{has_table, target_of};
+
+/// The last observation of the new database. The old one stores it.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct StandbyRecord {
+    /// The sequences are past the values of all records before this offset.
+    pub(super) offset: u64,
+    /// The triggers of a MySQL database.
+    pub(super) triggers: Option<Vec<SavedTrigger>>,
+}
+
+impl StandbyRecord {
+    const fn document(sink: &str) -> Document<'_> {
+        Document { name: "standby", sink }
+    }
+
+    pub(super) async fn read(old: &mut Database, sink: &str) -> Result<Self, CommandError> {
+        Ok(Self::document(sink).read(old).await?.unwrap_or_default())
+    }
+}
+
+/// Advances the old database's sequences to those of `source`, and records its triggers.
+pub(crate) async fn refresh(way_back: &Pipeline, source: &Endpoint) -> Result<(), CommandError> {
+    let sink = &way_back.sink.name;
+    let target = target_of(&as_settings(&way_back.sink.config))?;
+    let mut new = Database::connect(source.address(), "source", STATEMENT_TIMEOUT).await?;
+    let mut old = Database::connect(target.address(), "target", STATEMENT_TIMEOUT).await?;
+    if !has_table(&mut old, OFFSETS).await? {
+        return Ok(());
+    }
+
+    // The offset is read before the sequences, so that they cover its records.
+    let name = old.engine.literal(sink);
+    let sql = format!("SELECT MAX(next_offset) FROM {OFFSETS} WHERE connector = {name}");
+    let offset = old.value(&sql).await?.parse().unwrap_or(0);
+
+    let tables = selected(&way_back.source.config, &new.tables().await?)?;
+    let names = old.target_names(&new, None).await?;
+    let scope = Scope { tables: &tables, names: &names, is_whole: false };
+    close_gaps(&target, &old.sequence_gaps(&mut new, scope).await?).await?;
+
+    let mut record = StandbyRecord { offset, triggers: None };
+    if new.engine == Engine::MySql {
+        let mut triggers = saved_triggers::existing(&mut new).await?;
+        triggers.retain(|trigger| tables.iter().any(|it| it.name.table == trigger.table));
+        record.triggers = Some(triggers);
+    }
+    if record != StandbyRecord::read(&mut old, sink).await? {
+        StandbyRecord::document(sink).store(&target, &record).await?;
+    }
+    Ok(())
+}
+
+/// Sets every sequence that it can, and then fails if one remains behind.
+async fn close_gaps(target: &Endpoint, gaps: &[CounterGap]) -> Result<(), CommandError> {
+    if gaps.is_empty() {
+        return Ok(());
+    }
+
+    let mut writer = target.connect_writable(STATEMENT_TIMEOUT).await?;
+    let mut failures = Vec::new();
+    for gap in gaps {
+        match gap {
+            CounterGap::Behind { statement, .. } => {
+                failures.extend(writer.rows(statement).await.err().map(|error| error.what));
+            }
+            CounterGap::Unreadable { .. } => failures.push(gap.to_string()),
+            CounterGap::Missing { .. } => {}
+        }
+    }
+    failures.first().map_or(Ok(()), |what| Err(refused(what, "grant access to the sequence")))
+}
