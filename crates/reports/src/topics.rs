@@ -18,6 +18,8 @@ use highwater_api::topics::{
     SourceTables, TableQuery, TopicList,
 };
 use highwater_cdc::decode::{ChangeEvent, Image, key_columns};
+use highwater_cdc::schema::LogicalType;
+use highwater_cdc::schema::described_types::DescribedTypes;
 use highwater_connector::TableDescription;
 use highwater_control::cluster::Cluster;
 use highwater_control::error::{CommandError, Exit};
@@ -271,7 +273,7 @@ async fn tables(
 
     let all = row_history::descriptions(&topics.cluster, schema_topic).await.map_err(failed)?;
     let TableQuery { table: wanted, versions, .. } = choice.map(|it| it.0).unwrap_or_default();
-    let versions = (versions == Some(true)).then(|| all.iter().map(names_and_ids).collect());
+    let versions = (versions == Some(true)).then(|| all.iter().map(without_data).collect());
     let topic = match topics.worker.record_layout(&name) {
         Some(layout) => {
             let topic = row_history::topic_of(&topics.cluster, &layout, &all, wanted.as_deref());
@@ -286,14 +288,37 @@ async fn tables(
     })))
 }
 
-/// Returns a description without the parts that can quote data: types, bounds and the source's notes.
-fn names_and_ids(table: &TableDescription) -> serde_json::Value {
-    let mut table = TableDescription { notes: None, ..table.clone() };
+/// Returns a description without the parts that can quote data: labels, bounds, defaults and the
+/// source's own notes. A destination's shaping rules can be resolved against the rest.
+fn without_data(original: &TableDescription) -> serde_json::Value {
+    let mut table = original.clone();
     table.identity.parents.iter_mut().for_each(|parent| parent.bounds = None);
-    for column in &mut table.columns {
-        column.source_type.clear();
-        column.type_id.clear();
+    match &mut table.notes {
+        Some(serde_json::Value::Object(notes)) => notes.retain(|name, _| name == "computed_from"),
+        other => *other = None,
     }
+
+    let known = DescribedTypes::of(original);
+    let mut types = None;
+    for column in &mut table.columns {
+        let mut described = known.column(column);
+        if let LogicalType::Enum(labels) | LogicalType::EnumSet(labels) = &mut described.logical {
+            labels.clear();
+        }
+        let is_domain = described.base != column.source_type;
+        for name in [&mut column.source_type, &mut column.type_id] {
+            name.truncate(name.find("('").unwrap_or(name.len()));
+        }
+
+        let types = types.get_or_insert_with(|| DescribedTypes::new(described.dialect));
+        if is_domain {
+            types.add_domain(&column.source_type, described.base);
+        } else {
+            types.add(&column.source_type, described.logical);
+        }
+    }
+
+    types.unwrap_or_default().store_in(&mut table);
     serde_json::json!(table)
 }
 

@@ -3,6 +3,7 @@
 use highwater_database::ReadOnlySession;
 
 use crate::column::Column;
+use crate::shape::CopyShapes;
 use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
 
 const POSTGRES_TABLES: &str = "\
@@ -182,6 +183,7 @@ impl Database {
             engines: [source.map_or(Engine::Postgres, |it| it.engine), self.engine],
             source_database: source.map(|it| it.name.clone()).unwrap_or_default(),
             is_folded: false,
+            shapes: CopyShapes::default(),
             default_schema,
             format: format.map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned),
         })
@@ -213,12 +215,14 @@ impl Database {
                  UNION ALL SELECT attnum, attname, attnotnull, attgenerated, typbasetype, typtypmod
                  FROM c JOIN pg_type t ON t.oid = c.type AND typtype = 'd')
              SELECT attname, CASE WHEN typnamespace = 'pg_catalog'::regnamespace THEN typname END,
-                    modifier, attnotnull, attgenerated <> ''
+                    modifier, attnotnull, attgenerated <> '',
+                    CASE typtype WHEN 'c' THEN format('%s.%I', typnamespace::regnamespace, typname) END
              FROM c JOIN pg_type t ON t.oid = c.type AND typtype <> 'd' ORDER BY attnum"
         );
         let column = |row: &Vec<String>| Column {
             is_nullable: text(row, 3) != "t",
             is_generated: text(row, 4) == "t",
+            composite_type: text(row, 5).to_owned(),
             ..Column::of_postgres(text(row, 0), text(row, 1), text(row, 2))
         };
         let columns = self.rows(&sql).await?.iter().map(column).collect();

@@ -128,6 +128,8 @@ pub(crate) struct Column {
     pub(crate) is_generated: bool,
     /// The name of the column's built-in type, without arguments.
     pub(crate) type_name: String,
+    /// The SQL name of a composite type, without which PostgreSQL cannot read a literal. Otherwise empty.
+    pub(crate) composite_type: String,
     pub(crate) digits: Option<Digits>,
     /// The digits of a second that a time or a timestamp has, if its type limits them.
     pub(crate) time_digits: Option<usize>,
@@ -149,6 +151,7 @@ impl Column {
             is_nullable: true,
             is_generated: false,
             type_name: type_name.to_owned(),
+            composite_type: String::new(),
             digits: Digits::of_postgres(type_name, modifier),
             time_digits: modifier.parse().ok().filter(|_| type_name.starts_with("time")),
             expression: None,
@@ -174,6 +177,15 @@ impl Column {
     /// Returns the SQL reference to the column, in a statement whose table has the alias `t`.
     pub(crate) fn sql(&self) -> String {
         self.expression.clone().unwrap_or_else(|| format!("t.{}", self.engine.quoted(&self.name)))
+    }
+
+    /// Returns SQL that is true only for NULL. `IS NULL` also accepts PostgreSQL's rows of NULLs, and
+    /// MySQL's zero dates.
+    pub(crate) fn null_test(&self) -> String {
+        match self.engine {
+            Engine::Postgres => format!("num_nulls({}) = 1", self.sql()),
+            Engine::MySql => format!("{} <=> NULL", self.sql()),
+        }
     }
 
     /// Returns SQL for the value as its database prints it, in UTF-8.
@@ -235,6 +247,7 @@ impl Column {
                     [charset, &self.collation].map(|name| self.engine.quoted(name));
                 format!("COALESCE(CONVERT({quoted} USING {charset}), '') COLLATE {collation}")
             }
+            _ if !self.composite_type.is_empty() => format!("{quoted}::{}", self.composite_type),
             _ => quoted,
         }
     }

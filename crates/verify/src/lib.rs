@@ -26,7 +26,8 @@
 //! tables in files, whose rows are all read and hashed here. `stepwise` offers the comparison in
 //! short steps, for the audit. `source_key` selects the rows of a repair. `rows` is a source that is
 //! read through its connector, such as Oracle, and `sessions` offers the steps for both kinds.
-//! `changes` limits a comparison to the rows that have changed since an earlier one.
+//! `changes` limits a comparison to the rows that have changed since an earlier one. `shape` applies a
+//! destination's conditions, masks and names, and `hashed` reads the rows that no database can hash.
 
 mod catalog;
 mod changes;
@@ -34,6 +35,7 @@ mod column;
 mod conversion;
 mod database;
 mod form;
+mod hashed;
 mod names;
 mod objects;
 mod options;
@@ -44,6 +46,7 @@ mod report;
 mod rows;
 mod scan;
 mod sessions;
+mod shape;
 mod source_key;
 mod source_queries;
 mod stepwise;
@@ -74,6 +77,8 @@ pub use streamed_target::{StreamedColumn, StreamedTarget};
 pub mod internal {
     pub use crate::catalog::list_tables;
     pub use crate::database::session_of;
+    pub use crate::shape::{CopyShapes, ShapeLookup};
+    pub use crate::source_key::shaped_key;
 
     /// The label of the progress reports in which a comparison waits for replication.
     pub const WAITING_STEP: &str = "waiting to check again";

@@ -1,9 +1,10 @@
 //! Table names, and the rule by which the SQL sink names the target table of a source table.
 
-use highwater_connector::Dialect;
 use highwater_connector::rows::ReadTable;
+use highwater_connector::{Dialect, name_parts};
 
 use crate::Engine;
+use crate::shape::CopyShapes;
 
 /// A table's name. In MySQL, the schema is the database.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -62,6 +63,7 @@ pub struct TargetNames {
     /// The sink's `table.name.format`.
     pub(crate) format: Option<String>,
     pub(crate) is_folded: bool,
+    pub(crate) shapes: CopyShapes,
 }
 
 impl TargetNames {
@@ -76,8 +78,28 @@ impl TargetNames {
         Self { is_folded, ..self }
     }
 
+    /// Applies a destination's rule `rename`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shaped(self, shapes: &CopyShapes) -> Self {
+        Self { shapes: shapes.clone(), ..self }
+    }
+
+    fn renamed(&self, source: &TableName) -> Option<TableName> {
+        let mut parts = name_parts(&self.shapes.copy_name(source)?);
+        let table = parts.pop()?;
+        Some(TableName { schema: parts.pop().unwrap_or_default(), table })
+    }
+
+    /// Returns the name of a source column in the target.
+    pub(crate) fn column(&self, table: &TableName, column: &str) -> String {
+        self.shapes.of(table).unwrap_or_default().copy_name(column).to_owned()
+    }
+
     /// Returns the name of the target table to which the SQL sink writes a source table.
-    pub fn of(&self, TableName { schema, table }: &TableName) -> TableName {
+    pub fn of(&self, source: &TableName) -> TableName {
+        let renamed = self.renamed(source);
+        let TableName { schema, table } = renamed.as_ref().unwrap_or(source);
         match self.engines[0] {
             Engine::Postgres => self.named([&self.source_database, schema, table], true),
             Engine::MySql => self.named([schema, schema, table], false),
@@ -89,7 +111,10 @@ impl TargetNames {
         let database = table.database.as_deref().unwrap_or_default();
         let schema = table.schema.as_deref().unwrap_or(database);
         let has_prefix = table.schema.is_some() && table.dialect != Some(Dialect::Oracle);
-        self.named([database, schema, &table.table], has_prefix)
+        match self.renamed(&TableName::described(&table.name)) {
+            Some(new) => self.named([database, &new.schema, &new.table], has_prefix),
+            None => self.named([database, schema, &table.table], has_prefix),
+        }
     }
 
     /// If `has_prefix` is true, the schema becomes a part of a table's name in MySQL.
@@ -157,6 +182,7 @@ mod tests {
                 default_schema: "own".into(),
                 format: format.map(str::to_owned),
                 is_folded: false,
+                shapes: CopyShapes::default(),
             };
             let name = names.of(&TableName { schema: schema.into(), table: "a.b".into() });
             assert_eq!(format!("{}|{}", name.schema, name.table), expected);

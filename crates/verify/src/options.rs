@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use highwater_database::conversion::Rules;
 
-use crate::TableName;
 use crate::catalog::Table;
 use crate::changes::Changes;
 use crate::pair::Pair;
+use crate::shape::CopyShapes;
+use crate::{Error, TableName};
 
 /// The settings of a comparison.
 #[derive(Clone, Debug)]
@@ -47,6 +48,9 @@ pub struct CopyOptions {
     pub truncates_times: bool,
     /// The only rows that [`crate::compare_copy`] compares in tables with a key. `None` means all.
     pub changes: Option<Arc<Changes>>,
+    /// The sink's conditions, masks and new names.
+    #[doc(hidden)]
+    pub shapes: CopyShapes,
 }
 
 impl From<Options> for CopyOptions {
@@ -62,10 +66,23 @@ impl CopyOptions {
             || !self.only_columns.is_empty() && self.only_columns.iter().all(|only| only != column)
     }
 
-    pub(crate) fn pair(&self, name: &TableName, source: &Table, target: &Table) -> Pair {
-        let names = source.columns.iter().filter(|_| self.folds_names);
-        let target = &target.clone().with_names_of(names.map(|column| column.name.as_str()));
-        Pair::new(source, target, self.rules, |column| self.ignores(name, column))
+    pub(crate) fn pair(
+        &self,
+        name: &TableName,
+        source: &Table,
+        target: &Table,
+    ) -> Result<Pair, Error> {
+        let shape = self.shapes.of(name)?;
+        let mut target = target.clone();
+        if self.folds_names {
+            target =
+                target.with_names_of(source.columns.iter().map(|it| shape.copy_name(&it.name)));
+        }
+
+        let mut pair =
+            Pair::new(source, &target, self.rules, shape, |column| self.ignores(name, column))?;
+        pair.shape_queries(source)?;
+        Ok(pair)
     }
 }
 

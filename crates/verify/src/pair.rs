@@ -1,13 +1,16 @@
 //! Matches the columns of a source table with those of its target table, and builds the queries for
 //! each database.
 
+use highwater_database::Fields;
 use highwater_database::conversion::Rules;
 
-use crate::Engine;
 use crate::catalog::Table;
 use crate::column::{Column, Kind};
 use crate::conversion::converted;
 use crate::form::{Form, sha256};
+use crate::rows::Conversion;
+use crate::shape::ComparedShape;
+use crate::{Engine, Error};
 
 /// The column with which the sink's `soft_delete` mode marks deleted rows.
 const DELETED: &str = "__deleted";
@@ -40,6 +43,9 @@ pub(crate) struct Pair {
     pub(crate) missing_columns: Vec<String>,
     /// The source's columns that are left out on purpose.
     pub(crate) ignored_columns: Vec<String>,
+    pub(crate) shape: ComparedShape,
+    /// The positions of the columns whose values this process hashes after a query.
+    hashed: Vec<usize>,
     rules: Rules,
 }
 
@@ -48,22 +54,25 @@ impl Pair {
         source: &Table,
         target: &Table,
         rules: Rules,
+        shape: ComparedShape,
         is_ignored: impl Fn(&str) -> bool,
-    ) -> Self {
+    ) -> Result<Self, Error> {
         let mut columns = [Vec::new(), Vec::new()];
         let mut missing_columns = Vec::new();
         let mut ignored_columns = Vec::new();
         for column in &source.columns {
+            let name = shape.copy_name(&column.name);
             // MySQL ignores the case of column names.
             let is_alike = |it: &&Column| {
-                it.engine == Engine::MySql && it.name.to_lowercase() == column.name.to_lowercase()
+                it.engine == Engine::MySql && it.name.to_lowercase() == name.to_lowercase()
             };
-            let copy = target.columns.iter().find(|it| it.name == column.name);
+            let copy = target.columns.iter().find(|it| it.name == name);
             match copy.or_else(|| target.columns.iter().find(is_alike)) {
                 _ if is_ignored(&column.name) => ignored_columns.push(column.name.clone()),
                 None if column.is_generated => ignored_columns.push(column.name.clone()),
                 None => missing_columns.push(column.name.clone()),
                 Some(copy) => {
+                    shape.require_key(&column.name)?;
                     let form = Form::of(column.kind, copy.kind);
                     columns[0].push((column.clone(), form));
                     // If the sink removes the padding, trailing spaces in the target are a difference.
@@ -83,14 +92,24 @@ impl Pair {
                     && copy.kind.can_be_key()
             })
         };
-        let key: Option<Vec<usize>> =
-            source.keys.iter().find_map(|it| it.iter().map(key_part).collect());
+        let usable_key =
+            |names: &Vec<String>| names.iter().map(key_part).collect::<Option<Vec<_>>>();
+        // A masked value cannot be looked up in the source.
+        let is_plain = |names: &&Vec<String>| names.iter().all(|name| shape.mask(name).is_none());
+        let key = source.keys.iter().filter(is_plain).find_map(usable_key);
+        let is_distinct = |names: &&Vec<String>| {
+            names.iter().all(|name| shape.mask(name).is_none() || shape.is_hashed(name))
+        };
+        let page_key = source.keys.iter().filter(is_distinct).find_map(usable_key);
+
         let deleted = |table: &Table| table.columns.iter().find(|it| it.name == DELETED).cloned();
         let side = |table: &Table, columns, deleted| Side {
             engine: table.engine,
             from: table.from.clone(),
             columns,
             key: key.clone().unwrap_or_default(),
+            page_key: page_key.clone().unwrap_or_default(),
+            filter: None,
             deleted,
         };
         let marker = deleted(target).filter(|_| deleted(source).is_none());
@@ -101,7 +120,65 @@ impl Pair {
             }
         }
         let sides = [side(source, own, None), side(target, copies, marker)];
-        Self { sides, missing_columns, ignored_columns, rules }
+        Ok(Self { sides, missing_columns, ignored_columns, shape, hashed: Vec::new(), rules })
+    }
+
+    /// Adds the condition and the masks to the queries of a source with SQL.
+    pub(crate) fn shape_queries(&mut self, table: &Table) -> Result<(), Error> {
+        let [source, target] = &mut self.sides;
+        source.filter = self.shape.filter(table)?;
+
+        let columns = source.columns.iter_mut().zip(&mut target.columns);
+        for (at, ((column, form), (copy, copy_form))) in columns.enumerate() {
+            let Some(mask) = self.shape.mask(&column.name) else { continue };
+            if self.shape.is_hashed(&column.name) {
+                // The sink converts the hash, and never sees the original.
+                column.converted = Some(column.text());
+                self.hashed.push(at);
+                continue;
+            }
+
+            // The token of bytes reads the column itself.
+            if *form == Form::Binary {
+                *form = Form::Text;
+                *copy_form = Form::Text;
+            }
+            let conversion = Conversion {
+                source: column.kind,
+                target: copy,
+                rules: self.rules,
+                truncates_times: false,
+                is_key: false,
+            };
+            let constant = mask.apply(Some("")).and_then(|text| conversion.expected(text));
+            let constant = constant.map_or("NULL".to_owned(), |text| column.engine.literal(&text));
+            let is_null = column.null_test();
+            column.converted = Some(format!("CASE WHEN {is_null} THEN NULL ELSE {constant} END"));
+        }
+        Ok(())
+    }
+
+    /// Returns true if the source cannot compute the checksum of a row.
+    pub(crate) const fn has_hashes(&self) -> bool {
+        !self.hashed.is_empty()
+    }
+
+    /// Returns true if every key of the table has a hashed column.
+    pub(crate) fn has_hashed_key(&self) -> bool {
+        let source = &self.sides[0];
+        let is_hashed = |at: &usize| self.shape.is_hashed(&source.columns[*at].0.name);
+        source.key.is_empty() && source.page_key.iter().any(is_hashed)
+    }
+
+    /// Applies the mask `hash` to a result row of the source's [`Side::texts`].
+    pub(crate) fn apply_hashes(&self, fields: &mut Fields) {
+        for at in &self.hashed {
+            if let Some(mask) = self.shape.mask(&self.sides[0].columns[*at].0.name)
+                && let Some(field) = fields.get_mut(*at)
+            {
+                *field = mask.apply(field.as_deref());
+            }
+        }
     }
 
     /// Hashes the value of the column at index `at`, as the query from [`Side::details`] returned
@@ -119,16 +196,30 @@ impl Pair {
 }
 
 /// The compared columns of a table on one side: the source or the target.
+#[derive(Clone)]
 pub(crate) struct Side {
     engine: Engine,
     from: String,
     pub(crate) columns: Vec<(Column, Form)>,
     /// The key, as positions in `columns`. It is empty if the table has no usable key.
     pub(crate) key: Vec<usize>,
+    /// A key that may be hashed. It then orders the rows of this side, but cannot find the other's.
+    page_key: Vec<usize>,
+    /// The condition of the rows that the copy should have.
+    filter: Option<String>,
     deleted: Option<Column>,
 }
 
 impl Side {
+    /// Returns this side with a key whose ranges cover all its rows, if it has one.
+    pub(crate) fn paged(&self) -> Self {
+        let mut side = self.clone();
+        if self.key.is_empty() && self.page_key.iter().all(|at| !self.columns[*at].0.is_nullable) {
+            side.key.clone_from(&self.page_key);
+        }
+        side
+    }
+
     fn key_columns(&self) -> impl Iterator<Item = &(Column, Form)> {
         self.key.iter().map(|at| &self.columns[*at])
     }
@@ -181,6 +272,14 @@ impl Side {
     }
 
     fn select(&self, fields: &str, conditions: impl IntoIterator<Item = String>) -> String {
+        self.select_unfiltered(fields, conditions.into_iter().chain(self.filter.clone()))
+    }
+
+    fn select_unfiltered(
+        &self,
+        fields: &str,
+        conditions: impl IntoIterator<Item = String>,
+    ) -> String {
         let live = self
             .deleted
             .iter()
@@ -263,8 +362,9 @@ impl Side {
             Kind::Enum if at == 0 => format!("CONCAT({})", column.sql()),
             _ => column.sql(),
         });
-        let select =
-            self.select(&self.key_fields(), self.conditions(Selection::Range(after, None)));
+        // With a rare condition, one range would otherwise span the whole table.
+        let select = self
+            .select_unfiltered(&self.key_fields(), self.conditions(Selection::Range(after, None)));
         format!("{select} ORDER BY {} LIMIT 1 OFFSET {}", joined(order, ", "), rows - 1)
     }
 

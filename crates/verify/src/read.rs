@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use highwater_database::Fields;
 
 use crate::form::digest;
+use crate::hashed::{self, LocalRead};
 use crate::pair::{Key, Pair, Selection, Side, natural};
+use crate::streamed_target::HashedRow;
 use crate::suspect::Row;
 use crate::{Database, Error};
 
@@ -30,9 +32,48 @@ pub(crate) struct Hashes {
 impl Hashes {
     pub(crate) fn add(&mut self, mut fields: Fields) {
         let hash = digest(fields.pop());
-        let sum = self.sums.entry(texts(&fields)).or_default();
-        (self.rows, *sum) = (self.rows + 1, sum.wrapping_add(hash));
+        self.add_hash(texts(&fields), hash);
     }
+
+    fn add_hash(&mut self, key: Key, hash: u64) {
+        let sum = self.sums.entry(key).or_default();
+        *sum = sum.wrapping_add(hash);
+        self.rows += 1;
+    }
+
+    /// Adds at most `limit` rows of one side.
+    async fn read(
+        &mut self,
+        database: &mut Database,
+        read: LocalRead<'_>,
+        selection: Selection<'_>,
+        limit: u64,
+    ) -> Result<(), Error> {
+        let side = &read.pair.sides[read.side];
+        if !read.pair.has_hashes() {
+            let sql = side.hashes(selection, limit);
+            return database.session.each(&sql, &mut |row| self.add(row)).await;
+        }
+
+        let sql = format!("{} LIMIT {limit}", side.texts(selection));
+        read.query(database, &sql, |row: HashedRow| self.add_hash(row.key, digest(&row.digests)))
+            .await
+    }
+}
+
+/// Reads the hashes of at most `limit` rows from each side.
+pub(crate) async fn both_hashes(
+    [source, target]: &mut [Database; 2],
+    pair: &Pair,
+    selection: Selection<'_>,
+    limit: u64,
+) -> Result<[Hashes; 2], Error> {
+    let [mut originals, mut copies] = <[Hashes; 2]>::default();
+    let (source, target) = tokio::join!(
+        originals.read(source, LocalRead::new(pair, 0), selection, limit),
+        copies.read(target, LocalRead::new(pair, 1), selection, limit)
+    );
+    source.and(target).map(|()| [originals, copies])
 }
 
 impl Database {
@@ -76,12 +117,11 @@ pub(crate) async fn hashes_by_key(
 ) -> Result<[Hashes; 2], Error> {
     let mut sides = <[Hashes; 2]>::default();
     let other = 1 - lead;
-    let sql = pair.sides[lead].hashes(range, limit);
-    databases[lead].session.each(&sql, &mut |row| sides[lead].add(row)).await?;
+    sides[lead].read(&mut databases[lead], LocalRead::new(pair, lead), range, limit).await?;
     let keys: Vec<Key> = sides[lead].sums.keys().cloned().collect();
     for keys in keys.chunks(LOOKUP_KEYS) {
-        let sql = pair.sides[other].hashes(Selection::Keys(keys), NO_LIMIT);
-        databases[other].session.each(&sql, &mut |row| sides[other].add(row)).await?;
+        let read = LocalRead::new(pair, other);
+        sides[other].read(&mut databases[other], read, Selection::Keys(keys), NO_LIMIT).await?;
     }
     Ok(sides)
 }
@@ -117,6 +157,10 @@ pub(crate) async fn look_up(
     pair: &Pair,
     keys: &[Key],
 ) -> Result<Vec<[Row; 2]>, Error> {
+    if pair.has_hashes() {
+        return hashed::look_up(databases, pair, keys).await;
+    }
+
     let side = &pair.sides[0];
     let add = |rows: &mut HashMap<Key, Row>, fields: Fields| {
         let (key, rest) = fields.split_at(side.key_width().min(fields.len()));

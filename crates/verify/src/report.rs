@@ -1,6 +1,6 @@
 //! The result of a comparison.
 
-use crate::{Error, TableName};
+use crate::{Cause, Error, TableName};
 
 /// The way in which the source and the target differ for one row key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -94,4 +94,9 @@ impl TableReport {
     pub fn is_equal(&self) -> bool {
         !self.is_different() && self.counts == [0; 4] && self.error.is_none() && !self.is_abandoned
     }
+}
+
+/// Returns the error of a table that cannot be compared.
+pub(crate) fn incomplete(what: String) -> Error {
+    Error { cause: Cause::Statement, code: "VERIFY_INCOMPLETE", what }
 }

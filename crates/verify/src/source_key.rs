@@ -7,6 +7,7 @@ use highwater_database::standard_literal;
 use crate::column::{Column, Kind};
 use crate::form::Form;
 use crate::pair::Key;
+use crate::shape::CopyShapes;
 use crate::{Database, Engine, Error, TableName};
 
 /// The limit that source connectors have for the condition of a snapshot.
@@ -20,6 +21,8 @@ const MAX_KEYS: usize = 500;
 pub struct SourceKey {
     engine: Engine,
     from: String,
+    /// A row that fails this condition counts as absent.
+    filter: Option<String>,
     columns: Vec<Column>,
 }
 
@@ -33,17 +36,33 @@ impl Database {
         table: &TableName,
         names: &[String],
     ) -> Result<Option<SourceKey>, Error> {
-        let table = self.describe(table).await?;
-        let Some(table) = table.filter(|table| table.keys.iter().any(|key| key == names)) else {
-            return Ok(None);
-        };
-        let column = |name: &String| {
-            let column = table.columns.iter().find(|column| column.name == *name)?;
-            (column.kind.can_be_key() && !column.is_nullable).then(|| column.clone())
-        };
-        let columns: Option<Vec<_>> = names.iter().map(column).collect();
-        Ok(columns.map(|columns| SourceKey { engine: table.engine, from: table.from, columns }))
+        shaped_key(self, table, names, &CopyShapes::default()).await
     }
+}
+
+/// Does what [`Database::source_key`] does, for the rows that a shaped copy should have.
+///
+/// # Errors
+/// If a statement fails, or the rules do not suit the table.
+pub async fn shaped_key(
+    source: &mut Database,
+    table: &TableName,
+    names: &[String],
+    shapes: &CopyShapes,
+) -> Result<Option<SourceKey>, Error> {
+    let shape = shapes.of(table)?;
+    let table = source.describe(table).await?;
+    let Some(table) = table.filter(|table| table.keys.iter().any(|key| key == names)) else {
+        return Ok(None);
+    };
+    let filter = shape.filter(&table)?;
+
+    let column = |name: &String| {
+        let column = table.columns.iter().find(|column| column.name == *name)?;
+        (column.kind.can_be_key() && !column.is_nullable).then(|| column.clone())
+    };
+    let columns: Option<Vec<_>> = names.iter().map(column).collect();
+    Ok(columns.map(|columns| SourceKey { engine: table.engine, from: table.from, filter, columns }))
 }
 
 impl SourceKey {
@@ -54,6 +73,9 @@ impl SourceKey {
         let mut conditions = Vec::new();
         while let Some(keys) = waiting.pop() {
             let condition = self.any_of(keys, |column, text| match column.literal(text) {
+                _ if !column.composite_type.is_empty() => {
+                    format!("{}::{}", standard_literal(text), column.composite_type)
+                }
                 literal if literal.starts_with("E'") => standard_literal(text),
                 literal => literal,
             });
@@ -96,7 +118,9 @@ impl SourceKey {
         let mut present = BTreeSet::new();
         for keys in keys.chunks(MAX_KEYS) {
             let condition = self.any_of(keys, Column::literal);
-            let sql = format!("SELECT {fields} FROM {} t WHERE {condition}", self.from);
+            let filter = self.filter.as_deref().unwrap_or("TRUE");
+            let sql =
+                format!("SELECT {fields} FROM {} t WHERE ({condition}) AND {filter}", self.from);
             present.extend(source.rows(&sql).await?);
         }
         Ok(keys.iter().filter(|key| !present.contains(*key)).cloned().collect())
@@ -129,7 +153,7 @@ mod tests {
             ..Column::of_postgres(&format!("k{at}"), "", "")
         };
         let columns = kinds.iter().enumerate().map(column).collect();
-        SourceKey { engine, from: "t".to_owned(), columns }
+        SourceKey { engine, from: "t".to_owned(), filter: None, columns }
     }
 
     #[test]

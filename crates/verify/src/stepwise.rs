@@ -32,6 +32,8 @@ pub enum Matching {
     Comparable(TablePair),
     /// No unique key without NULL is among the compared columns.
     NoKey,
+    /// Every key has a column with the mask `hash`, so the two sides have no common ranges.
+    HashedKey,
     /// The target lacks the table or some columns.
     Lacking {
         /// The missing columns. Empty if the table is missing.
@@ -56,7 +58,7 @@ impl CopiedTable {
         options: &CopyOptions,
     ) -> Result<Vec<Self>, Error> {
         let names = target.target_names(source, options.base.table_format.as_deref()).await?;
-        let names = names.folded(options.folds_names);
+        let names = names.folded(options.folds_names).shaped(&options.shapes);
         let subjects = partitions::subjects(target, &names, tables).await?;
         Ok(subjects
             .into_iter()
@@ -84,19 +86,23 @@ impl CopiedTable {
         options: &CopyOptions,
     ) -> Result<Matching, Error> {
         let own = self.subject.describe(source).await?;
+        let from = match options.shapes.of(self.source())?.filter(&own)? {
+            Some(filter) => format!("(SELECT * FROM {} t WHERE {filter})", own.from),
+            None => own.from.clone(),
+        };
+
         let Some(copy) = target.describe(&self.target).await? else {
-            let rows = source.rows(&format!("SELECT 1 FROM {} t LIMIT 1", own.from)).await?;
+            let rows = source.rows(&format!("SELECT 1 FROM {from} t LIMIT 1")).await?;
             return Ok(Matching::Lacking { columns: Vec::new(), has_values: !rows.is_empty() });
         };
 
-        let pair = options.pair(self.source(), &own, &copy);
+        let pair = options.pair(self.source(), &own, &copy)?;
         if !pair.missing_columns.is_empty() {
             let names: Vec<_> =
                 pair.missing_columns.iter().map(|it| own.engine.quoted(it)).collect();
             let sql = format!(
-                "SELECT 1 FROM (SELECT {} FROM {} t LIMIT {SAMPLE_ROWS}) s WHERE {} IS NOT NULL LIMIT 1",
+                "SELECT 1 FROM (SELECT {} FROM {from} t LIMIT {SAMPLE_ROWS}) s WHERE {} IS NOT NULL LIMIT 1",
                 names.join(", "),
-                own.from,
                 names.join(" IS NOT NULL OR ")
             );
             let has_values = !source.rows(&sql).await?.is_empty();
@@ -108,6 +114,7 @@ impl CopiedTable {
             None => false,
         };
         Ok(match has_null_key || pair.sides[0].key.is_empty() {
+            true if pair.has_hashed_key() => Matching::HashedKey,
             true => Matching::NoKey,
             false => Matching::Comparable(TablePair::new(pair, self, options)),
         })

@@ -73,12 +73,12 @@ impl HashedRow {
         }
 
         let mut digests = Vec::with_capacity(fields.len());
-        for (field, (column, form)) in fields.iter_mut().zip(&target.columns) {
+        for (at, (field, (column, form))) in fields.iter_mut().zip(&target.columns).enumerate() {
             if let (Some(text), Form::Padded(_)) = (field.as_mut(), form) {
                 text.truncate(text.trim_end_matches(' ').len());
             }
             field.take_if(|text| has_null_for_unfit && is_unfit(text, column.kind));
-            digests.push(form.digest(field.as_deref()));
+            digests.push(pair.digest(at, field.as_deref()));
         }
 
         if !source.key.is_empty() {

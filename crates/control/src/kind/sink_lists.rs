@@ -31,7 +31,7 @@ impl Narrowing {
         draft: &Draft,
         source: Option<&mut Database>,
     ) -> Result<(), CommandError> {
-        if self.is_empty() {
+        if !self.selection().lists_tables() && !self.selection().lists_columns() {
             return Ok(());
         }
 

@@ -1,12 +1,14 @@
 //! Applies a sink's own lists of tables and columns outside the sink, with the sink's own code.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_api::topics::SourceTables;
+use highwater_cdc::rules::shape::{self, ShapeError, TableShape};
 use highwater_connector::{Config, Problem, TableDescription};
 use highwater_destination::selection::{KEYS, Selection, Selector};
-use highwater_verify::{CopyOptions, Listed};
+use highwater_verify::internal::{CopyShapes, ShapeLookup};
+use highwater_verify::{CopyOptions, Listed, TableName, TargetNames};
 use serde_json::{Value, json};
 
 use super::qualified;
@@ -20,7 +22,7 @@ use crate::text::safe;
 pub struct Narrowing(pub(crate) Arc<Selector>);
 
 fn selection_of(sink: &Value) -> Result<Selection, CommandError> {
-    let lists = KEYS.iter().fold(Config::default(), |config, key| {
+    let lists = KEYS.iter().chain(shape::KEYS).fold(Config::default(), |config, key| {
         config.with(key.name, sink[key.name].as_str().unwrap_or_default())
     });
     Selection::read(&lists).map_err(|Problem { key, message }| {
@@ -34,7 +36,7 @@ fn selection_of(sink: &Value) -> Result<Selection, CommandError> {
 }
 
 /// Reads every version of a source's tables. A source that does not exist yet has none.
-pub(super) async fn versions(
+pub async fn versions(
     api: &dyn Server,
     source: &str,
 ) -> Result<Vec<TableDescription>, CommandError> {
@@ -139,7 +141,63 @@ impl Narrowing {
     }
 }
 
-/// Limits a comparison to the tables and columns that a pipeline's sink selects.
+/// The shaping rules, for Highwater's other crates. These methods can change in any release.
+#[doc(hidden)]
+impl Narrowing {
+    pub fn selection(&self) -> &Selection {
+        self.0.selection()
+    }
+
+    /// Returns the shape of a described table, if a rule applies to it.
+    pub fn shape_of(&self, table: &str) -> Option<&Result<Arc<TableShape>, ShapeError>> {
+        self.0.shape_of(table)
+    }
+
+    /// Returns the qualified name that `rename` gives a source table.
+    pub fn copy_name(&self, table: &str) -> Option<String> {
+        self.selection().copy_name(table)
+    }
+
+    /// Returns the qualified name that a sink's `rename` gives a table, or else the table's own.
+    pub fn renamed_table(sink: &BTreeMap<String, String>, table: &str) -> String {
+        let renamed = sink.get(shape::SETTING).and_then(|rules| {
+            Selection::read(&Config::default().with(shape::SETTING, rules.as_str()))
+                .ok()?
+                .copy_name(table)
+        });
+        renamed.unwrap_or_else(|| table.to_owned())
+    }
+
+    /// Applies `rename` to the names of a target's tables.
+    pub fn rename(&self, names: TargetNames) -> TargetNames {
+        names.shaped(&self.shapes())
+    }
+
+    /// Returns the rules in the form that a comparison applies.
+    pub fn shapes(&self) -> CopyShapes {
+        CopyShapes::new(SinkShapes(self.selection().clone()))
+    }
+}
+
+#[derive(Debug)]
+struct SinkShapes(Selection);
+
+impl ShapeLookup for SinkShapes {
+    fn copy_name(&self, table: &TableName) -> Option<String> {
+        self.0.copy_name(&qualified(table))
+    }
+
+    fn shape_of(&self, table: &TableName) -> Option<Result<Arc<TableShape>, ShapeError>> {
+        self.0.shape_of(&qualified(table))
+    }
+
+    fn lacks_mask_key(&self) -> bool {
+        self.0.lacks_mask_key()
+    }
+}
+
+/// Limits a comparison to the tables and columns that a pipeline's sink selects, and adds its shaping
+/// rules.
 pub async fn narrow_comparison(
     api: &dyn Server,
     pipeline: &Pipeline,
@@ -147,6 +205,8 @@ pub async fn narrow_comparison(
     options: &mut CopyOptions,
 ) -> Result<(), CommandError> {
     let narrowing = Narrowing::load(api, &pipeline.source.name, &pipeline.sink.config).await?;
+    options.shapes = narrowing.shapes();
+
     let listed = tables.len();
     *tables = narrowing.tables(std::mem::take(tables));
     if tables.len() < listed {

@@ -429,6 +429,13 @@ impl<S: AuditServer> AuditStep<'_, S> {
                     now(),
                 );
             }
+            Matching::HashedKey => {
+                entry.exempt(
+                    Gap::Incomparable,
+                    "its key is hashed, so only verify compares it",
+                    now(),
+                );
+            }
             _ => entry.exempt(Gap::Incomparable, "it has no usable key", now()),
         }
         Ok(())

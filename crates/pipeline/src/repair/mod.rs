@@ -21,8 +21,9 @@ use highwater_connector::remedy::internal::DISCARDS;
 use highwater_control::endpoint::STATEMENT_TIMEOUT;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::{Client, ConnectorState};
-use highwater_control::selection::qualified;
+use highwater_control::selection::{Narrowing, qualified};
 use highwater_control::text::{safe, shell_word};
+use highwater_verify::internal::shaped_key;
 use highwater_verify::{Database, TableReport};
 
 use self::choice::{Choice, Circumstances, ListedRows, RowReads, choose, needs_repair};
@@ -109,6 +110,8 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
         return Err(refused(what, remedy));
     }
 
+    let narrowing =
+        Narrowing::load(server.api(), &pipeline.source.name, &pipeline.sink.config).await?;
     let mut plan = Plan::default();
     for report in different {
         let names = scope::captured_names(&report.source, all, &seen.captured);
@@ -131,11 +134,13 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
         if circumstances.obstacle.is_none()
             && circumstances.has_key
             && let Some(mut listed) = ListedRows::of(report)
+            && !narrowing.shapes().masks_any(&report.source, &listed.columns)
         {
             let may_remove = circumstances.kept.is_none();
             if let Some(source) = &mut source {
                 listed.settle(may_remove);
-                circumstances.rows = row_reads(source, &seen, &names, report, listed).await?;
+                circumstances.rows =
+                    row_reads(source, &seen, &narrowing, &names, report, listed).await?;
             } else if let Some(form) = seen.pipeline.form
                 && seen.has_source_values
             {
@@ -156,11 +161,14 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
 async fn row_reads(
     source: &mut Database,
     seen: &Observation,
+    narrowing: &Narrowing,
     names: &[String],
     report: &TableReport,
     mut listed: ListedRows,
 ) -> Result<Option<RowReads>, CommandError> {
-    let Some(key) = source.source_key(&report.source, &listed.columns).await? else {
+    let Some(key) =
+        shaped_key(source, &report.source, &listed.columns, &narrowing.shapes()).await?
+    else {
         return Ok(None);
     };
 

@@ -325,6 +325,7 @@ fn tables(result: &FinishedComparison) -> String {
             table.missing_columns.iter().map(|column| format!("column {column} is missing")),
         );
         found.extend(table.keys.iter().take(MAX_KEYS).map(|row| json!(row.key).to_string()));
+        found.extend(table.error.as_ref().map(|error| error.details().what));
         vec![
             safe(&table.source),
             grouped(&table.rows),

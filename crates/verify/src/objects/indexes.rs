@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::catalog::text;
+use crate::shape::CopyShapes;
 use crate::{Database, Engine, Error, TableName, TableReport};
 
 #[derive(Debug, Default)]
@@ -18,6 +19,11 @@ struct Index {
 }
 
 impl Index {
+    /// Returns true if the index has neither an expression nor a predicate.
+    fn is_plain(&self) -> bool {
+        self.expressions.trim().is_empty() && !self.columns.iter().any(String::is_empty)
+    }
+
     /// Returns true if this index serves the queries of `wanted` and enforces its constraint.
     fn covers(&self, wanted: &Self, is_same_engine: bool) -> bool {
         let has_key = match wanted.is_unique {
@@ -86,19 +92,27 @@ impl Database {
 
 /// Returns a message for each index of a source table that its target table lacks. Indexes on
 /// columns that were deliberately left out are ignored.
-pub(super) async fn missing(
+pub(super) async fn lacking(
     source: &mut Database,
     target: &mut Database,
     reports: &[TableReport],
+    shapes: &CopyShapes,
 ) -> Result<Vec<String>, Error> {
     let mut sentences = Vec::new();
     let is_same_engine = source.engine == target.engine;
     for report in reports.iter().filter(|report| !report.is_missing && report.error.is_none()) {
         let existing = target.indexes(&report.target).await?;
-        for index in source.indexes(&report.source).await? {
+        let shape = shapes.of(&report.source)?;
+        for mut index in source.indexes(&report.source).await? {
             let mut ignored = report.ignored_columns.iter();
             if ignored.any(|column| index.columns.contains(&column.to_lowercase()))
-                || existing.iter().any(|copy| copy.covers(&index, is_same_engine))
+                || shape.changes_columns() && !index.is_plain()
+            {
+                continue;
+            }
+
+            shape.rename_folded(&mut index.columns);
+            if existing.iter().any(|copy| copy.covers(&index, is_same_engine))
                 || !is_same_engine && existing.iter().any(|copy| copy.translates(&index))
             {
                 continue;

@@ -13,6 +13,8 @@ use highwater_connector::rows::{
 };
 
 pub(crate) use self::sides::{RowMatch, RowSides};
+pub(crate) use self::value::Conversion;
+use crate::report::incomplete;
 use crate::{Cause, Database, Error, Listed, StreamedTarget, TableName};
 
 /// The copy that a [`RowSource`] is compared with.
@@ -40,10 +42,6 @@ fn failure(ReadError { cause, code, what, .. }: ReadError) -> Error {
         _ => Cause::Statement,
     };
     Error { cause, code, what: format!("source: {what}") }
-}
-
-fn incomplete(what: String) -> Error {
-    Error { cause: Cause::Statement, code: "VERIFY_INCOMPLETE", what }
 }
 
 impl RowSource {

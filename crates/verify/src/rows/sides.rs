@@ -10,6 +10,7 @@ use crate::catalog::Table;
 use crate::column::{Column, Kind};
 use crate::pair::{Key, Pair, Selection};
 use crate::read::LOOKUP_KEYS;
+use crate::shape::ComparedShape;
 use crate::streamed_target::{HashedRow, definition};
 use crate::suspect::Row;
 use crate::{CopyOptions, Engine, Error, TableName};
@@ -63,6 +64,7 @@ impl RowSides<'_> {
             }
         };
         let names = target.names_for(None, self.options.base.table_format.as_deref()).await?;
+        let names = names.shaped(&self.options.shapes);
         let existing: BTreeSet<_> = target.tables().await?.into_iter().map(|it| it.name).collect();
         let copy = |name: &TableName| {
             let table = self.source.table(name)?;
@@ -82,13 +84,16 @@ impl RowSides<'_> {
         copy: &TableName,
     ) -> Result<Option<Pair>, Error> {
         let layout = self.source.layout(name).await?;
+        let shape = self.options.shapes.of(name)?;
+        let names = layout.columns.iter().map(|own| shape.copy_name(&own.name));
         let copy = match &mut self.target {
-            RowTarget::Database(target) => (target.describe(copy).await?)
-                .map(|it| it.with_names_of(layout.columns.iter().map(|own| own.name.as_str()))),
+            RowTarget::Database(target) => {
+                (target.describe(copy).await?).map(|it| it.with_names_of(names))
+            }
             RowTarget::Streamed(target) => target.columns(name)?.map(definition),
         };
         let Some(copy) = copy else { return Ok(None) };
-        let mut pair = self.matched(name, layout, &copy);
+        let mut pair = self.matched(name, layout, &copy, shape)?;
         if let (RowTarget::Database(target), Some(sql)) =
             (&mut self.target, pair.sides[1].null_key())
             && !target.rows(&sql).await?.is_empty()
@@ -98,11 +103,17 @@ impl RowSides<'_> {
         Ok(Some(pair))
     }
 
-    fn matched(&mut self, name: &TableName, layout: ReadLayout, copy: &Table) -> Pair {
+    fn matched(
+        &mut self,
+        name: &TableName,
+        layout: ReadLayout,
+        copy: &Table,
+        shape: ComparedShape,
+    ) -> Result<Pair, Error> {
         let mut columns = Vec::new();
         let mut hidden = BTreeSet::new();
         for ReadColumn { name: column, kind, .. } in layout.columns {
-            let copy = copy.columns.iter().find(|it| it.name == column);
+            let copy = copy.columns.iter().find(|it| it.name == shape.copy_name(&column));
             let reason = match kind {
                 _ if kind == ValueKind::Hidden || self.options.ignores(name, &column) => {
                     hidden.insert(column.clone());
@@ -128,7 +139,7 @@ impl RowSides<'_> {
 
         let keys = vec![layout.key];
         let own = Table { engine: Engine::Postgres, from: String::new(), columns, keys };
-        Pair::new(&own, copy, self.options.rules, |column| hidden.contains(column))
+        Pair::new(&own, copy, self.options.rules, shape, |column| hidden.contains(column))
     }
 
     /// Returns true if the table's first rows have a value in one of `columns`. Without columns,
@@ -163,12 +174,32 @@ impl RowSides<'_> {
             truncates_times: options.truncates_times,
             is_key: source.key.contains(&at),
         };
-        let columns: Vec<_> = source.columns.iter().map(|(it, _)| it.name.as_str()).collect();
+
+        // A condition can test columns that are not compared.
+        let mut columns: Vec<_> = source.columns.iter().map(|(it, _)| it.name.as_str()).collect();
+        let tested = pair.shape.tested_columns();
+        for column in &tested {
+            if !columns.contains(column) {
+                columns.push(column);
+            }
+        }
+        let masks: Vec<_> = columns.iter().map(|column| pair.shape.mask(column)).collect();
+
         let mut ever_unread = BTreeSet::new();
+        let mut failure = None;
         let mut take = |values: Vec<ReadValue>| {
+            let is_wanted = meets_condition(&pair.shape, &tested, &columns, &values);
+            if !matches!(is_wanted, Ok(true)) {
+                failure = failure.take().or(is_wanted.err());
+                return;
+            }
+
             let mut unread = Vec::new();
-            let fields = (0..columns.len()).zip(values).map(|(at, value)| match value {
-                ReadValue::Text(text) => conversion(at).expected(text),
+            let fields = (0..source.columns.len()).zip(values).map(|(at, value)| match value {
+                ReadValue::Text(text) => conversion(at).expected(match masks[at] {
+                    Some(mask) => mask.apply(Some(&text))?,
+                    None => text,
+                }),
                 ReadValue::Null => None,
                 ReadValue::Unread => {
                     unread.push(at);
@@ -179,6 +210,10 @@ impl RowSides<'_> {
             ever_unread.extend(unread);
         };
         let next = self.source.read(name, &columns, rows, &mut take).await?;
+        if let Some(error) = failure {
+            return Err(error);
+        }
+
         for column in ever_unread.into_iter().map(|at| columns[at]) {
             let what = format!("values of column {column} that the connector does not deliver");
             // Without a key, the row in the target whose value must be ignored is unknown.
@@ -285,6 +320,24 @@ impl RowSides<'_> {
         self.read_target(table, Some(keys), add).await?;
         Ok(rows)
     }
+}
+
+/// Tests a row that has a value for each of `columns`, which include the `tested` ones.
+fn meets_condition(
+    shape: &ComparedShape,
+    tested: &[&str],
+    columns: &[&str],
+    values: &[ReadValue],
+) -> Result<bool, Error> {
+    let value = |name: &str| values.get(columns.iter().position(|column| *column == name)?);
+    if let Some(name) = tested.iter().find(|name| value(name) == Some(&ReadValue::Unread)) {
+        return Err(incomplete(format!("the condition tests {name}, which cannot be read")));
+    }
+
+    shape.matches(|name| match value(name)? {
+        ReadValue::Text(text) => Some(text.as_str()),
+        ReadValue::Null | ReadValue::Unread => None,
+    })
 }
 
 /// Gives the columns at `skipped` the same digest on both sides.

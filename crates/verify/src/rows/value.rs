@@ -17,20 +17,20 @@ const MAX_EXPONENT: i64 = 400;
 
 /// The way from a source's column to its copy.
 #[derive(Clone, Copy)]
-pub(super) struct Conversion<'a> {
-    pub(super) source: Kind,
-    pub(super) target: &'a Column,
-    pub(super) rules: Rules,
+pub(crate) struct Conversion<'a> {
+    pub(crate) source: Kind,
+    pub(crate) target: &'a Column,
+    pub(crate) rules: Rules,
     /// Whether the sink truncates fractional seconds to the precision of the column.
-    pub(super) truncates_times: bool,
+    pub(crate) truncates_times: bool,
     /// The sink never converts a key.
-    pub(super) is_key: bool,
+    pub(crate) is_key: bool,
 }
 
 impl Conversion<'_> {
     /// Returns the text that the target should have. `None` is NULL. A value that the target cannot
     /// hold stays as it is, and therefore differs.
-    pub(super) fn expected(mut self, mut text: String) -> Option<String> {
+    pub(crate) fn expected(mut self, mut text: String) -> Option<String> {
         if self.is_key {
             self.rules = Rules::default();
         }

@@ -22,11 +22,16 @@ pub(crate) use self::page::PageScan;
 pub use self::range::Cursor;
 pub(crate) use self::range::RangeLimits;
 pub use self::rows::compare_rows;
+use self::spill::Spill;
 pub use self::streamed::compare_streamed;
+use crate::hashed::LocalRead;
 use crate::internal::WAITING_STEP;
 use crate::pair::{Key, Pair, Selection, Side};
 use crate::partitions::{self, Subject};
-use crate::read::{Hashes, NO_LIMIT, both, count, differing_keys, look_up, lookup_keys, texts};
+use crate::read::{
+    Hashes, NO_LIMIT, SCAN_KEYS, both, both_hashes, count, differing_keys, look_up, lookup_keys,
+    texts,
+};
 use crate::suspect::{Observation, Row, Suspect};
 use crate::{Cause, CopyOptions, Database, Error, Listed, Options, TableReport};
 
@@ -75,7 +80,7 @@ pub async fn compare_copy(
     let [source, target] = &mut databases;
     let options = &copy_options.base;
     let names = target.target_names(source, options.table_format.as_deref()).await?;
-    let names = names.folded(copy_options.folds_names);
+    let names = names.folded(copy_options.folds_names).shaped(&copy_options.shapes);
     let subjects = partitions::subjects(target, &names, tables).await?;
     let reports = subjects
         .iter()
@@ -228,8 +233,9 @@ impl Comparison<'_, [Database; 2]> {
             let [source, target] = &mut self.databases;
             let own = self.subjects[at].describe(source).await?;
             let copy = target.describe(&self.reports[at].target).await?;
-            let pair =
-                copy.map(|copy| self.copy_options.pair(&self.subjects[at].name, &own, &copy));
+            let pair = copy
+                .map(|copy| self.copy_options.pair(&self.subjects[at].name, &own, &copy))
+                .transpose()?;
             if !self.waits_for_columns(at, pair.as_ref()).await {
                 return Ok(pair);
             }
@@ -249,7 +255,9 @@ impl Comparison<'_, [Database; 2]> {
 
         let pair = self.begin_scan(at, pair);
         let changes = self.copy_options.changes.as_ref();
-        if pair.sides[0].key.is_empty() {
+        if pair.sides[0].key.is_empty() && pair.has_hashes() {
+            self.scan_whole(at, &pair).await?;
+        } else if pair.sides[0].key.is_empty() {
             self.scan_buckets(at, &pair).await?;
         } else if let Some(keys) =
             changes.and_then(|it| it.keys_of(&self.reports[at].source, &pair))
@@ -263,8 +271,8 @@ impl Comparison<'_, [Database; 2]> {
 
     async fn scan_keys(&mut self, at: usize, pair: &Pair, keys: &[Key]) -> Result<(), Error> {
         for keys in keys.chunks(lookup_keys(pair)) {
-            let sql = |side: &Side| side.hashes(Selection::Keys(keys), NO_LIMIT);
-            let sides = both(&mut self.databases, pair, sql, Hashes::add).await?;
+            let sides =
+                both_hashes(&mut self.databases, pair, Selection::Keys(keys), NO_LIMIT).await?;
             self.reports[at].rows += sides[0].rows;
             self.inspect(at, pair, &sides).await?;
         }
@@ -285,6 +293,28 @@ impl Comparison<'_, [Database; 2]> {
             if range.is_last {
                 break;
             }
+        }
+        Ok(())
+    }
+
+    /// Compares a table that has hashed columns and no unmasked key, by reading both sides whole.
+    async fn scan_whole(&mut self, at: usize, pair: &Pair) -> Result<(), Error> {
+        let report = &mut self.reports[at];
+        (self.progress)(&format!("reading {}, which has no unmasked key", report.source));
+
+        let mut spill = Spill::new();
+        for (side, database) in self.databases.iter_mut().enumerate() {
+            let add = |row| {
+                report.rows += u64::from(side == 0);
+                spill.add(side, &row);
+            };
+            LocalRead::new(pair, side).all(database, self.options.chunk_rows, add).await?;
+        }
+
+        while !self.reports[at].is_abandoned
+            && let Some(sides) = spill.differing(SCAN_KEYS)?
+        {
+            self.inspect(at, pair, &sides).await?;
         }
         Ok(())
     }

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use highwater_database::Fields;
 use serde::{Deserialize, Serialize};
 
+use crate::form::digest;
 use crate::pair::{Key, Pair, Selection};
-use crate::read::{Hashes, MIN_CHUNK_ROWS, both, count, hashes_by_key, texts};
+use crate::read::{Hashes, MIN_CHUNK_ROWS, both, both_hashes, count, hashes_by_key, texts};
 use crate::{Database, Error};
 
 const FIRST_CHUNK_ROWS: u64 = 1_000;
@@ -61,6 +62,25 @@ pub(crate) struct Range {
     pub(crate) is_last: bool,
 }
 
+/// Returns each side's number of rows in a range, and their checksum.
+async fn checksums(
+    databases: &mut [Database; 2],
+    pair: &Pair,
+    range: Selection<'_>,
+    limit: u64,
+) -> Result<[Vec<String>; 2], Error> {
+    if !pair.has_hashes() {
+        let keep = |sum: &mut Vec<String>, row: Fields| *sum = texts(&row);
+        return both(databases, pair, |it| it.checksum(range, limit), keep).await;
+    }
+
+    let sides = both_hashes(databases, pair, range, limit).await?;
+    Ok(sides.map(|side| {
+        let sum = side.sums.iter().map(digest).fold(0, u64::wrapping_add);
+        vec![side.rows.to_string(), sum.to_string()]
+    }))
+}
+
 impl Cursor {
     /// Returns the number of rows in the next range.
     pub const fn rows(&self) -> u64 {
@@ -97,15 +117,14 @@ impl Cursor {
             let range = Selection::Range(after.as_ref(), last.as_ref());
             let began = Instant::now();
             let limit = self.rows << (replans + 1);
-            let keep = |sum: &mut Vec<String>, row: Fields| *sum = texts(&row);
-            let sums = both(databases, pair, |it| it.checksum(range, limit), keep).await?;
+            let sums = checksums(databases, pair, range, limit).await?;
             self.adapt(began.elapsed(), limits);
             let mut hashes = None;
             if sums[0] != sums[1] || count(&sums[lead]) >= limit {
                 self.has_unread |= count(&sums[1 - lead]) >= limit;
                 // Once the other side needs its own scan, only the keys of this one matter.
                 let sides = match self.has_unread {
-                    false => both(databases, pair, |it| it.hashes(range, limit), Hashes::add).await,
+                    false => both_hashes(databases, pair, range, limit).await,
                     true => hashes_by_key(databases, pair, lead, (range, limit)).await,
                 }?;
                 if sides[lead].rows >= limit {

@@ -6,13 +6,12 @@ use std::time::Instant;
 
 use super::spill::Spill;
 use super::{Comparison, CopyOptions, Sides};
-use crate::pair::{Key, Pair, Selection};
+use crate::hashed::LocalRead;
+use crate::pair::{Key, Pair};
 use crate::read::{SCAN_KEYS, lookup_keys};
 use crate::streamed_target::{HashedRow, definition};
 use crate::suspect::Row;
 use crate::{Database, Error, Listed, StreamedTarget, TableName, TableReport, partitions};
-
-const ALL_ROWS: Selection<'static> = Selection::Range(None, None);
 
 /// Compares tables of a database with their copies in a target that cannot run SQL.
 ///
@@ -68,14 +67,8 @@ struct Streams<'a> {
 }
 
 impl Streams<'_> {
-    async fn read_source(
-        &mut self,
-        pair: &Pair,
-        selection: Selection<'_>,
-        mut take: impl FnMut(HashedRow),
-    ) -> Result<(), Error> {
-        let mut take = |fields| take(HashedRow::new(pair, fields, self.has_null_for_unfit));
-        self.source.session.each(&pair.sides[0].texts(selection), &mut take).await
+    const fn source_read<'p>(&self, pair: &'p Pair) -> LocalRead<'p> {
+        LocalRead { pair, side: 0, has_null_for_unfit: self.has_null_for_unfit }
     }
 
     fn read_target(
@@ -107,8 +100,6 @@ impl Sides for Streams<'_> {
         let mut rows = vec![<[Row; 2]>::default(); keys.len()];
         let batch_keys = lookup_keys(pair);
         for (number, batch) in keys.chunks(batch_keys).enumerate() {
-            let selection =
-                if pair.sides[0].key.is_empty() { ALL_ROWS } else { Selection::Keys(batch) };
             let add = |row: HashedRow| {
                 // A collation can also match a key of another batch.
                 if let Some(found) =
@@ -117,7 +108,7 @@ impl Sides for Streams<'_> {
                     rows[*found][0].add(&row.digests, &row.label);
                 }
             };
-            self.read_source(pair, selection, add).await?;
+            self.source_read(pair).including(&mut self.source, batch, add).await?;
         }
 
         self.read_target(at, pair, |row| {
@@ -134,8 +125,9 @@ impl Comparison<'_, Streams<'_>> {
         let pair = loop {
             let own = self.subjects[at].describe(&mut self.databases.source).await?;
             let copy = self.databases.target.columns(&self.reports[at].source)?.map(definition);
-            let pair =
-                copy.map(|copy| self.copy_options.pair(&self.subjects[at].name, &own, &copy));
+            let pair = copy
+                .map(|copy| self.copy_options.pair(&self.subjects[at].name, &own, &copy))
+                .transpose()?;
             if !self.waits_for_columns(at, pair.as_ref()).await {
                 break pair;
             }
@@ -165,24 +157,15 @@ impl Comparison<'_, Streams<'_>> {
         pair: &Pair,
         spill: &mut Spill,
     ) -> Result<(), Error> {
-        let side = &pair.sides[0];
         let report = &mut self.reports[at];
         let size = self.options.chunk_rows;
-        let mut after = None;
-        loop {
-            (self.progress)(&format!("reading {}: {} rows", report.source, report.rows));
-            let last = self.databases.source.range_end(side, after.as_ref(), size).await?;
-            let add = |row| {
-                report.rows += 1;
-                spill.add(0, &row);
-            };
-            self.databases
-                .read_source(pair, Selection::Range(after.as_ref(), last.as_ref()), add)
-                .await?;
-            if last.is_none() {
-                return Ok(());
+        let add = |row| {
+            if report.rows.is_multiple_of(size) {
+                (self.progress)(&format!("reading {}: {} rows", report.source, report.rows));
             }
-            after = last;
-        }
+            report.rows += 1;
+            spill.add(0, &row);
+        };
+        self.databases.source_read(pair).all(&mut self.databases.source, size, add).await
     }
 }

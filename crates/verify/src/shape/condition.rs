@@ -1,0 +1,88 @@
+//! Prints a parsed condition as SQL that compares text by code points, whatever the column's collation.
+
+use highwater_cdc::rules::shape::{RowCondition, SqlLiteral};
+
+use crate::column::{Column, Kind};
+use crate::report::incomplete;
+use crate::{Engine, Error};
+
+pub(super) fn sql(condition: &RowCondition, columns: &[Column]) -> Result<String, Error> {
+    let column = |name: &str| {
+        let found = columns.iter().find(|column| column.name == name);
+        found
+            .ok_or_else(|| incomplete(format!("the condition tests {name}, which the table lacks")))
+    };
+    let joined = |parts: &[RowCondition], separator: &str| {
+        let parts = parts.iter().map(|part| sql(part, columns));
+        parts.collect::<Result<Vec<_>, _>>().map(|parts| parts.join(separator))
+    };
+
+    let text = match condition {
+        RowCondition::And(parts) => joined(parts, " AND ")?,
+        RowCondition::Or(parts) => joined(parts, " OR ")?,
+        RowCondition::Not(part) => format!("NOT {}", sql(part, columns)?),
+        RowCondition::IsNull(name) => column(name)?.null_test(),
+        RowCondition::Compare(name, operator, value) => {
+            let column = column(name)?;
+            format!("{} {} {}", operand(column), operator.sql(), literal(column, value))
+        }
+        RowCondition::In(name, values) => {
+            let column = column(name)?;
+            let values: Vec<_> = values.iter().map(|value| literal(column, value)).collect();
+            format!("{} IN ({})", operand(column), values.join(", "))
+        }
+    };
+    Ok(format!("({text})"))
+}
+
+fn is_text(column: &Column) -> bool {
+    match column.kind {
+        Kind::Char(_) | Kind::Text | Kind::Enum => true,
+        Kind::Other => column.type_name != "uuid",
+        _ => false,
+    }
+}
+
+/// Returns SQL for the bytes of a text in UTF-8, which sort like its code points.
+fn utf8(engine: Engine, text: &str) -> String {
+    match engine {
+        Engine::Postgres => format!("convert_to({text}::text, 'UTF8')"),
+        Engine::MySql => format!("CAST(CONVERT({text} USING utf8mb4) AS BINARY)"),
+    }
+}
+
+fn operand(column: &Column) -> String {
+    if is_text(column) { utf8(column.engine, &column.sql()) } else { column.sql() }
+}
+
+fn literal(column: &Column, value: &SqlLiteral) -> String {
+    let engine = column.engine;
+    match (value, column.kind) {
+        (SqlLiteral::Boolean(value), _) => value.to_string(),
+        // The parser admits only digits, a sign, a point and an exponent.
+        (SqlLiteral::Number(number), _) => number.clone(),
+        (SqlLiteral::Text(text), Kind::Char(_)) => {
+            utf8(engine, &engine.literal(text.trim_end_matches(' ')))
+        }
+        (SqlLiteral::Text(text), _) if is_text(column) => utf8(engine, &engine.literal(text)),
+        (SqlLiteral::Text(text), _) => column.literal(text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_stays_a_literal_and_ignores_the_collation() {
+        let columns = [Column::of_mysql("a", "varchar(9)"), Column::of_mysql("d", "date")];
+        let condition = RowCondition::parse("a = ''') or (1' and not d is null").unwrap();
+
+        assert_eq!(
+            sql(&condition, &columns).unwrap(),
+            "((CAST(CONVERT(t.`a` USING utf8mb4) AS BINARY) = \
+             CAST(CONVERT(''') or (1' USING utf8mb4) AS BINARY)) AND (NOT (t.`d` <=> NULL)))"
+        );
+        assert!(sql(&condition, &columns[..1]).is_err());
+    }
+}
