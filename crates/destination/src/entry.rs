@@ -20,8 +20,8 @@ pub struct Entry<T> {
     pub is_boundary: bool,
     /// Whether the worker skipped a bad record just before this one.
     pub follows_skip: bool,
-    /// The new omission of the record's table, if the record has changed it.
-    pub(crate) omission: Option<Box<Omission>>,
+    /// The omissions that the record has changed.
+    pub(crate) omissions: Box<[Omission]>,
 }
 
 impl<T: Default> Entry<T> {
@@ -41,7 +41,7 @@ impl<T: Default> Entry<T> {
             item: T::default(),
             is_boundary: true,
             follows_skip: false,
-            omission: None,
+            omissions: Box::default(),
         }
     }
 }

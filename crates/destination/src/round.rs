@@ -117,8 +117,8 @@ impl Round {
         for entries in batch.chunk_by(|a, b| a.record.from == b.record.from) {
             let partition = &entries[0].record.from;
             let Some(applied) = self.checkpoints.get_mut(partition) else { continue };
-            for Entry { record, hw, omission, .. } in entries {
-                if let Some(omission) = omission.as_deref() {
+            for Entry { record, hw, omissions, .. } in entries {
+                for omission in omissions {
                     self.omissions.insert(omission.id.clone(), omission.clone());
                 }
                 applied.advance(record, hw.as_ref());

@@ -109,7 +109,7 @@ impl Sequencer {
             item: decoded.item,
             is_boundary: self.open == 0 && !is_held,
             follows_skip: state.skipped.len() < skipped,
-            omission: None,
+            omissions: Box::default(),
         });
         Ok(())
     }

@@ -75,7 +75,8 @@ pub struct Claim<D> {
     pub end_offset: Option<i64>,
     /// The stored values of [`Round::omissions`](crate::Round::omissions).
     pub omissions: Vec<String>,
-    /// The source's ids of the tables that have a copy. Needed only if the selection lists tables.
+    /// The source's ids of the tables that have a copy. Needed only if the selection lists or shapes
+    /// tables.
     pub copies: Vec<String>,
 }
 

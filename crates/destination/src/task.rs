@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use highwater_cdc::apply::PartitionState;
 use highwater_connector::{
     Begin, Fact, Hw, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord,
-    SinkTask, TopicPartition,
+    SinkTask, TopicPartition, schema_topic,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -62,12 +62,12 @@ impl<T: Default> Run<T> {
         let narrowed = narrower.narrow(record).await?;
         let earlier = entries.len();
         let record = narrowed.record.as_ref().unwrap_or(record);
-        self.sequencer.admit(reader, record, narrowed.is_selected, entries).await?;
+        self.sequencer.admit(reader, record, narrowed.is_written(), entries).await?;
         // An applied record has no entry, and a repeat has no position.
         if let Some(entry) = entries[earlier..].last_mut().filter(|entry| entry.hw.is_some()) {
-            entry.omission = narrower.queued(&narrowed);
+            entry.omissions = narrower.queued(&narrowed, entry.record.offset);
             // The other tables of one TRUNCATE must stay adjacent, because of their foreign keys.
-            if narrowed.is_omitted_truncate() && !entry.is_boundary && entry.omission.is_none() {
+            if narrowed.is_omitted_truncate() && !entry.is_boundary && entry.omissions.is_empty() {
                 entries.pop_if(|entry| !entry.follows_skip);
             }
         }
@@ -172,6 +172,12 @@ impl<S: Store> SinkTask for ApplyTask<S> {
             Reporter { progress: reports, errors: S::ERRORS, rebuilds: Arc::clone(&rebuilds) };
 
         let narrowed = self.narrowed(&context);
+        let is_shaped = !self.selector.lock().selection().shape().is_empty();
+        if is_shaped && let [trail] = &partitions[..] {
+            // The store needs the names of its copies, which follow the source's renames.
+            narrowed.table_descriptions(&schema_topic(&trail.topic)).await?;
+        }
+
         let claimed = self.store.claim(&narrowed, &partitions, reporter.clone()).await;
         rebuilds.store_stops().await;
         let Claim { destination, checkpoints, recreated, end_offset, omissions, copies } = claimed?;

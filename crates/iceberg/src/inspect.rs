@@ -78,7 +78,14 @@ impl Inspector {
         let mut settings =
             Settings::read(&parsed, allowed, &std::env::temp_dir()).map_err(invalid)?;
         settings.connector = config.get("name").cloned().unwrap_or_default();
-        Ok(Self { catalog: settings.target.connect()?, settings })
+
+        let catalog = settings.target.connect()?;
+        if settings.selection.shape().spec().has_renames()
+            && let Some(ledger) = Ledger::load(&*catalog, &settings)?
+        {
+            ledger.note_former_names(&settings.selection);
+        }
+        Ok(Self { catalog, settings })
     }
 
     /// Returns true if the sink has a setting of this name.

@@ -3,6 +3,7 @@
 //! The connector classes that emulate Debezium's and Confluent's JDBC sinks accept the same keys
 //! with different defaults, and some additional keys.
 
+use highwater_cdc::rules::shape;
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String};
 use highwater_connector::{ConfigDef, ConfigKey, keys};
@@ -97,6 +98,8 @@ pub(crate) fn debezium() -> ConfigDef {
 fn own() -> Vec<ConfigKey> {
     let mut all = table_keys();
     all.extend_from_slice(selection::KEYS);
+    all.extend_from_slice(shape::KEYS);
+    all.extend(adoption_keys());
     all.extend(value_keys());
     all.extend(audit_keys());
     all
@@ -193,6 +196,19 @@ fn table_keys() -> Vec<ConfigKey> {
         /// Whether the task stops instead of writing to a target table that appears to be the
         /// source table itself.
         "source.check.enabled": Boolean, Some("true"), Low;
+    })
+}
+
+/// Returns the keys for tables that had their rows before the sink started.
+fn adoption_keys() -> Vec<ConfigKey> {
+    Vec::from(keys! {
+        /// Whether the target's existing tables are copies of the source's tables as of the source
+        /// connector's first start, and follow their schema changes. highwater cutover --reverse sets
+        /// it. The sink must read its trail from the beginning.
+        "schema.adopt.enabled": Boolean, Some("false"), Low;
+        /// The codes of the adopted tables and columns that the sink may drop, because the source has
+        /// dropped them. The sink's warning prints the codes.
+        "schema.drop.consent": List, Some(""), Low;
     })
 }
 

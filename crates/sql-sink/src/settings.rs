@@ -11,6 +11,9 @@ use crate::privileges::{ROLE_MAP, RoleMap};
 use crate::record::NameFormat;
 use crate::types::Engine;
 
+pub(crate) const ADOPTION: &str = "schema.adopt.enabled";
+pub(crate) const DROP_CONSENT: &str = "schema.drop.consent";
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WriteMode {
     Mirror,
@@ -116,6 +119,8 @@ pub(crate) struct Settings {
     pub(crate) keeps_mysql_case: bool,
     pub(crate) evolution: Evolution,
     pub(crate) schema_copy: SchemaCopy,
+    pub(crate) adopts_tables: bool,
+    pub(crate) consented_drops: Vec<String>,
     pub(crate) creates_tables: bool,
     pub(crate) adds_columns: bool,
     /// The table naming rule of Confluent's JDBC sink. Set only if the connector emulates that
@@ -186,6 +191,8 @@ impl Settings {
                 _ => Evolution::Widen,
             },
             schema_copy: SchemaCopy::new(config)?,
+            adopts_tables: config.flag(ADOPTION),
+            consented_drops: list(DROP_CONSENT),
             creates_tables: config.text("schema.evolution") != "none",
             adds_columns: config.text("schema.evolution") != "none",
             confluent: None,
@@ -278,10 +285,12 @@ impl Settings {
     /// Returns true if the sink gives existing rows the default that a `ddl` record carries.
     ///
     /// A sink with a list of columns needs the snapshot, from which it learns that it has left values out.
+    /// Under a condition, a default can also move rows into the copy.
     pub(crate) fn applies_defaults(&self) -> bool {
         self.evolution == Evolution::Follow
             && self.is_exact_copy()
             && !self.selection.lists_columns()
+            && self.selection.shape().is_empty()
     }
 
     /// Returns true if these settings let a snapshot or a truncate delete target rows. Each target

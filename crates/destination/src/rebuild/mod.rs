@@ -99,6 +99,17 @@ impl Rebuilds {
         }
     }
 
+    /// Offers a rebuild of a copy that does not follow its shaping rules, unless one is under way.
+    pub(crate) fn note_misshaped(&self, table: &str) {
+        if !self.is_requested(table) {
+            self.note_stop(table);
+        }
+    }
+
+    pub(crate) fn is_requested(&self, table: &str) -> bool {
+        self.request(table).is_some_and(|rebuild| !rebuild.is_abandoned)
+    }
+
     /// Decides about a record that `errors.tolerance` has not skipped. If this succeeds, the sink
     /// skips the record, and marks its table as incomplete.
     ///

@@ -3,18 +3,28 @@
 //! `selector` decides about each version of a table, from the trail's schema topic. `record` removes
 //! hidden values, and `omission` remembers what a copy lacks. `narrower` applies all three in the
 //! task, before the sink sees a record or a description. Only `narrower` and `context` do I/O.
+//!
+//! `highwater_cdc::rules::shape` applies `where`, `columns`, `mask` and `rename`. Records keep the
+//! source's table name, and `published` has the name of the copy. `stops` has the tables whose rules
+//! fail.
 
 mod context;
 mod narrower;
 mod omission;
+mod published;
 mod record;
 mod selector;
+mod stops;
 #[cfg(test)]
 mod tests;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use highwater_cdc::columns::ColumnRules;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::{NameFilter, Patterns};
+use highwater_cdc::rules::Lineage;
+use highwater_cdc::rules::shape::{self, DestinationShape, ShapeError, TableShape};
 use highwater_connector::Importance::Medium;
 use highwater_connector::KeyType::List;
 use highwater_connector::{Config, ConfigKey, Problem, WorkerOptions, keys, name_parts, patterns};
@@ -22,6 +32,7 @@ use highwater_connector::{Config, ConfigKey, Problem, WorkerOptions, keys, name_
 pub(crate) use context::NarrowedContext;
 pub(crate) use narrower::Narrower;
 pub(crate) use omission::{Omission, Omissions};
+use published::{PublishedShapes, completed_name};
 pub use selector::Selector;
 
 /// The setting that lists the tables to write.
@@ -30,6 +41,9 @@ pub const INCLUDED_TABLES: &str = "table.include.list";
 pub const EXCLUDED_TABLES: &str = "table.exclude.list";
 /// The setting that lists the columns to leave out.
 pub const EXCLUDED_COLUMNS: &str = "column.exclude.list";
+
+/// Replaces a mask key that only the server knows, so that commands can still derive names and columns.
+const STAND_IN_KEY: &str = "no record is hashed with this key";
 
 /// The definitions of the three settings.
 pub const KEYS: &[ConfigKey] = &keys! {
@@ -44,20 +58,26 @@ pub const KEYS: &[ConfigKey] = &keys! {
     EXCLUDED_COLUMNS: List, Some(""), Medium;
 };
 
-/// A sink's lists of tables and columns. The default selects everything.
+/// A sink's lists of tables and columns, and its shaping rules. The default selects everything.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     tables: NameFilter,
     columns: Patterns,
     /// The same columns, in the form that follows renames.
     rules: ColumnRules,
+    shape: DestinationShape,
+    is_shaped: bool,
+    /// Whether `shape` has [`STAND_IN_KEY`].
+    lacks_mask_key: bool,
+    /// Shared by all clones, so that the sink's settings follow the task's selector.
+    published: Arc<Mutex<PublishedShapes>>,
 }
 
 impl Selection {
     /// Reads the settings in [`KEYS`].
     ///
     /// # Errors
-    /// If a pattern is not a regular expression.
+    /// If a pattern is not a regular expression, or a shaping rule is invalid.
     pub fn read(config: &Config) -> Result<Self, Problem> {
         let list = |key: &str| {
             Patterns::new(&patterns(config.text(key)), false).map_err(|error| {
@@ -65,7 +85,21 @@ impl Selection {
             })
         };
         let columns = Config::default().with(EXCLUDED_COLUMNS, config.text(EXCLUDED_COLUMNS));
+
+        let key = config.text(shape::MASK_KEY);
+        let is_concealed = key.starts_with("${") || key.bytes().all(|byte| byte == b'*');
+        let shape = if is_concealed {
+            let rules = Config::default().with(shape::SETTING, config.text(shape::SETTING));
+            DestinationShape::read(&rules.with(shape::MASK_KEY, STAND_IN_KEY))?
+        } else {
+            DestinationShape::read(config)?
+        };
+
         Ok(Self {
+            is_shaped: !shape.is_empty(),
+            lacks_mask_key: is_concealed && shape.spec().has_hashes(),
+            shape,
+            published: Arc::default(),
             tables: NameFilter { include: list(INCLUDED_TABLES)?, exclude: list(EXCLUDED_TABLES)? },
             columns: list(EXCLUDED_COLUMNS)?,
             rules: ColumnRules::read(&columns)?,
@@ -74,7 +108,7 @@ impl Selection {
 
     /// Returns true if everything is selected.
     pub const fn is_empty(&self) -> bool {
-        !self.lists_tables() && !self.lists_columns()
+        !self.lists_tables() && !self.lists_columns() && !self.is_shaped
     }
 
     /// Returns true if a table can be left out.
@@ -88,10 +122,19 @@ impl Selection {
     }
 
     /// Rejects transforms. They run before the task, so their dead letters would have hidden values.
+    /// Also rejects a hash without its key.
     pub fn conflict(&self, worker: WorkerOptions) -> Option<Problem> {
-        let message = format!(
-            "cannot be combined with {INCLUDED_TABLES}, {EXCLUDED_TABLES} or {EXCLUDED_COLUMNS}"
-        );
+        if self.lacks_mask_key {
+            return Some(Problem::new(shape::MASK_KEY, "is required for the mask hash"));
+        }
+
+        let message = if self.is_shaped {
+            format!("cannot be combined with {}", shape::SETTING)
+        } else {
+            format!(
+                "cannot be combined with {INCLUDED_TABLES}, {EXCLUDED_TABLES} or {EXCLUDED_COLUMNS}"
+            )
+        };
         (worker.has_transforms && !self.is_empty()).then(|| Problem::new("transforms", message))
     }
 
@@ -101,7 +144,7 @@ impl Selection {
     }
 
     fn selects_field(&self, field: &JournalField) -> bool {
-        field.passes(&self.tables, &self.columns)
+        field.passes(&self.tables, &self.columns) && !self.shape.withholds(field)
     }
 
     /// Decides about a table with these qualified names, which include those of its parents.
@@ -110,6 +153,56 @@ impl Selection {
         let names = spellings(names);
         (include.is_empty() || names.iter().any(|name| include.matches(name)))
             && !names.iter().any(|name| exclude.matches(name))
+    }
+}
+
+/// The shaping rules, for Highwater's other crates. These methods can change in any release.
+#[doc(hidden)]
+impl Selection {
+    pub const fn shape(&self) -> &DestinationShape {
+        &self.shape
+    }
+
+    /// Returns true if the settings conceal the key, so that hashes differ from the sink's.
+    pub const fn lacks_mask_key(&self) -> bool {
+        self.lacks_mask_key
+    }
+
+    /// Returns true if the sink must supply [`Claim::copies`](crate::Claim::copies).
+    pub const fn needs_copies(&self) -> bool {
+        self.lists_tables() || self.is_shaped
+    }
+
+    /// Returns the qualified name that `rename` gives a source table. The sink names the copy as if
+    /// the source table had that name.
+    pub fn copy_name(&self, table: &str) -> Option<String> {
+        if !self.is_shaped {
+            return None;
+        }
+        self.published().names.get(table).cloned().or_else(|| self.written_name(table))
+    }
+
+    /// Notes that a table was once called `former`, where no selector has its descriptions.
+    pub fn note_former_name(&self, table: &str, former: &str) {
+        if self.copy_name(table).is_none()
+            && let Some(written) = self.shape.target_name(&Lineage::default(), former)
+        {
+            self.published().add_name(table, written);
+        }
+    }
+
+    /// Returns the shape of a table's newest version. Returns `None` if it has no rule or no description.
+    pub fn shape_of(&self, table: &str) -> Option<Result<Arc<TableShape>, ShapeError>> {
+        self.published().shapes.get(table)?.clone()
+    }
+
+    /// Returns the name of the copy, if a rule has the table's present name.
+    fn written_name(&self, table: &str) -> Option<String> {
+        Some(completed_name(table, self.shape.target_name(&Lineage::default(), table)?))
+    }
+
+    fn published(&self) -> MutexGuard<'_, PublishedShapes> {
+        self.published.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_cdc::apply::is_source_envelope;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
+use highwater_cdc::rules::shape::{self, ShapeError};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{
@@ -15,6 +16,7 @@ use highwater_connector::{
 use parking_lot::Mutex;
 
 use super::selector::Verdict;
+use super::stops::{ShapeStops, append_fact};
 use super::{
     EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Omission, Omissions, Selector, record,
 };
@@ -23,9 +25,22 @@ use crate::{Reporter, Result};
 /// The most warnings that the status shows.
 const MAX_WARNINGS: usize = 10;
 
+/// What the selection does with a record.
+enum Admission {
+    Written,
+    /// The lists leave out its table or its journal field.
+    Unselected,
+    /// The row fails the condition, so the copy is complete without it.
+    Filtered,
+    /// The rules do not suit the table's definition, or an earlier record has failed.
+    Stopped,
+    /// The record lacks a value that the rules need.
+    Failed(Box<ShapeError>),
+}
+
 /// The effect of the selection on one record.
 pub(crate) struct Narrowed {
-    pub(crate) is_selected: bool,
+    admission: Admission,
     /// The record without its hidden columns, if it differs.
     pub(crate) record: Option<SinkRecord>,
     /// The record's table and kind, if it has a described table.
@@ -36,11 +51,16 @@ pub(crate) struct Narrowed {
 
 impl Narrowed {
     const fn whole(is_selected: bool) -> Self {
-        Self { is_selected, record: None, subject: None, withheld: None }
+        let admission = if is_selected { Admission::Written } else { Admission::Unselected };
+        Self { admission, record: None, subject: None, withheld: None }
+    }
+
+    pub(crate) const fn is_written(&self) -> bool {
+        matches!(self.admission, Admission::Written)
     }
 
     pub(crate) fn is_omitted_truncate(&self) -> bool {
-        !self.is_selected && matches!(self.subject, Some((_, Operation::Truncate)))
+        !self.is_written() && matches!(self.subject, Some((_, Operation::Truncate)))
     }
 }
 
@@ -53,15 +73,20 @@ pub(crate) struct Narrower {
     schema_topic: String,
     /// False if the sink selects everything, and only has omissions left from an earlier selection.
     has_lists: bool,
+    /// Whether a column list or a shaping rule exists.
+    hides_values: bool,
     generation: Option<Generation>,
     /// The omissions after all queued records.
     omissions: Omissions,
     /// The ids of the tables that have a copy.
     copies: BTreeSet<String>,
+    /// The ids of the copies that had other rules when this run began.
+    outdated: BTreeSet<String>,
     /// The selector's state from which `refusals` and `warnings` were derived.
     steps: Option<u64>,
     refusals: BTreeMap<String, String>,
     warnings: Vec<String>,
+    stops: ShapeStops,
 }
 
 fn invalid(what: String, remedy: String) -> ConnectorError {
@@ -71,7 +96,7 @@ fn invalid(what: String, remedy: String) -> ConnectorError {
 fn needs_trail(reason: &str) -> ConnectorError {
     invalid(
         format!(
-            "{INCLUDED_TABLES}, {EXCLUDED_TABLES} and {EXCLUDED_COLUMNS} need one trail in the default format, but {reason}"
+            "shape, {INCLUDED_TABLES}, {EXCLUDED_TABLES} and {EXCLUDED_COLUMNS} need one trail in the default format, but {reason}"
         ),
         "remove these settings from the sink, and set them in the source connector".to_owned(),
     )
@@ -91,7 +116,13 @@ impl Narrower {
         omissions: Omissions,
         copies: Vec<String>,
     ) -> Result<Option<Self>> {
-        let has_lists = !selector.lock().selection().is_empty();
+        let selection = selector.lock().selection().clone();
+        if selection.lacks_mask_key() {
+            let what = "the mask hash has no key".to_owned();
+            return Err(invalid(what, format!("set {}", shape::MASK_KEY)));
+        }
+
+        let has_lists = !selection.is_empty();
         let trail = match partitions {
             [trail] if has_lists || !omissions.is_empty() => trail,
             _ if has_lists => return Err(needs_trail("the sink reads several partitions")),
@@ -103,16 +134,33 @@ impl Narrower {
             reporter: reporter.clone(),
             schema_topic: schema_topic(&trail.topic),
             has_lists,
+            hides_values: selection.lists_columns() || selection.is_shaped,
             generation: None,
             omissions,
             copies: copies.into_iter().collect(),
             steps: None,
             refusals: BTreeMap::new(),
             warnings: Vec::new(),
+            stops: ShapeStops::default(),
+            outdated: BTreeSet::new(),
         };
         narrower.reload().await?;
         narrower.review();
+        narrower.find_outdated();
         Ok(Some(narrower))
+    }
+
+    /// Finds the copies that do not follow the present rules, and offers their rebuild.
+    fn find_outdated(&mut self) {
+        let selector = self.selector.lock();
+        for verdict in selector.current().filter(|it| it.is_selected && !it.is_unbound()) {
+            let old = self.omissions.get(verdict.id());
+            let new = Omission::under_rules(old, verdict, self.copies.contains(verdict.id()));
+            if new.as_ref().or(old).is_some_and(|omission| omission.is_misshaped) {
+                self.outdated.insert(verdict.id().to_owned());
+                self.reporter.rebuilds.note_misshaped(&verdict.table.table);
+            }
+        }
     }
 
     async fn reload(&self) -> Result<()> {
@@ -127,6 +175,7 @@ impl Narrower {
         if self.steps.replace(selector.steps) == Some(selector.steps) {
             return;
         }
+        self.stops.review(&selector);
         self.refusals = selector.refusals();
         self.warnings = selector.warnings();
         self.warnings.extend(selector.outdated_names());
@@ -192,15 +241,19 @@ impl Narrower {
 
         self.review();
         let mut narrowed = Narrowed::whole(self.selector.lock().admits(&verdict));
-        if narrowed.is_selected
+        if narrowed.is_written()
             && let Some(field) = JournalField::of(&event)
             && !self.selector.lock().selection().selects_field(&field)
         {
-            narrowed.is_selected = false;
+            narrowed.admission = Admission::Unselected;
             narrowed.withheld = Some(field);
         }
 
-        if narrowed.is_selected {
+        if narrowed.is_written() && self.is_stopped(&verdict, event.operation) {
+            narrowed.admission = Admission::Stopped;
+        }
+
+        if narrowed.is_written() {
             self.check(&verdict, &event)?;
             // The former name of a table that was left out may belong to a table of the target's own.
             let is_new = self.omissions.get(verdict.id()).is_some_and(|it| it.lacks_rows)
@@ -210,13 +263,23 @@ impl Narrower {
                 change.actions.retain(|it| !matches!(it, SchemaAction::TableRenamed { .. }));
             }
 
-            let has_statement = || {
-                self.selector.lock().selection().lists_columns()
-                    && original.value.as_deref().and_then(record::statement_of).is_some()
-            };
-            if is_plain && (is_entering || !verdict.hidden.is_empty() || has_statement()) {
+            if let Some(shape) = verdict.bound_shape() {
+                match shape.apply_with(original, &event, change) {
+                    Ok(Some(shaped)) => narrowed.record = Some(SinkRecord::raw(shaped)),
+                    Ok(None) => narrowed.admission = Admission::Filtered,
+                    Err(error) => narrowed.admission = Admission::Failed(Box::new(error)),
+                }
+            } else if is_plain && (is_entering || !verdict.hidden.is_empty()) {
                 let record = record::narrowed(original, &event, change, &verdict);
                 narrowed.record = Some(SinkRecord::raw(record.ok_or_else(|| foreign(original))?));
+            }
+
+            // A statement can quote the values of any table.
+            if self.hides_values && verdict.shape.is_none() {
+                let sent = narrowed.record.as_ref().map_or(original, |it| &it.original);
+                if let Some(record) = shape::without_statements(sent) {
+                    narrowed.record = Some(SinkRecord::raw(record));
+                }
             }
         }
 
@@ -226,6 +289,13 @@ impl Narrower {
         let operation = if is_direct { Operation::SnapshotRow } else { event.operation };
         narrowed.subject = Some((verdict, operation));
         Ok(narrowed)
+    }
+
+    /// After a lost change, only a snapshot can make the copy right. Its definition still follows.
+    fn is_stopped(&self, verdict: &Verdict, operation: Operation) -> bool {
+        verdict.is_unbound()
+            || !matches!(operation, Operation::SnapshotBegin | Operation::Ddl)
+                && self.omissions.get(verdict.id()).is_some_and(|omission| omission.is_stopped)
     }
 
     fn check(&self, verdict: &Verdict, event: &ChangeEvent<'_>) -> Result<()> {
@@ -243,41 +313,133 @@ impl Narrower {
         ))
     }
 
-    /// Notes that a record was queued, and returns its table's omission if that has changed.
-    pub(crate) fn queued(&mut self, narrowed: &Narrowed) -> Option<Box<Omission>> {
-        let (verdict, operation) = narrowed.subject.as_ref()?;
-        if narrowed.is_selected && !self.copies.contains(verdict.id()) {
-            self.copies.insert(verdict.id().to_owned());
+    /// Notes that a record was queued, and returns the omissions that it has changed.
+    pub(crate) fn queued(&mut self, narrowed: &Narrowed, offset: i64) -> Box<[Omission]> {
+        let Some((verdict, operation)) = &narrowed.subject else { return Box::default() };
+        let mut changed = Vec::new();
+
+        match &narrowed.admission {
+            Admission::Written | Admission::Filtered => {
+                self.note_written(verdict, *operation, &mut changed);
+            }
+            Admission::Unselected => {
+                let old = self.omissions.get(verdict.id());
+                let new = match &narrowed.withheld {
+                    Some(field) => Omission::without_field(old, verdict, field),
+                    None => Omission::after(old, verdict, *operation, false),
+                };
+                self.store(new, &mut changed);
+            }
+            Admission::Stopped => self.note_lost(verdict, *operation, offset, &mut changed),
+            Admission::Failed(error) => {
+                if !self.reporter.rebuilds.replaces(&verdict.table.table, offset) {
+                    self.stops.interrupt(verdict, ShapeError::clone(error));
+                }
+                self.note_lost(verdict, *operation, offset, &mut changed);
+            }
         }
-        let old = self.omissions.get(verdict.id());
-        let new = match &narrowed.withheld {
-            Some(field) => Omission::without_field(old, verdict, field)?,
-            None => Omission::after(old, verdict, *operation, narrowed.is_selected)?,
-        };
-        new.clone().store_in(&mut self.omissions);
-        Some(Box::new(new))
+        changed.into()
+    }
+
+    fn note_written(
+        &mut self,
+        verdict: &Verdict,
+        operation: Operation,
+        changed: &mut Vec<Omission>,
+    ) {
+        let id = verdict.id();
+        let has_copy = self.copies.contains(id);
+        if !has_copy {
+            self.copies.insert(id.to_owned());
+        }
+        if operation == Operation::SnapshotBegin {
+            self.stops.resume(verdict);
+        }
+
+        let new = Omission::under_rules(self.omissions.get(id), verdict, has_copy);
+        if new.as_ref().is_some_and(|new| new.is_misshaped) && operation != Operation::SnapshotBegin
+        {
+            self.reporter.rebuilds.note_misshaped(&verdict.table.table);
+        }
+        self.store(new, changed);
+        self.store(Omission::after(self.omissions.get(id), verdict, operation, true), changed);
+    }
+
+    /// Stops a table whose copy lacks the effect of the record at `offset`.
+    fn note_lost(
+        &mut self,
+        verdict: &Arc<Verdict>,
+        operation: Operation,
+        offset: i64,
+        changed: &mut Vec<Omission>,
+    ) {
+        // The foreign key actions that MySQL does not log are lost with the record.
+        let mut tables = vec![Arc::clone(verdict)];
+        if matches!(operation, Operation::Update | Operation::Delete) {
+            tables.extend(self.selector.lock().children(verdict));
+        }
+
+        for table in tables {
+            let stops = table.id() == verdict.id();
+            let new = Omission::misshaped(self.omissions.get(table.id()), &table, stops);
+            if new.is_some() && !self.reporter.rebuilds.replaces(&table.table.table, offset) {
+                self.reporter.rebuilds.note_stop(&table.table.table);
+            }
+            self.store(new, changed);
+        }
+    }
+
+    fn store(&mut self, new: Option<Omission>, changed: &mut Vec<Omission>) {
+        if let Some(new) = new {
+            new.clone().store_in(&mut self.omissions);
+            changed.push(new);
+        }
     }
 
     /// Adds to a task's facts. `committed` are the omissions that the target has confirmed.
     pub(crate) fn add_facts(&self, committed: &Omissions, facts: &mut Vec<Fact>) {
         let selector = self.selector.lock();
-        let unfilled: Vec<_> = committed.values().filter_map(|it| selector.unfilled(it)).collect();
-        let mut warnings = Vec::new();
-        if !unfilled.is_empty() {
-            facts.push(("tables_unfilled", unfilled.join(", ")));
-            warnings.extend(unfilled.iter().take(MAX_WARNINGS).map(|table| {
+        let rebuilds = &self.reporter.rebuilds;
+        let repair = rebuilds.command().unwrap_or_else(|| "highwater snapshot".to_owned());
+        let mut warnings = self.stops.add_facts(&repair, facts);
+
+        // A table without a new record has not stored that its rules have changed.
+        let mut omissions = committed.clone();
+        for verdict in selector.current().filter(|it| self.outdated.contains(it.id())) {
+            if let Some(new) = Omission::under_rules(committed.get(verdict.id()), verdict, true) {
+                new.store_in(&mut omissions);
+            }
+        }
+
+        for omission in omissions.values() {
+            let Some(table) = selector.unfilled(omission) else { continue };
+            append_fact(facts, "tables_unfilled", ", ", table);
+            if self.stops.contains(table) || rebuilds.is_requested(table) {
+                continue;
+            }
+
+            warnings.push(if omission.is_stopped {
+                append_fact(facts, "tables_stopped", ", ", table);
+                format!(
+                    "table {table} is stopped, because its rules did not suit an earlier change; read \
+                     it again, {DISCARDS}: {repair}"
+                )
+            } else if omission.is_misshaped {
+                format!(
+                    "the copy of {table} does not follow its rules, because a condition, a mask or the \
+                     mask key has changed, or a parent table is stopped; read it again, {DISCARDS}: {repair}"
+                )
+            } else {
                 format!(
                     "table {table} or one of its columns is newly selected, and has no snapshot yet; unless \
                      the source is reading it, fill it with a snapshot, {DISCARDS}: highwater snapshot"
                 )
-            }));
+            });
         }
 
-        warnings.extend(self.warnings.iter().take(MAX_WARNINGS).cloned());
-        match facts.iter_mut().find(|(name, _)| *name == "warnings") {
-            _ if warnings.is_empty() => {}
-            Some((_, own)) => *own = format!("{own}\n{}", warnings.join("\n")),
-            None => facts.push(("warnings", warnings.join("\n"))),
+        warnings.truncate(MAX_WARNINGS);
+        for warning in warnings.iter().chain(self.warnings.iter().take(MAX_WARNINGS)) {
+            append_fact(facts, "warnings", "\n", warning);
         }
     }
 }

@@ -27,6 +27,15 @@ pub(crate) struct Omission {
     pub(super) columns: BTreeSet<String>,
     /// While a snapshot runs, the columns whose values were removed since it began.
     snapshot: Option<BTreeSet<String>>,
+    /// The fingerprint of the condition and masks under which the last record was written.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    rules: String,
+    /// Whether rows were written under other rules, or a record could not be shaped.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_misshaped: bool,
+    /// Whether the table's rows are left out until its next snapshot begins.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_stopped: bool,
 }
 
 impl Omission {
@@ -36,7 +45,7 @@ impl Omission {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        !self.lacks_rows && self.columns.is_empty()
+        !self.lacks_rows && self.columns.is_empty() && self.rules.is_empty() && !self.is_misshaped
     }
 
     /// Returns the stored form, or `None` if the copy lacks nothing.
@@ -51,6 +60,42 @@ impl Omission {
         } else {
             all.insert(self.id.clone(), self);
         }
+    }
+
+    fn of(old: Option<&Self>, verdict: &Verdict) -> Self {
+        old.cloned().unwrap_or_else(|| Self {
+            id: verdict.id().to_owned(),
+            name: verdict.table.table.clone(),
+            ..Self::default()
+        })
+    }
+
+    /// Returns the omission under the table's present rules, or `None` if they are the stored ones.
+    pub(super) fn under_rules(
+        old: Option<&Self>,
+        verdict: &Verdict,
+        has_copy: bool,
+    ) -> Option<Self> {
+        let stored = old.map_or("", |old| &old.rules);
+        if stored == verdict.fingerprint() || verdict.table.columns.is_empty() {
+            return None;
+        }
+
+        let mut new = Self::of(old, verdict);
+        verdict.fingerprint().clone_into(&mut new.rules);
+        if has_copy || !stored.is_empty() {
+            new.is_misshaped = true;
+            new.snapshot = None;
+        }
+        Some(new)
+    }
+
+    /// Returns the omission after a change was lost to the rules, or `None` if it stays the same.
+    pub(super) fn misshaped(old: Option<&Self>, verdict: &Verdict, stops: bool) -> Option<Self> {
+        let name = verdict.table.table.clone();
+        let mut new = Self { name, is_misshaped: true, snapshot: None, ..Self::of(old, verdict) };
+        new.is_stopped |= stops;
+        (old != Some(&new)).then_some(new)
     }
 
     /// Returns the journal's omission after an entry was left out, or `None` if it stays the same.
@@ -83,9 +128,7 @@ impl Omission {
 
         // Applies `change` to a copy of the omission, and returns the copy only if it differs.
         let changed = |change: &dyn Fn(&mut Self)| {
-            let blank =
-                || Self { id: verdict.id().to_owned(), name: name.clone(), ..Self::default() };
-            let mut new = old.cloned().unwrap_or_else(blank);
+            let mut new = Self::of(old, verdict);
             change(&mut new);
             Some(new).filter(|new| old.map_or(!new.is_empty(), |old| old != new))
         };
@@ -108,11 +151,15 @@ impl Omission {
             {
                 None
             }
-            Operation::SnapshotBegin => changed(&|new| new.snapshot = Some(BTreeSet::new())),
+            Operation::SnapshotBegin => changed(&|new| {
+                new.snapshot = Some(BTreeSet::new());
+                new.is_stopped = false;
+            }),
             Operation::SnapshotEnd => changed(&|new| {
                 if let Some(columns) = new.snapshot.take() {
                     // The copy now lacks only what was left out during the snapshot.
                     new.lacks_rows = false;
+                    new.is_misshaped = false;
                     new.columns = columns;
                 }
             }),

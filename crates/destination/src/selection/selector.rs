@@ -9,11 +9,13 @@ use std::sync::Arc;
 use highwater_cdc::columns::{ColumnName, SourceTable};
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::rules::Lineage;
+use highwater_cdc::rules::shape::{ShapeError, TableShape};
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
 use highwater_connector::{
     Column, HiddenColumn, Parent, TableDescription, TableIdentity, TableKey,
 };
 
+use super::published::BoundShape;
 use super::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Omission, Selection, spellings};
 
 /// The decision about one version of a table.
@@ -24,6 +26,10 @@ pub(super) struct Verdict {
     pub(super) is_selected: bool,
     /// The columns that this destination must not receive.
     pub(super) hidden: Vec<HiddenColumn>,
+    /// `None` if no shaping rule applies to the table.
+    pub(super) shape: Option<BoundShape>,
+    /// The ids of the hidden columns that only the shaping rules leave out.
+    unlisted: Vec<String>,
     /// The names of the table and its parents up to this version.
     former_names: BTreeSet<String>,
     warnings: Vec<String>,
@@ -35,8 +41,40 @@ impl Verdict {
         self.table.identity.id.as_ref().unwrap_or(&self.table.table)
     }
 
+    /// Returns true if the shaping rules do not suit this version.
+    pub(super) const fn is_unbound(&self) -> bool {
+        matches!(self.shape, Some(Err(_)))
+    }
+
+    pub(super) fn bound_shape(&self) -> Option<&TableShape> {
+        self.shape.as_ref()?.as_deref().ok()
+    }
+
+    /// Returns a digest of the table's condition and masks, which is empty if it has none.
+    pub(super) fn fingerprint(&self) -> &str {
+        self.bound_shape().map_or("", TableShape::fingerprint)
+    }
+
     pub(super) fn hides(&self, column: &str) -> bool {
         self.hidden.iter().any(|hidden| hidden.name == column)
+    }
+
+    /// Returns the description that the sink receives, unless the table's rules fail.
+    fn description(&self) -> Option<TableDescription> {
+        if let Some(shape) = &self.shape {
+            let mut table = shape.as_ref().ok()?.description().clone();
+            // A copy must not keep the earlier values of a column that has left its list.
+            table.identity.dropped_columns.extend_from_slice(&self.unlisted);
+            return Some(table);
+        }
+
+        let mut table = TableDescription::clone(&self.table);
+        table.columns.retain(|column| !self.hides(&column.name));
+        let TableIdentity { hidden, parents, .. } = &mut table.identity;
+        hidden.retain(|column| column.position.is_none() || !self.hides(&column.name));
+        hidden.extend(self.hidden.iter().cloned());
+        self.conceal_bounds(parents);
+        Some(table)
     }
 
     /// Removes the bounds that would reveal the values of a hidden column.
@@ -108,10 +146,15 @@ impl Selector {
             }
         }
 
+        let has_news = !fresh.is_empty();
         for table in fresh {
             let aliases = self.lineage.aliases(&table.key()).unwrap_or_default();
             let verdict = self.decide(table, aliases.former_tables, aliases.tables, &later);
             self.versions.insert(verdict.table.key(), verdict);
+        }
+
+        if has_news && self.selection.is_shaped {
+            self.selection.published().set_shapes(self.current());
         }
     }
 
@@ -148,7 +191,17 @@ impl Selector {
         let columns = all_columns(&table);
         self.note_names(&names, columns.iter().map(|column| column.name.as_str()));
         let is_selected = self.selection.selects(&names);
-        let (hidden, mut warnings) = self.follow_columns(&table, &names, columns, later);
+        let (mut hidden, mut warnings) = self.follow_columns(&table, &names, columns, later);
+
+        let shape = if is_selected { self.bind(&table, &hidden) } else { None };
+        let mut unlisted = Vec::new();
+        if let Some(Ok(shape)) = &shape {
+            let columns = left_out(&table, shape, &hidden);
+            unlisted.extend(columns.iter().filter_map(|column| column.id.clone()));
+            hidden.extend(columns);
+            warnings.extend_from_slice(shape.warnings());
+        }
+
         if !is_selected {
             warnings.clear();
             let is_excluded = |name: &&String| self.selection.tables.exclude.matches(name);
@@ -163,12 +216,59 @@ impl Selector {
             }
         }
 
-        let verdict = Arc::new(Verdict { table, is_selected, hidden, former_names, warnings });
+        let verdict = Arc::new(Verdict {
+            table,
+            is_selected,
+            hidden,
+            shape,
+            unlisted,
+            former_names,
+            warnings,
+        });
         self.by_id.insert(verdict.id().to_owned(), Arc::clone(&verdict));
         if !verdict.table.identity.is_displaced {
             self.by_name.insert(verdict.table.table.clone(), Arc::clone(&verdict));
         }
         verdict
+    }
+
+    /// Applies the shaping rules to a version, and publishes the names of its copies.
+    fn bind(&self, table: &TableDescription, hidden: &[HiddenColumn]) -> Option<BoundShape> {
+        let rules = &self.selection.shape;
+        if rules.is_empty() {
+            return None;
+        }
+
+        let hidden: Vec<_> = hidden.iter().map(|column| column.name.as_str()).collect();
+        let shape = rules.bind(&self.lineage, table, &hidden);
+
+        let mut published = self.selection.published();
+        for name in own_names(table) {
+            if let Some(written) = rules.target_name(&self.lineage, &name) {
+                published.add_name(&name, written);
+            }
+        }
+        // The lineage lacks a name that only a `ddl` record has announced so far.
+        if let Ok(Some(shape)) = &shape
+            && table.identity.parents.is_empty()
+            && let Some(written) = shape.target_name()
+        {
+            published.add_name(&table.table, written);
+        }
+        shape.map(|shape| shape.map(Arc::new)).transpose()
+    }
+
+    /// Returns the shape of a described table, if a rule applies to it.
+    #[doc(hidden)]
+    pub fn shape_of(&self, table: &str) -> Option<&Result<Arc<TableShape>, ShapeError>> {
+        self.named(table)?.shape.as_ref()
+    }
+
+    /// Returns the newest versions of the selected tables that a change of `parent` can cascade to.
+    pub(super) fn children(&self, parent: &Verdict) -> Vec<Arc<Verdict>> {
+        let keys = parent.table.identity.cascades.iter();
+        let children = keys.filter_map(|key| self.by_id.get(&key.table_id));
+        children.filter(|child| child.is_selected).cloned().collect()
     }
 
     /// Returns a version's hidden columns and their warnings, by the rules that sources follow.
@@ -319,14 +419,10 @@ impl Selector {
     /// Returns a version as the sink sees it, or `None` if the sink does not receive it.
     pub(super) fn narrowed(&self, key: &TableKey) -> Option<TableDescription> {
         let verdict = self.versions.get(key).filter(|verdict| verdict.is_selected)?;
-        let mut table = TableDescription::clone(&verdict.table);
-        table.columns.retain(|column| !verdict.hides(&column.name));
-        let TableIdentity { hidden, parents, cascades, .. } = &mut table.identity;
-        hidden.retain(|column| column.position.is_none() || !verdict.hides(&column.name));
-        hidden.extend(verdict.hidden.iter().cloned());
-        verdict.conceal_bounds(parents);
+        let mut table = verdict.description()?;
+
         // The sink would otherwise change, or report as incomplete, a table that it does not copy.
-        cascades.retain(|key| match self.by_id.get(&key.table_id) {
+        table.identity.cascades.retain(|key| match self.by_id.get(&key.table_id) {
             Some(child) => child.is_selected,
             None => self.selects(&key.table, &[]),
         });
@@ -349,8 +445,11 @@ impl Selector {
         let lacks_entries = verdict.table.table == JournalField::TABLE
             && fields.any(|field| self.selection.selects_field(&field));
 
-        (omission.lacks_rows || lacks_entries || verdict.table.columns.iter().any(is_revealed))
-            .then_some(verdict.table.table.as_str())
+        (omission.lacks_rows
+            || omission.is_misshaped
+            || lacks_entries
+            || verdict.table.columns.iter().any(is_revealed))
+        .then_some(verdict.table.table.as_str())
     }
 
     /// Returns the selected tables that need a snapshot, given a sink's stored
@@ -368,7 +467,11 @@ impl Selector {
             let is_exposed = |column: &Column| {
                 !root.hides(&column.name) && self.selection.excludes_column(&names, &column.name)
             };
-            if !partition.is_selected || root.table.columns.iter().any(is_exposed) {
+            let has_own_rules = !partition.fingerprint().is_empty()
+                && partition.fingerprint() != root.fingerprint()
+                || partition.shape.is_some() && root.shape.is_none();
+            if !partition.is_selected || has_own_rules || root.table.columns.iter().any(is_exposed)
+            {
                 let what = format!(
                     "the sink excludes partition {} or one of its columns, but the source publishes its \
                      rows as those of {}",
@@ -395,6 +498,10 @@ impl Selector {
         let mut all: Vec<_> = unmatched
             .map(|(key, item)| format!("{item} in {key} matches nothing in the trail; correct it"))
             .collect();
+        if !self.is_blank() {
+            all.extend(self.selection.shape.unmatched(&self.lineage));
+        }
+
         for verdict in self.current() {
             all.extend(verdict.warnings.iter().cloned());
             let TableDescription { table, identity, .. } = &*verdict.table;
@@ -421,6 +528,30 @@ impl Selector {
         }));
         all
     }
+}
+
+/// Returns the columns that `shape` leaves out, apart from those that a list or the source excludes.
+fn left_out(
+    table: &TableDescription,
+    shape: &TableShape,
+    hidden: &[HiddenColumn],
+) -> Vec<HiddenColumn> {
+    let is_left_out = |name: &str| {
+        let mut excluded = hidden.iter().chain(&table.identity.hidden).filter(|it| it.is_excluded);
+        shape.columns().iter().any(|it| it.source == name && it.target.is_none())
+            && excluded.all(|column| column.name != name)
+    };
+
+    let columns = table.columns.iter().enumerate().filter(|(_, column)| is_left_out(&column.name));
+    columns
+        .map(|(position, column)| HiddenColumn {
+            id: column.id.clone(),
+            name: column.name.clone(),
+            position: Some(position),
+            is_excluded: true,
+            ..HiddenColumn::default()
+        })
+        .collect()
 }
 
 fn own_names(table: &TableDescription) -> Vec<String> {

@@ -240,3 +240,47 @@ fn a_schema_change_does_not_mention_a_hidden_column() {
     assert_eq!(event(&narrowed).schema_change().unwrap().unwrap().columns.len(), 1);
     assert!(!String::from_utf8_lossy(&narrowed.value.unwrap()).contains("card"));
 }
+
+#[test]
+fn the_name_of_a_copy_follows_its_table_in_every_clone_of_the_selection() {
+    let mut selector = selector("shape", r#"{"s.a":{"name":"copy"}}"#, &[]);
+    let settings = selector.selection().clone();
+    assert_eq!(settings.copy_name("s.a").as_deref(), Some("s.copy"));
+    assert_eq!(settings.copy_name("s.b"), None);
+
+    selector.update(&[table("a", 1, "s.a", 1, "1:id"), table("a", 2, "s.b", 1, "1:id")]);
+    assert_eq!(settings.copy_name("s.b").as_deref(), Some("s.copy"));
+}
+
+#[test]
+fn only_a_whole_snapshot_under_one_condition_brings_a_copy_into_line() {
+    use Operation::{Insert, SnapshotBegin, SnapshotEnd};
+
+    let tables = [table("a", 1, "s.a", 1, "1:id 2:x")];
+    let [plain, old, new] =
+        ["", r#"{"a":{"where":"x is null"}}"#, r#"{"a":{"where":"id is null"}}"#]
+            .map(|rules| selector("shape", rules, &tables));
+    let is_misshaped = |steps: &[(&Selector, Operation)]| {
+        let mut omission = None;
+        for (at, (selector, operation)) in steps.iter().enumerate() {
+            let verdict = selector.verdict("s.a", None).unwrap();
+            omission = Omission::under_rules(omission.as_ref(), verdict, at > 0).or(omission);
+            omission = Omission::after(omission.as_ref(), verdict, *operation, true).or(omission);
+        }
+        omission.is_some_and(|omission| omission.is_misshaped)
+    };
+
+    assert!(!is_misshaped(&[(&old, Insert), (&old, Insert)]));
+    assert!(is_misshaped(&[(&plain, Insert), (&new, Insert)]));
+    assert!(is_misshaped(&[(&old, Insert), (&plain, Insert)]));
+    assert!(is_misshaped(&[(&old, SnapshotBegin), (&new, SnapshotEnd)]));
+    assert!(!is_misshaped(&[(&old, Insert), (&new, SnapshotBegin), (&new, SnapshotEnd)]));
+}
+
+#[test]
+fn a_concealed_mask_key_serves_commands_but_no_sink() {
+    for key in ["", "********", "${env:A_LONG_NAME_OF_A_KEY}"] {
+        let config = Config::default().with("shape", r#"{"a":{"mask":{"x":"hash"}}}"#);
+        assert!(Selection::read(&config.with("shape.mask.key", key)).unwrap().lacks_mask_key());
+    }
+}

@@ -24,6 +24,7 @@ use highwater_control::kind::{
     VerifyOptions, dotted, literal_setting, origin, setting,
 };
 use highwater_control::operator::Operator;
+use highwater_control::selection::Narrowing;
 use tokio::runtime::Handle;
 
 use self::lake::{CATALOG_URI, LakeTarget, NAMESPACE, SCHEME, WAREHOUSE, allowed_by};
@@ -121,7 +122,7 @@ impl TargetKind for IcebergKind {
     }
 
     fn copy_name(&self, naming: &Naming<'_>, table: &str, _topic: &str) -> Option<String> {
-        let mut parts = name_parts(table);
+        let mut parts = name_parts(&Narrowing::renamed_table(naming.shown, table));
         let table = literal_setting(naming.shown, &table_key(table, "name")).or(parts.pop())?;
         let namespace = match setting(naming.shown, NAMESPACE) {
             "" => SOURCE_SCHEMA,

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::rules::shape;
 use highwater_connector::Importance::{Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, String as Text};
 use highwater_connector::{Config, ConfigDef, ConfigKey, Problem, keys, name_parts};
@@ -88,7 +89,7 @@ const KEYS: &[ConfigKey] = &keys! {
 };
 
 pub(crate) fn definition() -> ConfigDef {
-    ConfigDef::new([&catalog::keys(), KEYS, choices::KEYS, selection::KEYS].concat())
+    ConfigDef::new([&catalog::keys(), KEYS, choices::KEYS, selection::KEYS, shape::KEYS].concat())
 }
 
 /// The changes to values that the operator has allowed. The default allows none.
@@ -195,7 +196,7 @@ impl Settings {
 
     /// Returns the Iceberg table for a source table's qualified name.
     pub(crate) fn table_name(&self, source: &str) -> TableName {
-        let mut parts = name_parts(source);
+        let mut parts = name_parts(self.selection.copy_name(source).as_deref().unwrap_or(source));
         let name = parts.pop().unwrap_or_default();
         let chosen = self.choices.tables.get(source).and_then(|choice| choice.name.as_ref());
         self.mapped(

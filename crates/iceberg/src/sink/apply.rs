@@ -104,6 +104,12 @@ impl Applier {
 
         self.lake.position = record.offset;
         if let Some(change) = change {
+            // The empty snapshot of a former name must not empty the table that has kept the rows.
+            if matches!(event.operation, Operation::SnapshotBegin | Operation::SnapshotEnd)
+                && self.lake.has_passed_on(change.table)
+            {
+                return Ok(());
+            }
             self.follow_rebuild(change)?;
         }
 
@@ -244,6 +250,10 @@ impl Applier {
 
     /// Opens or creates the table for a source table that is known to exist.
     fn register(&mut self, change: Change<'_>, layout: &Layout) -> Result<()> {
+        if let Some(former) = self.lake.take_over_copy(change.table) {
+            self.layouts.remove(&former);
+        }
+
         // After the remedy for a retyped partition column, earlier records recreate the old table.
         if let Some(mirror) =
             self.lake.mirrors.get(change.table).filter(|mirror| mirror.is_disposable)

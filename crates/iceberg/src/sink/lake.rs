@@ -1,8 +1,10 @@
 //! Opens the tables of one connector. `creation` designs new ones, `rounds` commits and maintains
-//! them, `recovery` handles their failures, and `replacement` recreates them for a rebuild.
+//! them, `recovery` handles their failures, and `replacement` recreates them for a rebuild. `renamed`
+//! keeps a table that a rule has named when its source table is renamed.
 
 mod creation;
 mod recovery;
+mod renamed;
 mod replacement;
 mod rounds;
 
@@ -101,6 +103,7 @@ impl Lake {
         if self.mirrors.contains_key(source)
             || self.stopped.contains_key(source)
             || self.set_aside.contains(source)
+            || self.holder_of_copy(source).is_some()
         {
             return Ok(());
         }
@@ -210,7 +213,7 @@ impl Lake {
             Some(other) if other.connector != self.settings.connector => {
                 format!("connector {} writes it", other.connector)
             }
-            Some(other) if other.source != source => {
+            Some(other) if other.source != source && !self.shares_copy(&other.source, source) => {
                 let what = format!(
                     "table {} cannot be the copy of {source}, because it is the copy of {}",
                     table.name, other.source
@@ -232,7 +235,7 @@ impl Lake {
                 let own = clusters.last().map_or("", String::as_str);
                 return Err(other_cluster(&table.name, own, &other));
             }
-            Some(own) => return Ok(own),
+            Some(own) => return Ok(Checkpoint { source: source.to_owned(), ..own }),
         };
         let remedy = format!(
             "use other namespaces: {}; or drop that table with all its rows, and run {RESTART}",

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_cdc::apply::{Applied, LastRecord, StoredMarks};
 use highwater_connector::Generation;
 use highwater_destination::internal::KeptRows;
+use highwater_destination::selection::Selection;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -55,6 +56,16 @@ impl Ledger {
     /// Reads the ledger without claiming it.
     pub(crate) fn load(catalog: &dyn Catalog, settings: &Settings) -> Result<Option<Self>> {
         catalog.peek(&settings.state_table())?.map_or(Ok(None), |table| Self::read(&table))
+    }
+
+    /// Lets the rule `rename` follow the tables that the source has renamed.
+    pub(crate) fn note_former_names(&self, selection: &Selection) {
+        let removed = self.tables.iter().filter(|(_, it)| it.is_removed && it.table_id.is_some());
+        for (former, old) in removed {
+            for (table, _) in self.tables.iter().filter(|(_, it)| it.table_id == old.table_id) {
+                selection.note_former_name(table, former);
+            }
+        }
     }
 
     pub(super) fn applied(&self) -> Applied {

@@ -40,6 +40,7 @@ pub(super) struct Setup<'a> {
     pub(super) earlier: Option<&'a Value>,
     /// The sink's own selection in that earlier run.
     pub(super) earlier_narrowing: &'a Narrowing,
+    pub(super) narrowing: &'a Narrowing,
     /// The name of the sink connector.
     pub(super) sink: &'a str,
     /// The sink's `table.name.format`.
@@ -120,6 +121,8 @@ pub(super) async fn target(
     guard: &mut OverwriteGuard,
 ) -> Result<Checked, CommandError> {
     let names = target.target_names(source, setup.format).await?.folded(setup.folds_names);
+    let earlier_names = setup.earlier_narrowing.rename(names.clone());
+    let names = setup.narrowing.rename(names);
     let all = source.tables().await?;
     let own = names.unqualified(OFFSETS);
     let existing: BTreeSet<TableName> =
@@ -162,7 +165,7 @@ pub(super) async fn target(
         setup.earlier.map(|config| selected(config, &all)).transpose()?.unwrap_or_default();
     let written = setup.earlier_narrowing.tables(written);
     let written: BTreeSet<_> =
-        written.iter().map(|table| names.of(&owner(table))).chain([own]).collect();
+        written.iter().map(|table| earlier_names.of(&owner(table))).chain([own]).collect();
     // The cut-over fills the copy of an unlogged table, and the sink never writes to it.
     let unlogged: Vec<_> = unlogged::tables(source).await?.iter().map(|it| names.of(it)).collect();
     let of_sink = copies.keys().filter(|copy| !unlogged.contains(copy));

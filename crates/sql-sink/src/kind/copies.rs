@@ -257,6 +257,8 @@ impl<'a> Copies<'a> {
         let settings = self.sink_config;
         let described = BTreeSet::from_iter(described_tables(api, connector).await?);
         let names = target.target_names(source, table_format(settings).as_deref()).await?;
+        let narrowing = Narrowing::load(api, connector, settings).await?;
+        let names = narrowing.rename(names);
         let written =
             own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
         // A row without a source table has a copy's state or mapping as JSON.
@@ -298,6 +300,7 @@ impl<'a> Copies<'a> {
         let checks_rows = is_predictable
             && has_snapshot_rows(config)
             && delivers_all_rows(config)
+            && !narrowing.selection().shape().spec().has_filters()
             && !self.has_refilled;
         let mut expected = Vec::new();
         let mut copies = Vec::new();

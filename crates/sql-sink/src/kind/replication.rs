@@ -33,7 +33,7 @@ use super::config::{
     SINK_PASSWORD, SINK_URL, TABLE_FORMATS, sink_place, sink_settings, table_format,
 };
 use super::copies::Copies;
-use super::cutover::{SqlCutover, unlogged_names};
+use super::cutover::{SqlCutover, extension_rows, unlogged_names};
 use super::evolution::{self, Evolution};
 use super::overwrite::{self, OverwriteGuard, refuse_resumption};
 use super::schema::{self, Schema};
@@ -41,6 +41,7 @@ use super::verifier::UrlVerifier;
 use super::{access, changed_settings, checks, columns, obstacles, unlisted};
 use crate::privileges;
 use crate::schema::Copier;
+use crate::settings::ADOPTION;
 
 const KEEPS_CASE: &str = "quote.identifiers";
 
@@ -55,6 +56,8 @@ pub(super) struct SqlTarget {
     needed_settings: Option<Vec<(&'static str, &'static str)>>,
     /// Whether the user may disable foreign key checks.
     may_bypass_links: bool,
+    /// Whether a new sink takes over the target's tables.
+    adopts_tables: bool,
     /// `None` if no definitions are copied, or if that is left to the sink.
     schema: Option<Schema>,
     copier: Option<Copier>,
@@ -80,6 +83,7 @@ impl SqlTarget {
             evolution: None,
             needed_settings: None,
             may_bypass_links: false,
+            adopts_tables: false,
             schema: None,
             copier: None,
             routine_source: None,
@@ -213,6 +217,23 @@ impl SqlTarget {
         warnings.iter().for_each(|warning| operator.warn(&safe(warning)));
     }
 
+    /// Gives a full copy the rows that users have added to the tables of extensions. A failure does
+    /// not stop the replication, because a cut-over copies them again.
+    async fn copy_extension_rows(&self, operator: &dyn Operator) {
+        let Some((source, pipeline)) = &self.observed else { return };
+        if !is_set(&pipeline.sink.config, schema::LEVEL, "full") {
+            return;
+        }
+
+        let copy = extension_rows::copy([source, &self.endpoint], pipeline, &self.narrowing, false);
+        match Box::pin(copy).await {
+            Ok(differences) => differences.iter().for_each(|it| operator.warn(&safe(it.text()))),
+            Err(error) => {
+                operator.warn(&format!("the rows of extensions were not copied: {}", error.what))
+            }
+        }
+    }
+
     /// Returns the settings for names in lower case, unless the sink already writes other names.
     fn lower_case_settings(&self, draft: &Draft) -> Result<Map<String, Value>, CommandError> {
         if !self.may_fold(draft) {
@@ -272,6 +293,9 @@ impl SqlTarget {
         config.extend(needed.map(|(key, value)| ((*key).to_owned(), (*value).into())));
         if self.evolution.is_some_and(|evolution| evolution.sets_sink) {
             config.insert(evolution::KEY.to_owned(), evolution::FOLLOW.into());
+        }
+        if self.adopts_tables {
+            config.insert(ADOPTION.to_owned(), "true".into());
         }
         if draft.options.lower_case_names {
             config.extend(self.lower_case_settings(draft)?);
@@ -427,6 +451,7 @@ impl Target for SqlTarget {
         draft: &Draft,
     ) -> Result<Map<String, Value>, CommandError> {
         self.keep_schema(api.operator(), draft)?;
+        self.adopts_tables = evolution::adopts_tables(api, draft).await?;
         if draft.stored_sink.is_some() {
             self.previous = Client::new(api).config(&draft.sink).await?;
         }
@@ -477,6 +502,7 @@ impl Target for SqlTarget {
 
         access::check_role_map(api.operator(), draft, &mut target).await?;
         let stored = draft.stored_sink.as_ref().unwrap_or(&Value::Null);
+        let narrowing = Narrowing::load(api, &draft.name, &sink).await?;
         let earlier_narrowing = Narrowing::load(api, &draft.name, stored).await?;
         let format = table_format(&sink);
         let has_same_names =
@@ -485,6 +511,7 @@ impl Target for SqlTarget {
             config: &draft.source_config,
             earlier: draft.stored_source.as_ref().filter(|_| has_same_names),
             earlier_narrowing: &earlier_narrowing,
+            narrowing: &narrowing,
             sink: &draft.sink,
             format: format.as_deref(),
             follows: evolution::follows(&sink),
@@ -601,6 +628,7 @@ impl Target for SqlTarget {
             None => schema.copier(api.operator()).await?,
         };
         schema.prepare(api.operator(), &copier, draft.options.detach).await?;
+        self.copy_extension_rows(api.operator()).await;
         self.record_source(api.operator(), true).await;
         self.close_routines().await
     }
@@ -628,6 +656,7 @@ impl Target for SqlTarget {
 
     async fn finish_copy(&self, operator: &dyn Operator) -> Result<(), CommandError> {
         let Some(schema) = &self.schema else { return Ok(()) };
+        self.copy_extension_rows(operator).await;
         schema.finish_copy(operator).await?;
         self.record_source(operator, false).await;
         self.close_routines().await
@@ -641,6 +670,7 @@ impl Target for SqlTarget {
         self.load_schema(api, draft).await?;
         let Some(schema) = &self.schema else { return Ok(Vec::new()) };
 
+        self.copy_extension_rows(api.operator()).await;
         let rejected = schema.finish_unattended(&draft.sink).await?;
         self.close_routines().await?;
         self.record_source(api.operator(), false).await;

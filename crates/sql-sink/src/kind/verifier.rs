@@ -209,7 +209,7 @@ async fn compare_tables(
     let mut target =
         Database::connect(target_address, "target", options.base.statement_timeout).await?;
     let names = target.target_names(&source, options.base.table_format.as_deref()).await?;
-    let names = names.folded(options.folds_names);
+    let names = names.folded(options.folds_names).shaped(&options.shapes);
     let is_shared = source.server == target.server
         && (source.engine == Engine::MySql || source.name == target.name);
     if let Some(table) = tables.iter().find(|it| is_shared && names.of(&it.name) == it.name) {

@@ -50,6 +50,13 @@ impl SourceNames {
         Some((self.name.clone().unwrap_or_default(), table))
     }
 
+    /// Returns the table's name as its description has it.
+    pub(super) fn qualified(&self) -> Option<String> {
+        let qualifier = [&self.schema, &self.db].into_iter().flatten().find(|it| !it.is_empty());
+        let parts = self.pdb.iter().chain(qualifier).chain([self.table.as_ref()?]);
+        Some(parts.map(|part| name_part(part)).collect::<Vec<_>>().join("."))
+    }
+
     /// Returns a clone in which the table and its schema or database are replaced by those in the
     /// dotted name `qualified`.
     pub(super) fn with_table(&self, qualified: &str) -> Self {

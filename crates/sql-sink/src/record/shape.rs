@@ -294,6 +294,10 @@ pub(super) fn table_name(
     topic: &str,
     source: &SourceNames,
 ) -> Result<TableName> {
+    let renamed = source.qualified().and_then(|table| settings.selection.copy_name(&table));
+    let renamed = renamed.map(|name| source.with_table(&name));
+    let source = renamed.as_ref().unwrap_or(source);
+
     let name = match &settings.confluent {
         Some(names) => names.table(topic),
         None => settings.name_format.apply(settings.engine(), topic, source).map_err(|missing| {

@@ -99,6 +99,7 @@ fn is_plain_copy(settings: &Settings) -> bool {
         && settings.insert_mode == InsertMode::Upsert
         && settings.key_mode == KeyMode::RecordKey
         && settings.key_fields.is_empty()
+        && settings.selection.shape().is_empty()
 }
 
 impl Applier {

@@ -132,7 +132,7 @@ impl Store for SqlStore {
 
         let omissions = target.omissions().await?;
         let mut copies = Vec::new();
-        if self.settings.selection.lists_tables() {
+        if self.settings.selection.needs_copies() {
             let mappings = target.mappings(None).await?;
             let written = mappings.iter().filter(|mapping| !mapping.is_dropped);
             // The id ends with the hash of its source connector.

@@ -84,7 +84,9 @@ impl Applier {
 
         self.set_aside_occupant(change, &ddl)?;
         let former_name = ddl.actions.iter().find_map(|action| match action {
-            SchemaAction::TableRenamed { from } => Some(from),
+            SchemaAction::TableRenamed { from } if !self.lake.shares_copy(from, change.table) => {
+                Some(from)
+            }
             _ => None,
         });
         let Some(from) = former_name else { return self.admit(change, Some(&layout)).map(drop) };

@@ -1,0 +1,88 @@
+//! The tables whose rules cannot be applied. Their records are left out, and the other tables continue.
+//! No I/O.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::rules::shape::{STOPPED, ShapeError};
+use highwater_connector::Fact;
+
+use super::Selector;
+use super::selector::Verdict;
+
+struct TableStop {
+    table: String,
+    error: ShapeError,
+}
+
+impl TableStop {
+    fn new(verdict: &Verdict, error: ShapeError) -> Self {
+        Self { table: verdict.table.table.clone(), error }
+    }
+}
+
+/// The stopped tables, by their ids.
+#[derive(Default)]
+pub(super) struct ShapeStops {
+    /// The tables whose newest definitions do not suit their rules.
+    unbound: BTreeMap<String, TableStop>,
+    /// The tables of which a record could not be shaped since their last snapshot began.
+    interrupted: BTreeMap<String, TableStop>,
+}
+
+impl ShapeStops {
+    /// Derives the stops that follow from the tables' newest definitions.
+    pub(super) fn review(&mut self, selector: &Selector) {
+        self.unbound.clear();
+        self.interrupted.retain(|id, _| selector.current().any(|it| it.id() == id));
+
+        for verdict in selector.current() {
+            if let Some(Err(error)) = &verdict.shape {
+                self.interrupted.remove(verdict.id());
+                self.unbound.insert(verdict.id().into(), TableStop::new(verdict, error.clone()));
+            }
+        }
+    }
+
+    pub(super) fn interrupt(&mut self, verdict: &Verdict, error: ShapeError) {
+        self.interrupted.insert(verdict.id().to_owned(), TableStop::new(verdict, error));
+    }
+
+    pub(super) fn resume(&mut self, verdict: &Verdict) {
+        self.interrupted.remove(verdict.id());
+    }
+
+    fn all(&self) -> impl Iterator<Item = &TableStop> {
+        self.unbound.values().chain(self.interrupted.values())
+    }
+
+    pub(super) fn contains(&self, table: &str) -> bool {
+        self.all().any(|stop| stop.table == table)
+    }
+
+    /// Adds the stops to a task's facts, and returns a warning for each. `repair` is the command that
+    /// reads the tables again.
+    pub(super) fn add_facts(&self, repair: &str, facts: &mut Vec<Fact>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for TableStop { table, error } in self.all() {
+            let what = format!("table {table} is stopped by {STOPPED}: {}", error.what);
+            let remedy = format!("{}; then run {repair}", error.remedy);
+            warnings.push(format!("{what}; {remedy}"));
+            append_fact(facts, "tables_stopped", ", ", table);
+
+            // A command that waits for the sink ends with these.
+            if facts.iter().all(|(name, _)| *name != "table_failure") {
+                facts.extend([("table_failure", what), ("table_remedy", remedy)]);
+            }
+        }
+        warnings
+    }
+}
+
+/// Adds an item to a fact that is a list.
+pub(super) fn append_fact(facts: &mut Vec<Fact>, name: &'static str, separator: &str, item: &str) {
+    match facts.iter_mut().find(|(own, _)| *own == name) {
+        Some((_, list)) if list.is_empty() => list.push_str(item),
+        Some((_, list)) => list.extend([separator, item]),
+        None => facts.push((name, item.to_owned())),
+    }
+}
