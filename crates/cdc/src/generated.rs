@@ -35,6 +35,20 @@ impl Inputs {
         self
     }
 
+    /// Replaces the ids of the inputs that a description has.
+    pub(crate) fn replace_ids(table: &mut TableDescription, replace: &mut impl FnMut(&mut String)) {
+        let mut replaced = Self::default();
+        for (mut column, inputs) in Self::of(table).0 {
+            let mut inputs = Vec::from_iter(inputs);
+            inputs.iter_mut().chain([&mut column]).for_each(&mut *replace);
+            replaced.add(Some(&column), &inputs);
+        }
+
+        if let Some(member) = table.notes.as_mut().and_then(|notes| notes.get_mut(MEMBER)) {
+            *member = json!(replaced.0);
+        }
+    }
+
     pub(crate) fn are_in(&self, table: &TableDescription) -> bool {
         self.0.is_empty() || self.clone().with(table) == Self::of(table)
     }

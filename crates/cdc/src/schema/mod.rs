@@ -2,7 +2,10 @@
 //! them (rules R4 and R9).
 
 mod declared;
+#[doc(hidden)]
+pub mod described_types;
 mod difference;
+mod handover;
 mod history;
 mod mask;
 mod statement;
@@ -42,3 +45,9 @@ pub const NEED_EVENTS_KEY: &str = "consumers.need.events";
 pub const MERGED_HEADER: &str = "hw.merged";
 
 pub(crate) use difference::exposed_columns;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::handover::{HANDOVER_KEY, PublishedIds};
+}

@@ -13,6 +13,7 @@ use crate::debezium::Options;
 use crate::encode::ValueModes;
 use crate::filter::NameFilter;
 use crate::route::{TopicRegistry, TopicRule, default_topic, distinct_tables};
+use crate::schema::internal::HANDOVER_KEY;
 use crate::settings::{self, ChangeHandling, RECORD_LIMIT, Skipped};
 
 /// The database-specific error codes and SQL validation that the shared source code uses.
@@ -158,6 +159,7 @@ impl SourceSettings {
             options,
             skipped: Skipped::of(config),
             snapshot: match config.text("snapshot.mode") {
+                _ if config.given(HANDOVER_KEY).is_some() => SnapshotMode::NoData,
                 "initial" => SnapshotMode::Initial,
                 "initial_only" => SnapshotMode::InitialOnly,
                 "when_needed" => SnapshotMode::WhenNeeded,

@@ -10,6 +10,7 @@ use highwater_connector::{Config, Problem};
 use crate::name::TableName;
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
+const BOOKKEEPING: [&str; 3] = ["highwater_offsets", "highwater_tables", "highwater_snapshot_keys"];
 
 /// Selects the tables to capture, using the configured include and exclude lists for databases and
 /// tables.
@@ -24,6 +25,7 @@ pub(crate) struct Filter {
     pub(crate) finished: BTreeSet<TableName>,
     /// The name of the signal table, which is captured regardless of the include and exclude lists.
     signals: Option<String>,
+    captures_bookkeeping: bool,
 }
 
 impl Filter {
@@ -36,6 +38,7 @@ impl Filter {
             exclude_list: config.text("table.exclude.list").to_owned(),
             finished: BTreeSet::new(),
             signals,
+            captures_bookkeeping: config.text("bookkeeping.tables.enabled") != "false",
         })
     }
 
@@ -50,6 +53,7 @@ impl Filter {
     fn is_listed(&self, name: &TableName) -> bool {
         let plain = name.plain();
         self.has_database(&name.database)
+            && (self.captures_bookkeeping || !BOOKKEEPING.contains(&&*name.table))
             && (self.tables.accepts(&plain) || self.listed.is_renamed(&plain))
     }
 

@@ -246,6 +246,12 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// Whether a trail also gets the changes of rows that the first snapshot has yet to read.
         /// Otherwise the snapshot's rows contain them. Set it before the first start.
         "consumers.need.events": Boolean, Some("false"), Low;
+        /// Whether the three tables highwater_* of a SQL sink are captured. A cut-over that moves the
+        /// source sets false.
+        "bookkeeping.tables.enabled": Boolean, Some("true"), Low;
+        /// Set by highwater pipeline cutover for the first start in the new database, which then reads no
+        /// table and keeps the ids of tables and columns. Do not set it yourself.
+        "cutover.handover": KeyType::String, Some(""), Low;
         /// Whether source.query holds the statement of each change. Needs binlog_rows_query_log_events or
         /// binlog_annotate_row_events, and cannot be combined with rules for columns.
         "include.query": Boolean, Some("false"), Low;

@@ -8,6 +8,7 @@ pub(crate) mod url;
 use highwater_cdc::columns::type_rules::{BINLOG_CONVERTERS, converter_problems};
 use highwater_cdc::debezium::{self, Options};
 use highwater_cdc::encode::TimeMode;
+use highwater_cdc::schema::internal::HANDOVER_KEY;
 use highwater_cdc::source::{Name as _, SourceSettings};
 use highwater_connector::{Config, Problem, RECOVERY_POLICY};
 use highwater_database::mysql::{Login, SslMode, client_tls, with_key_file};
@@ -34,6 +35,8 @@ pub struct Settings {
     pub(crate) stops_at_restore: bool,
     /// Whether the first snapshots replace changes that were lost with an earlier connector.
     pub(crate) follows_loss: bool,
+    /// Whether a cut-over is handing the trail over to this server.
+    pub(crate) is_handover: bool,
     /// Whether changes are delivered before the first snapshot has reached their rows.
     pub(crate) needs_events: bool,
     pub(crate) expects_gtid_gaps: bool,
@@ -78,6 +81,7 @@ impl Settings {
                 .unwrap_or(1)
                 .clamp(1, 32),
             recovers: config.given(RECOVERY_POLICY).is_some_and(|policy| policy != "manual"),
+            is_handover: config.given(HANDOVER_KEY).is_some(),
             follows_loss: config.given("recovery.gap.enabled") == Some("true"),
             needs_events: config.flag(highwater_cdc::schema::NEED_EVENTS_KEY),
             expects_gtid_gaps: config.flag("gtid.gaps.expected"),

@@ -114,7 +114,8 @@ impl Tracker {
             _ => Newcomer::Appeared,
         };
         self.list(cx, vantage, newcomer).await?;
-        if cx.offset.is_first {
+        // A table that a cut-over leaves in the old database was not dropped.
+        if cx.offset.is_first && !cx.settings.is_handover {
             self.empty_missing_tables(cx, vantage).await?;
         }
         self.review_all(cx, vantage).await

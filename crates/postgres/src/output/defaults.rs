@@ -96,7 +96,8 @@ impl Delivery {
             let op = Op::Gap { code: defaults::CODE, what };
             self.mark(&table, op, &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
             if let Some(SourceItem::Record(gap)) = items.last_mut() {
-                let ids = columns.into_iter().map(|column| column.id).collect();
+                let published = &self.output.published_ids;
+                let ids = columns.iter().map(|column| published.published_id(&column.id)).collect();
                 gap.headers.push((defaults::HEADER, defaults::GapHeader::encode(ids)));
             }
             self.must_store = true;

@@ -155,8 +155,14 @@ impl Delivery {
         }
 
         rename_partition_keys(&mut observed, facts.root(oid), &facts.attributes);
-        let mut resolved =
-            self.output.shared.history.resolve_generated(&name.to_string(), observed, inputs, at);
+        let types = facts.described_types(&observed.columns);
+        let mut resolved = self.output.shared.history.resolve_typed(
+            &name.to_string(),
+            observed,
+            inputs,
+            types,
+            at,
+        );
         pair_by_name_across_trees(&mut resolved);
         let doubt = revealed.first().map(|column| revealed_cause(column));
         let doubt = doubt.or_else(|| doubt_about(&resolved));
@@ -264,6 +270,7 @@ impl Delivery {
         // The `ddl` record goes first. After a crash it is then repeated, not lost.
         if let Some(change) = resolved.change.as_ref().filter(|it| self.is_announced(oid, it)) {
             let table = self.output.bare_table(description)?;
+            let change = &self.output.published_ids.publish_change(change.clone());
             let statement = &change.statement(Dialect::Postgres);
             let op = Op::Ddl { statement, is_inferred: true, change: Some(change) };
             self.mark(&table, op, stamp, items)?;

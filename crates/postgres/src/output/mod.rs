@@ -15,6 +15,7 @@ use highwater_cdc::columns::ColumnRules;
 use highwater_cdc::encode::Format;
 use highwater_cdc::route::description_record;
 use highwater_cdc::schema::TableSchema;
+use highwater_cdc::schema::internal::PublishedIds;
 use highwater_cdc::settings::raise_record_limit;
 use highwater_cdc::skip::RowId;
 use highwater_cdc::source::{self, Gap, Rejected};
@@ -86,6 +87,8 @@ pub(crate) struct Output {
     /// table schemas, the topic names and the records built for the latest event.
     pub(crate) shared: source::Output,
     pub(crate) settings: Arc<Settings>,
+    /// The translation of every id that leaves the source.
+    pub(crate) published_ids: PublishedIds,
     schema_topic: Arc<str>,
     database: String,
     /// An empty table schema that fills the `source` block in the records of logical decoding
@@ -105,6 +108,7 @@ impl Output {
         Self {
             shared: source::Output::new(settings, format(settings), generation, stored),
             settings: Arc::new(settings.clone()),
+            published_ids: PublishedIds::default(),
             schema_topic: schema_topic(&settings.prefix).into(),
             database: database.to_owned(),
             message_table: None,
@@ -141,7 +145,8 @@ impl Output {
         description: &TableDescription,
         position: Arc<dyn Position>,
     ) -> SourceRecord {
-        description_record(&self.schema_topic, description, position)
+        let published = self.published_ids.publish(description.clone());
+        description_record(&self.schema_topic, &published, position)
     }
 
     /// Returns the name of the topic for a table's records.

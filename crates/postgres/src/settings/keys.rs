@@ -115,6 +115,9 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// Whether records have stored generated columns. Applies from PostgreSQL 18 on, when the
         /// connector creates the publication.
         "publish.generated.columns": Boolean, Some("false"), Low;
+        /// Whether the tables of extensions, such as PostGIS, are captured. If false, such a table
+        /// is captured only if table.include.list has its exact name. New pipelines set false.
+        "extension.tables.enabled": Boolean, Some("true"), Low;
         /// Name of the replication slot: at most 63 lower-case letters, digits and '_'. Two
         /// connectors cannot share a slot.
         "slot.name": String, Some("debezium"), High;
@@ -182,6 +185,12 @@ fn running_keys() -> Vec<ConfigKey> {
         /// Whether a trail gets every change although the first snapshot is interrupted. Its unfinished
         /// tables then start again as incremental snapshots. Otherwise their rows contain the changes.
         "consumers.need.events": Boolean, Some("false"), Low;
+        /// Whether the three tables highwater_* of a SQL sink are captured. A cut-over that moves the
+        /// source sets false.
+        "bookkeeping.tables.enabled": Boolean, Some("true"), Low;
+        /// Set by highwater pipeline cutover for the first start in the new database, which then reads no
+        /// table and keeps the ids of tables and columns. Do not set it yourself.
+        "cutover.handover": String, Some(""), Low;
         /// Bytes of WAL retained by the slot at which the status shows a warning. The status always
         /// warns from half of max_slot_wal_keep_size.
         "slot.wal.warn.bytes": Int { min: 1, max: i64::MAX }, Some("1073741824"), Low;

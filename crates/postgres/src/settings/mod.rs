@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::filter::NameFilter;
+use highwater_cdc::schema::internal::HANDOVER_KEY;
 pub(crate) use highwater_cdc::settings::{
     ChangeHandling, RECORD_LIMIT, Skipped, is_per_table, signals_topic, state_topic,
 };
@@ -128,6 +129,8 @@ pub(crate) struct Settings {
     pub(crate) needs_events: bool,
     /// Whether the first snapshots replace changes that were lost with an earlier connector.
     pub(crate) follows_loss: bool,
+    /// The token of the cut-over that is handing the trail over to this database.
+    pub(crate) handover: Option<String>,
     pub(crate) adopt: Adopt,
     /// Time between two status updates.
     pub(crate) status_interval: Duration,
@@ -176,7 +179,10 @@ impl Settings {
             },
             via_root: config.flag("publish.via.partition.root"),
             wants_generated: config.flag("publish.generated.columns"),
-            filter: filter(config)?.with(&source.options).following_renames(config),
+            filter: filter(config)?
+                .with(&source.options)
+                .following_renames(config)
+                .with_extension_rule(config),
             snapshot_threads: size(config, "snapshot.max.threads"),
             read_order: match config.text("snapshot.read.order") {
                 "page" => ReadOrder::Page,
@@ -200,6 +206,7 @@ impl Settings {
                 && !source.snapshot.may_start_over()
                 && !source.is_per_table,
             needs_events: config.flag(highwater_cdc::schema::NEED_EVENTS_KEY),
+            handover: config.given(HANDOVER_KEY).map(str::to_owned),
             follows_loss: config.given("recovery.gap.enabled") == Some("true"),
             adopt: match config.text("slot.adopt") {
                 "stream" => Adopt::Stream,
@@ -308,11 +315,16 @@ fn size(config: &Config, name: &str) -> usize {
 }
 
 fn filter(config: &Config) -> Result<Filter, ConnectorError> {
+    let mut excluded = Vec::from_iter(config.given("table.exclude.list"));
+    if config.text("bookkeeping.tables.enabled") == "false" {
+        excluded.push(r".*\.highwater_(offsets|tables|snapshot_keys)");
+    }
+
     Filter::new(
         config.text("schema.include.list"),
         config.text("schema.exclude.list"),
         config.text("table.include.list"),
-        config.text("table.exclude.list"),
+        &excluded.join(","),
     )
     .map_err(|error| {
         wrong(format!("a table or schema list contains an invalid regular expression: {error}"))

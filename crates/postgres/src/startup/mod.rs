@@ -12,6 +12,7 @@
 
 mod connections;
 mod dead_session;
+mod handover;
 mod history;
 pub(crate) mod move_plan;
 mod slot;
@@ -130,8 +131,9 @@ pub(crate) async fn open(
 
     let (mut inventory, _) = starter.connections.catalog.inventory(settings, None).await?;
     let plan = preflight::check(settings, &inventory, is_first)?;
-    let mut output =
-        Output::new(settings, &starter.connections.server.database, start.generation, start.tables);
+    let server = &starter.connections.server;
+    let (mut output, successors) =
+        handover::open_output(settings, server, &inventory, start.generation, start.tables);
     output.shared.is_tolerant = store.tolerates_errors();
     if is_first {
         plan.applied(settings, &inventory)
@@ -150,7 +152,7 @@ pub(crate) async fn open(
     starter.has_lost_changes = replaces
         || was_interrupted
         || is_first && settings.follows_loss
-        || is_first && has_delivered && settings.reports_gaps;
+        || is_first && has_delivered && settings.reports_gaps && settings.handover.is_none();
     let mut offset = starter.act(action, slot.as_ref(), replaces).await?;
     if !offset.state.is_slotless() {
         let server_start = starter.capacity.started_us;
@@ -177,7 +179,12 @@ pub(crate) async fn open(
     }
 
     let joining = starter.resume(&mut delivery, &mut inventory, &plan, is_first).await?;
-    starter.finish(delivery, inventory, &joining).await.map(Some)
+    let mut opened = starter.finish(delivery, inventory, &joining).await?;
+
+    let Delivery { output, tracker, at, .. } = &mut opened.delivery;
+    let records = successors.iter().map(|it| output.description(it, tracker.position(*at)));
+    opened.items.splice(..0, records.map(SourceItem::Record));
+    Ok(Some(opened))
 }
 
 impl Starter<'_> {
@@ -521,7 +528,8 @@ fn sweep_replaced(
     inventory: &Inventory,
     history: &SchemaHistory,
 ) {
-    if settings.snapshot == SnapshotMode::InitialOnly {
+    // A table that a cut-over leaves in the old database was not dropped.
+    if settings.snapshot == SnapshotMode::InitialOnly || settings.handover.is_some() {
         return;
     }
 

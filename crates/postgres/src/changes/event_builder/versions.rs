@@ -118,6 +118,7 @@ impl EventBuilder {
         }
 
         if let Some(change) = change {
+            let change = &self.delivery.output.published_ids.publish_change(change.clone());
             let statement = &change.statement(Dialect::Postgres);
             let op = Op::Ddl { statement, is_inferred: true, change: Some(change) };
             self.emit(&table, Ok(op), lsn, out)?;
