@@ -39,6 +39,7 @@ use crate::plan::effects::step;
 pub use client::{Recovered, record_rules, recover_and_wait, wait_for_automatic};
 pub(crate) use pause::interrupt;
 pub(crate) use recorder::warn_of_unrecorded;
+pub(crate) use steps::{patch, resume, source_reached};
 pub use supervisor::{has_work, supervise};
 pub use takeover::{
     Consent, compare_rules, confirm_takeover, finish_takeover, offer_takeover, take_over_file,

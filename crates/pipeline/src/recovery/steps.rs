@@ -175,11 +175,11 @@ async fn move_to(api: &dyn Server, name: &str, to: &str, recovery: &Recovery) ->
 }
 
 /// Resumes a connector, and waits for a while until it runs or fails.
-pub(super) async fn resume(api: &dyn Server, name: &str) -> Result<()> {
+pub(crate) async fn resume(api: &dyn Server, name: &str) -> Result<()> {
     watch::resume(api, name, true).await?.settled().await.map(drop)
 }
 
-pub(super) async fn patch(api: &dyn Server, name: &str, settings: Value) -> Result<()> {
+pub(crate) async fn patch(api: &dyn Server, name: &str, settings: Value) -> Result<()> {
     let (_, watch) = configs::reconfigure(api, Method::PATCH, name, &settings, true).await?;
     watch.settled().await.map(drop)
 }
@@ -196,7 +196,7 @@ async fn has_started(api: &dyn Server, sink: &str) -> Result<()> {
 
 /// Waits until the source has written everything so far, including its snapshots. Fails with the
 /// source's own error if it has one.
-pub(super) async fn source_reached(api: &dyn Server, name: &str) -> Result<Reached> {
+pub(crate) async fn source_reached(api: &dyn Server, name: &str) -> Result<Reached> {
     let reaching = async {
         loop {
             let error = match barrier(api, name).await {

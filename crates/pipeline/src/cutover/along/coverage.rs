@@ -1,0 +1,136 @@
+//! Decides whether the new database has exactly what a destination selects in the old one. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_cdc::rules::{SourceCatalog, SourceColumn};
+use highwater_control::selection::Narrowing;
+
+/// Types whose values have the same text in records.
+const TYPE_FAMILIES: [&[&str]; 2] = [
+    &["tinyint", "smallint", "mediumint", "int", "integer", "bigint"],
+    &["character varying", "varchar", "tinytext", "text", "mediumtext", "longtext"],
+];
+
+/// One source's view of both databases. Tables have their qualified names.
+#[derive(Default)]
+pub(super) struct DatabaseCoverage {
+    pub(super) old: SourceCatalog,
+    pub(super) new: SourceCatalog,
+    /// The tables that were copied with all rows under their own names, each with the columns whose
+    /// values the copy lacks.
+    pub(super) copied: BTreeMap<String, BTreeSet<String>>,
+    /// The columns that the source leaves out, including those that a rule knows by a former name.
+    pub(super) excluded: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl DatabaseCoverage {
+    /// Returns the reasons why a reader with these needs cannot move.
+    pub(super) fn gaps(&self, needs: &Narrowing) -> Vec<String> {
+        let tables: BTreeSet<_> = self.old.tables.keys().chain(self.new.tables.keys()).collect();
+        let selected = tables.into_iter().filter(|table| needs.selects(table));
+        selected.filter_map(|table| self.gap_in(table, &needs.hidden_columns(table))).collect()
+    }
+
+    fn gap_in(&self, table: &str, hidden: &[String]) -> Option<String> {
+        let Some(old) = self.old.tables.get(table) else {
+            return Some(format!("only the new database has table {table}"));
+        };
+        let Some((new, lacking)) = self.new.tables.get(table).zip(self.copied.get(table)) else {
+            return Some(format!("the new database has no whole copy of {table} under that name"));
+        };
+
+        let is_needed = |column: &&SourceColumn| {
+            let name = &column.described.name;
+            !column.is_excluded
+                && !hidden.contains(name)
+                && self.excluded.get(table).is_none_or(|names| !names.contains(name))
+        };
+        for column in old.iter().filter(is_needed) {
+            let name = &column.described.name;
+            let Some(copy) = namesake(new, column).filter(|_| !lacking.contains(name)) else {
+                return Some(format!("the new database lacks the values of {table}.{name}"));
+            };
+            if !is_alike(column, copy) {
+                return Some(format!("{table}.{name} has another type or key in the new database"));
+            }
+        }
+
+        if let Some(extra) = new.iter().filter(is_needed).find(|it| namesake(old, it).is_none()) {
+            return Some(format!("only the new database has {table}.{}", extra.described.name));
+        }
+
+        let unlogged = self.new.old_values.iter().find(|it| it.table == table)?;
+        if self.old.old_values.iter().any(|it| it.table == table) {
+            return None;
+        }
+        let fix = unlogged.sql.as_ref().map(|sql| format!(" (run there: {sql})"));
+        Some(format!("the new database logs no old rows of {table}{}", fix.unwrap_or_default()))
+    }
+}
+
+fn namesake<'a>(columns: &'a [SourceColumn], column: &SourceColumn) -> Option<&'a SourceColumn> {
+    columns.iter().find(|other| other.described.name == column.described.name)
+}
+
+fn is_alike(old: &SourceColumn, new: &SourceColumn) -> bool {
+    let types = [old, new].map(|it| it.base_type.as_ref().unwrap_or(&it.described.source_type));
+    let names = types.map(|text| text.split('(').next().unwrap_or_default());
+    let names = names.map(|name| name.trim_end_matches(" unsigned"));
+    let are_related = TYPE_FAMILIES.iter().any(|all| names.iter().all(|name| all.contains(name)));
+
+    old.described.key == new.described.key && (types[0] == types[1] || are_related)
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_cdc::rules::OldValues;
+    use serde_json::json;
+
+    use super::*;
+
+    fn coverage(columns: &[(&str, &str)]) -> DatabaseCoverage {
+        let column = |(name, of): &(&str, &str)| SourceColumn::new(name, of, *name == "id");
+        let old = [("id", "int(11)"), ("at", "date")];
+
+        let mut coverage = DatabaseCoverage::default();
+        coverage.old.tables.insert("s.t".into(), old.iter().map(column).collect());
+        coverage.new.tables.insert("s.t".into(), columns.iter().map(column).collect());
+        coverage.copied.insert("s.t".into(), BTreeSet::new());
+        coverage
+    }
+
+    #[test]
+    fn a_column_matters_only_to_those_who_get_it() {
+        let id = ("id", "bigint");
+        assert_eq!(coverage(&[("at", "date"), id]).gap_in("s.t", &[]), None);
+
+        let mut emptied = coverage(&[id, ("at", "date")]);
+        emptied.copied.insert("s.t".into(), ["at".to_owned()].into());
+        for (coverage, column) in [
+            (emptied, "at"),
+            (coverage(&[id]), "at"),
+            (coverage(&[id, ("at", "text")]), "at"),
+            (coverage(&[id, ("at", "date"), ("own", "text")]), "own"),
+        ] {
+            assert!(coverage.gap_in("s.t", &[]).unwrap().contains(&format!("s.t.{column}")));
+            assert_eq!(coverage.gap_in("s.t", &[column.to_owned()]), None);
+        }
+    }
+
+    #[test]
+    fn a_table_must_be_a_copy_that_logs_as_much() {
+        let changes: [fn(&mut DatabaseCoverage); 3] = [
+            |it| it.copied.clear(),
+            |it| it.old.tables.clear(),
+            |it| it.new.old_values.push(OldValues { table: "s.t".into(), sql: None }),
+        ];
+        let others = Narrowing::new(&json!({ "table.exclude.list": "s.t" }), &[]).unwrap();
+
+        for change in changes {
+            let mut coverage = coverage(&[("id", "int"), ("at", "date")]);
+            change(&mut coverage);
+            assert_eq!(coverage.gaps(&Narrowing::default()).len(), 1);
+            assert!(coverage.gaps(&others).is_empty());
+        }
+    }
+}

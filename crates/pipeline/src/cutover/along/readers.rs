@@ -1,0 +1,118 @@
+//! Finds the sources that a cut-over concerns, and the readers of their trails.
+
+use highwater_api::lifecycle::PipelineStatus;
+use highwater_cdc::rules::shape::{self, ShapeSpec};
+use highwater_connector::TableDescription;
+use highwater_control::connector::Connector;
+use highwater_control::error::Exit;
+use highwater_control::internal::{Client, TopicUser};
+use highwater_control::kind::{Settings, setting};
+use highwater_control::selection::Narrowing;
+use highwater_control::server::{Server, fetch};
+
+use super::Result;
+use crate::model::pipeline::attributes;
+use crate::model::selection::{Lists, STREAM_KEYS, WEBHOOK_KEYS, is_opaque};
+use crate::model::{route, settings_of};
+use crate::source::plan::{EXCLUDED_COLUMNS, TRAIL};
+
+/// The settings with which a SQL sink reads the definitions of the source's tables.
+pub(super) const DEFINITIONS_URL: &str = "schema.source.url";
+pub(super) const DEFINITIONS_PASSWORD: &str = "schema.source.password";
+
+/// A sink or a stream.
+pub(super) struct TrailReader {
+    pub(super) name: String,
+    pub(super) is_stream: bool,
+    /// A sink's settings, or a stream's attributes.
+    pub(super) settings: Settings,
+    /// The reason why it cannot move, as a clause.
+    pub(super) obstacle: Option<String>,
+}
+
+impl TrailReader {
+    pub(super) fn reads_definitions(&self) -> bool {
+        !setting(&self.settings, DEFINITIONS_URL).is_empty()
+    }
+
+    /// Returns at least the tables and columns that it needs.
+    pub(super) fn needs(&self, versions: &[TableDescription]) -> Narrowing {
+        let lists = Lists::of(&self.settings, None);
+        let mut config = lists.table_settings();
+        let mut spec =
+            ShapeSpec::parse(setting(&self.settings, shape::SETTING)).unwrap_or_default();
+
+        // A condition can test a column that is not delivered.
+        let has_rules =
+            [WEBHOOK_KEYS, STREAM_KEYS].iter().any(|[rules, _]| is_opaque(&self.settings, rules));
+        if !has_rules && !spec.has_filters() {
+            spec.0.values_mut().for_each(|table| table.mask.clear());
+            config[shape::SETTING] = spec.to_setting().into();
+            config[EXCLUDED_COLUMNS] = lists.columns.join(",").into();
+        }
+        Narrowing::new(&config, versions).unwrap_or_default()
+    }
+}
+
+/// Returns the sinks and streams that read a source's trail.
+pub(super) async fn readers_of(
+    api: &dyn Server,
+    connectors: &[Connector],
+    source: &Connector,
+) -> Result<Vec<TrailReader>> {
+    let trail = source.config[TRAIL].as_str().unwrap_or_default();
+    let mut readers = Vec::new();
+    for Connector { name, config, .. } in connectors {
+        let settings = settings_of(config);
+        if TopicUser::connector(name, &settings).reads(trail) {
+            let name = name.clone();
+            readers.push(TrailReader { name, is_stream: false, settings, obstacle: None });
+        }
+    }
+
+    let streams = match Client::new(api).streams().await {
+        Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => Vec::new(),
+        streams => streams?,
+    };
+    for stream in streams {
+        if TopicUser::stream(&stream.name, &stream.definition).reads(trail) {
+            let settings = attributes(&stream.definition);
+            let name = stream.name;
+            readers.push(TrailReader { name, is_stream: true, settings, obstacle: None });
+        }
+    }
+    Ok(readers)
+}
+
+/// Returns the sources that an earlier cut-over has moved, if `way_back` is its way back or a later
+/// pipeline of that series, such as `shop-back2`.
+pub(super) async fn moved_sources<'a>(
+    api: &dyn Server,
+    connectors: &'a [Connector],
+    way_back: &str,
+) -> Result<Vec<&'a Connector>> {
+    let series = series_of(way_back);
+    let mut moved = Vec::new();
+    if !series.ends_with("-back") {
+        return Ok(moved);
+    }
+
+    for source in connectors.iter().filter(|it| it.name != way_back && it.config[TRAIL].is_string())
+    {
+        let status = match fetch::<PipelineStatus>(api, &route(&source.name, "status")).await {
+            Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => continue,
+            status => status?,
+        };
+        if let Some(cutover) = status.cutover
+            && cutover.moves_source
+            && cutover.way_back.as_deref().map(series_of) == Some(series)
+        {
+            moved.push(source);
+        }
+    }
+    Ok(moved)
+}
+
+fn series_of(name: &str) -> &str {
+    name.trim_end_matches(|letter: char| letter.is_ascii_digit())
+}

@@ -1,0 +1,201 @@
+//! Examines whether a source connector and its readers could continue from the new database.
+
+use std::collections::BTreeSet;
+
+use highwater_api::edits::EditPlan;
+use highwater_cdc::rules::shape::{self, ShapeSpec};
+use highwater_cdc::rules::{CATALOG_REPORT, SourceCatalog};
+use highwater_cdc::schema::SchemaHistory;
+use highwater_connector::TableDescription;
+use highwater_control::connector::{Connector, Pipeline, adopts_position};
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::Client;
+use highwater_control::kind::{Kinds, Settings};
+use highwater_control::remedy::RETRY;
+use highwater_control::selection::internal::{versions, with_present_names};
+use highwater_control::selection::{Narrowing, qualified, selected};
+use highwater_control::server::findings::prerequisites_of;
+use highwater_control::server::{configs, decode, own_path, post};
+use highwater_verify::{Engine, TargetNames};
+use serde_json::json;
+
+use super::Result;
+use super::coverage::DatabaseCoverage;
+use super::handover::{SLOT, is_active, local_source, settings_at};
+use super::readers::TrailReader;
+use crate::cutover::CutoverRun;
+use crate::model::{listed, settings_of};
+use crate::observe::row_rules::NoTopics;
+use crate::source::plan::TRAIL;
+
+/// The name under which the server checks the new database as a source. Nothing is created.
+const TRIAL: &str = "highwater_cutover_check";
+
+const TABLE_FORMATS: [&str; 2] = ["table.name.format", "collection.name.format"];
+
+/// The sink's settings whose effect on the new database cannot be traced to columns.
+const UNTRACEABLE: [&str; 3] = ["transforms", "field.include.list", "field.exclude.list"];
+
+impl CutoverRun<'_> {
+    /// Notes in each reader of `source` why it cannot move. `pipeline` has filled the new database.
+    pub(super) async fn find_obstacles(
+        &mut self,
+        pipeline: &Pipeline,
+        source: &Connector,
+        readers: &mut [TrailReader],
+    ) -> Result<()> {
+        let mut obstacle = self.obstacle_in_server(pipeline, source, readers).await?;
+        if obstacle.is_none() {
+            obstacle = self.examine_databases(pipeline, source, readers).await?;
+        }
+
+        for reader in readers.iter_mut().filter(|reader| reader.obstacle.is_none()) {
+            reader.obstacle.clone_from(&obstacle);
+        }
+        Ok(())
+    }
+
+    async fn obstacle_in_server(
+        &mut self,
+        pipeline: &Pipeline,
+        source: &Connector,
+        readers: &[TrailReader],
+    ) -> Result<Option<String>> {
+        if self.databases.reversal().is_none() {
+            return Ok(Some("this target cannot be a source".to_owned()));
+        }
+        if Client::new(self.api).has_partial_view().await? {
+            return Ok(Some("your grants may hide other readers of its trail".to_owned()));
+        }
+        if !is_active(self.api, &source.name).await? {
+            return Ok(Some(format!("connector {} is paused or stopped", source.name)));
+        }
+        if let Some(key) = UNTRACEABLE.iter().find(|key| !pipeline.sink.setting(key).is_empty()) {
+            return Ok(Some(format!("the new database was filled under the setting {key}")));
+        }
+
+        let patched = readers.iter().filter(|it| it.reads_definitions()).map(|it| &it.name);
+        for name in patched.chain([&source.name]) {
+            let plan: EditPlan =
+                post(self.api, &own_path(name, "/config/plan"), &json!({})).await?;
+            if let Some(file) = plan.declared_in {
+                return Ok(Some(format!("only the file {file} can change connector {name}")));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Notes each reader's own obstacles, and returns one that applies to all.
+    async fn examine_databases(
+        &mut self,
+        pipeline: &Pipeline,
+        source: &Connector,
+        readers: &mut [TrailReader],
+    ) -> Result<Option<String>> {
+        let [mut new, mut old] = self.endpoints().await?;
+        if new.engine != old.engine {
+            return Ok(Some("the new database has another engine".to_owned()));
+        }
+        if new.engine == Engine::MySql && new.part("dbname") != old.part("dbname") {
+            let cause = "the new database has another name, which is part of every table's name";
+            return Ok(Some(cause.to_owned()));
+        }
+
+        let old_session = old.connect(&(), self.options.statement_timeout).await?;
+        let mut new_session = new.connect(&(), self.options.statement_timeout).await?;
+        let format = TABLE_FORMATS.iter().find_map(|key| pipeline.sink.config[key].as_str());
+        let names = new_session.target_names(&old_session, format).await?;
+
+        let present = with_present_names(self.api, &source.name, &source.config).await?;
+        let present = settings_of(&present);
+        let versions = versions(self.api, &source.name).await?;
+        let mut coverage = DatabaseCoverage {
+            old: read_catalog(&self.kinds, &present, &old).await?,
+            new: read_catalog(&self.kinds, &present, &new).await?,
+            ..DatabaseCoverage::default()
+        };
+        self.add_copies(&mut coverage, pipeline, &names).await?;
+        add_hidden_columns(&mut coverage, &present, &versions);
+
+        for reader in readers {
+            let gaps = coverage.gaps(&reader.needs(&versions));
+            reader.obstacle = (!gaps.is_empty()).then(|| listed(&gaps));
+        }
+
+        let mut trial = settings_at(&self.kinds, &present, &new)?;
+        trial.extend(["name", TRAIL].map(|key| (key.to_owned(), TRIAL.to_owned())));
+        // The handover drops the old slot first, which frees its name.
+        if old_session.server == new_session.server && !adopts_position(&source.config) {
+            trial.entry(SLOT.to_owned()).and_modify(|name| TRIAL.clone_into(name));
+        }
+        self.unmet_prerequisites(&trial).await
+    }
+
+    async fn add_copies(
+        &mut self,
+        coverage: &mut DatabaseCoverage,
+        Pipeline { source, sink, .. }: &Pipeline,
+        names: &TargetNames,
+    ) -> Result<()> {
+        let narrowing = Narrowing::load(self.api, &source.name, &sink.config).await?;
+        let spec = ShapeSpec::parse(sink.config[shape::SETTING].as_str().unwrap_or_default());
+        let keeps_rows = spec.is_ok_and(|it| !it.has_filters());
+
+        let all = self.databases.source_tables().await?;
+        for table in narrowing.tables(selected(&source.config, &all)?) {
+            let name = qualified(&table.name);
+            let is_whole = keeps_rows || narrowing.shape_of(&name).is_none();
+            if is_whole && names.of(&table.name) == table.name {
+                let lacking = narrowing.hidden_columns(&name).into_iter().collect();
+                coverage.copied.insert(name, lacking);
+            }
+        }
+        Ok(())
+    }
+
+    async fn unmet_prerequisites(&self, trial: &Settings) -> Result<Option<String>> {
+        let findings = match configs::check(self.api, TRIAL, &json!(trial), true).await {
+            Err(error) if matches!(error.exit, Exit::Refused | Exit::Denied) => {
+                return Ok(Some(error.what));
+            }
+            findings => findings?.unwrap_or_default(),
+        };
+
+        let unmet = prerequisites_of("new database", &findings, RETRY).err();
+        Ok(unmet.map(|error| format!("as a source, {}\n  {}", error.what, error.remedy)))
+    }
+}
+
+/// Reads the tables that a source with these settings would capture in a database.
+async fn read_catalog(
+    kinds: &Kinds,
+    settings: &Settings,
+    database: &Endpoint,
+) -> Result<SourceCatalog> {
+    let source = local_source(kinds, settings, database)?;
+    let report = source.connector.report(&source.config, CATALOG_REPORT, None, &NoTopics).await;
+    let report = report.map_err(|it| CommandError::unchanged(Exit::Failed, it.code, it.what))?;
+    decode(&report.unwrap_or_default())
+}
+
+fn add_hidden_columns(
+    coverage: &mut DatabaseCoverage,
+    source: &Settings,
+    versions: &[TableDescription],
+) {
+    // The new database has the hashes, which the source would hash again.
+    let has_hashes = source.keys().any(|key| key.starts_with("column.mask.hash"));
+
+    for table in SchemaHistory::new(versions.to_vec()).current() {
+        let mut excluded = BTreeSet::new();
+        for column in &table.identity.hidden {
+            if column.is_excluded {
+                excluded.insert(column.name.clone());
+            } else if has_hashes && let Some(lacking) = coverage.copied.get_mut(&table.table) {
+                lacking.insert(column.name.clone());
+            }
+        }
+        coverage.excluded.insert(table.table.clone(), excluded);
+    }
+}

@@ -1,0 +1,92 @@
+//! Adapts a file from before a cut-over to the pipeline whose source has moved, so that the rest of
+//! the file still applies. No I/O but for the resolution of references.
+
+use highwater_control::connector::{Connector, PASSWORD};
+use highwater_control::endpoint::Endpoint;
+use highwater_control::text::safe;
+use serde_json::json;
+
+use super::export::source_url;
+use super::url_references::resolve_url;
+use crate::file::{PipelineSpec, Text};
+use crate::membership::reads;
+use crate::model::Context;
+use crate::model::pipeline::{Observed, form_of};
+use crate::source::ADOPT;
+
+/// The settings under `database.` that do not describe a connection.
+const PORTABLE: [&str; 7] = [
+    "include.list",
+    "exclude.list",
+    "whitelist",
+    "blacklist",
+    "server.id",
+    "answer.timeout.ms",
+    "query.timeout.ms",
+];
+
+/// The parameters of a URL that qualify the file's table names.
+const SCHEMA_PARAMETERS: [&str; 3] = ["schema=", "currentSchema=", "search_path="];
+
+/// Returns true for a source's setting that is not valid in another database.
+pub(crate) fn is_tied_to_database(key: &str) -> bool {
+    key == ADOPT
+        || key.starts_with("driver.")
+        || key.strip_prefix("database.").is_some_and(|rest| !PORTABLE.contains(&rest))
+}
+
+/// Replaces the address that the source has left, and removes the destination that was cut over.
+pub(crate) fn after_cutover(
+    context: Context<'_>,
+    spec: &PipelineSpec,
+    observed: &Observed,
+) -> PipelineSpec {
+    let mut adapted = spec.clone();
+    let Some(pipeline) = observed.pipelines.get(spec.name()) else { return adapted };
+    let cutover = pipeline.record.cutover.as_ref().filter(|it| it.moves_source);
+    let Some((cutover, source)) = cutover.zip(pipeline.source.as_ref()) else { return adapted };
+    let warn = |text: String| context.api.operator().warn(&safe(text));
+
+    let position = spec.destinations.iter().position(|it| spec.part_name(it) == cutover.sink);
+    if let Some(position) = position
+        && pipeline.member(&cutover.sink, false).is_none()
+    {
+        let key = adapted.destinations.remove(position).key;
+        warn(format!(
+            "destination {key} is ignored, because it was cut over; remove it from the file"
+        ));
+    }
+
+    let endpoint = |url: &str| Endpoint::new("source", url, &|_| None).ok();
+    let written = spec.source.url.as_ref().and_then(|url| resolve_url(context, &url.value).ok());
+    let Some(written) = written.as_deref().and_then(endpoint) else { return adapted };
+    let mut known = [&cutover.source, &cutover.target].into_iter().filter_map(|url| endpoint(url));
+    let is_outdated = known.any(|it| it.place() == written.place())
+        && !reads(&Connector::new(&source.name, json!(source.config)), &written);
+
+    if is_outdated
+        && let Some(form) = form_of(context.kinds, &source.config)
+        && let Some(url) = source_url(context, form, source)
+    {
+        let url = with_schemas_of(url, &written);
+        warn(format!(
+            "the source's url is ignored, because a cut-over has moved it; write url: {url}"
+        ));
+        let line = spec.source.line;
+        let password = source.shown.get(PASSWORD).filter(|it| !it.is_empty());
+        adapted.source.url = Some(Text { value: url, line });
+        adapted.source.password = password.map(|it| Text { value: it.clone(), line });
+        adapted.source.settings.retain(|key, _| !is_tied_to_database(key));
+    }
+    adapted
+}
+
+fn with_schemas_of(url: String, written: &Endpoint) -> String {
+    let written = written.url(false);
+    let mut parameters = written.split(['?', '&']);
+    match parameters.find(|it| SCHEMA_PARAMETERS.iter().any(|name| it.starts_with(name))) {
+        Some(schemas) if url.contains('?') => format!("{url}&{schemas}"),
+        Some(schemas) => format!("{url}?{schemas}"),
+        None => url,
+    }
+}
