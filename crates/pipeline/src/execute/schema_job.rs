@@ -8,7 +8,7 @@ use highwater_api::lifecycle::Phase;
 use highwater_control::connector::Connectors;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::{Client, ConnectorState};
-use highwater_control::kind::{TargetCheck, TargetState};
+use highwater_control::kind::{TargetCheck, TargetState, setting};
 use highwater_control::server::Server;
 use highwater_verify::Database;
 use serde_json::{Value, json};
@@ -40,6 +40,11 @@ const RETRY_PAUSES: [u64; 4] = [3, 30, 120, 600];
 /// The most rejected objects that the pipeline's record names.
 const MAX_REJECTED: usize = 100;
 
+/// Returns true if the sink keeps the old database of a move current.
+pub(super) fn is_way_back(sink: &StoredConnector) -> bool {
+    setting(&sink.config, "schema.adopt.enabled").trim().eq_ignore_ascii_case("true")
+}
+
 pub(super) struct SchemaJob<'a> {
     pub(super) context: Context<'a>,
     pub(super) source: StoredConnector,
@@ -60,6 +65,10 @@ fn retry_pause(exit: Exit, earlier: usize) -> Option<Duration> {
 impl SchemaJob<'_> {
     /// Runs until the future is dropped.
     pub(super) async fn run(self) {
+        if self.record().phase != Phase::Applied && is_way_back(&self.sink) {
+            return Box::pin(self.follow_unrecorded()).await;
+        }
+
         let mut failures = 0;
         let mut last_start = None;
         let mut watched = None;
@@ -86,6 +95,49 @@ impl SchemaJob<'_> {
                 }
             }
         }
+    }
+
+    /// Follows the source's definitions for a way back, whose pipeline has no file. Its views and
+    /// routines cannot wait for the next cut-over, because the source may be lost by then.
+    async fn follow_unrecorded(&self) {
+        let mut finished = None;
+        let mut pause = CATALOG_INTERVAL;
+
+        loop {
+            sleep(pause).await;
+            self.wait_for_tasks().await;
+
+            let began = Instant::now();
+            let outcome = Box::pin(self.finish_changed(&mut finished)).await;
+            pause = (began.elapsed() * PAUSE_FACTOR).clamp(CATALOG_INTERVAL, CATALOG_INTERVAL * 10);
+
+            let Err(error) = outcome else { continue };
+            let sink = &self.sink.name;
+            let operator = self.context.api.operator();
+            operator
+                .warn(&format!("the schema of connector {sink} is not finished: {}", error.what));
+
+            // Another login could lock the account (rule R8).
+            let secrets = self.digest_secrets();
+            while error.exit == Exit::Denied && self.digest_secrets() == secrets {
+                sleep(CATALOG_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Finishes the schema if the digest of the source's definitions is no longer `finished`.
+    async fn finish_changed(&self, finished: &mut Option<String>) -> Result<()> {
+        let Some(mut copy) = StoredCopy::open(self.context, &self.source, &self.sink)? else {
+            return Ok(());
+        };
+
+        let definitions = copy.target.digest_definitions(self.context.api, &copy.draft).await?;
+        if definitions != *finished {
+            self.catch_up().await?;
+            self.finish(&mut copy).await?;
+            *finished = definitions;
+        }
+        Ok(())
     }
 
     /// Finishes the schema unless it is current. Returns the time until the next attempt, if the

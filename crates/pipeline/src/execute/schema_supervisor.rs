@@ -12,7 +12,7 @@ use highwater_control::internal::ConnectorState;
 use serde_json::json;
 use tokio::time::MissedTickBehavior;
 
-use super::schema_job::SchemaJob;
+use super::schema_job::{SchemaJob, is_way_back};
 use crate::model::pipeline::{Kind, discover};
 use crate::model::record::digest_of;
 use crate::model::{Context, StoredConnector};
@@ -48,27 +48,30 @@ pub(crate) async fn run(context: Context<'_>, leads: impl Fn() -> bool) -> Infal
 }
 
 /// Returns the jobs that should run, each by a digest of its connectors' settings. An adopted
-/// pipeline has none, and neither has a copy that an operator or a cut-over has stopped.
+/// pipeline has one only for a way back, and a copy that an operator or a cut-over has stopped has none.
 fn due_jobs(context: Context<'_>) -> BTreeMap<String, SchemaJob<'_>> {
     let mut jobs = BTreeMap::new();
     let records = context.platform.records();
-    if records.is_empty() {
+    let connectors = context.platform.connectors();
+    if records.is_empty() && !connectors.iter().any(is_way_back) {
         return jobs;
     }
 
     let is_active = |it: &StoredConnector| !ConnectorState::from(it.state.as_str()).is_inactive();
-    for pipeline in
-        discover(context.kinds, &context.platform.connectors(), &[], &records).into_values()
-    {
+    for pipeline in discover(context.kinds, &connectors, &[], &records).into_values() {
         let Some(source) = pipeline.source.filter(is_active) else { continue };
-        if pipeline.record.phase != Phase::Applied || pipeline.record.recovery.is_some() {
+        let is_applied = pipeline.record.phase == Phase::Applied;
+        let is_adopted = pipeline.record.phase == Phase::Adopted;
+        if pipeline.record.recovery.is_some() {
             continue;
         }
 
         let copies = pipeline.members.into_iter().filter(|member| member.kind == Kind::Copy);
         for sink in copies.map(|copy| copy.stored).filter(is_active) {
-            let key = digest_of(&json!([sink.name, source.config, sink.config]));
-            jobs.insert(key, SchemaJob { context, source: source.clone(), sink });
+            if is_applied || is_adopted && is_way_back(&sink) {
+                let key = digest_of(&json!([sink.name, source.config, sink.config, is_applied]));
+                jobs.insert(key, SchemaJob { context, source: source.clone(), sink });
+            }
         }
     }
     jobs

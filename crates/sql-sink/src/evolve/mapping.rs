@@ -33,7 +33,13 @@ pub(crate) struct Mapping {
     pub(crate) marker: Option<Marker>,
     /// Whether the sink created the table, and so may drop it.
     pub(crate) is_created: bool,
+    /// Whether the table had its rows before the sink started, so that its drop needs consent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_adopted: bool,
     pub(crate) is_dropped: bool,
+    /// Whether the source table is dropped, and the target table waits for that consent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_held: bool,
     /// Whether the target table may also receive rows from other source tables. If so, the sink
     /// finds the table and its columns by name, not by id.
     pub(crate) is_shared: bool,
@@ -103,6 +109,9 @@ pub(super) struct SourceColumn {
     /// records may use the original id again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) former_id: Option<String>,
+    /// Whether the target column had its values before the sink started.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_adopted: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -171,6 +180,7 @@ impl Mapping {
         let foreign = |id: &str| format!("~{}", id.trim_start_matches('~'));
         (self.marker, self.columns) = (previous.marker.clone(), previous.columns.clone());
         self.is_created = previous.is_created;
+        self.is_adopted = previous.is_adopted;
         self.key = previous.key.iter().map(|id| foreign(id)).collect();
         for source in self.columns.iter_mut().filter_map(|column| column.holds.as_mut()) {
             source.id = foreign(&source.id);
@@ -296,7 +306,13 @@ impl Mapping {
         let mut lost: Vec<_> = unplaced.into_iter().filter_map(MappedColumn::id).collect();
         // Without numbers, columns in another order may have been moved or may have swapped names.
         let held = || old.iter().filter_map(MappedColumn::id);
+        // A rehearsal gives a MySQL table the order of its source.
+        let in_source_order = shape.columns.iter().filter_map(|column| named(&column.name));
+        let is_arranged = engine == Engine::MySql
+            && old.iter().all(|own| new_name(own, shape).is_none())
+            && in_source_order.is_sorted_by_key(|column| column.number);
         if !has_numbers
+            && !is_arranged
             && !held().filter_map(|id| self.column(id)).is_sorted_by_key(|column| column.number)
         {
             lost = held().collect();

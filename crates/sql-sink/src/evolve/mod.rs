@@ -4,13 +4,14 @@
 //! `mapping` links the ids of a source table and its columns to a target table. `plan` compares a
 //! mapping with the source table's new description and the target's catalog, and returns one step
 //! at a time. `step` builds the statements of each step. `scope` builds the SQL condition that
-//! selects one partition's rows.
+//! selects one partition's rows. `held` lists the drops that wait for consent.
 //!
 //! MySQL commits each DDL statement at once, so the sink can crash after a step but before it
 //! stores the updated mapping. Every step is therefore either detectable in the catalog or harmless
 //! to repeat. A rename always uses an unused name. To swap two names, the sink uses a temporary
 //! name that is derived from an id.
 
+mod held;
 mod mapping;
 mod plan;
 mod row_migration;
@@ -19,6 +20,7 @@ mod step;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use held::HeldDrop;
 pub(crate) use mapping::{Mapping, Member, set_aside};
 pub(crate) use plan::Planner;
 pub(crate) use row_migration::RowMigration;

@@ -104,6 +104,7 @@ impl Planner<'_> {
             declared: declared_type(self.settings.engine(), self.shape, at),
             state: ColumnState::Delivered,
             former_id: None,
+            is_adopted: false,
         }
     }
 
@@ -142,6 +143,7 @@ impl Planner<'_> {
                     let in_key = mapping.key.iter_mut().filter(|id| **id == old.id);
                     in_key.for_each(|id| id.clone_from(&source.id));
                     source.declared.clone_from(&old.declared);
+                    source.is_adopted = old.is_adopted;
                     let first_id = old.former_id.clone().unwrap_or_else(|| old.id.clone());
                     source.former_id = Some(first_id).filter(|id| *id != source.id);
                 }
@@ -173,6 +175,11 @@ impl Planner<'_> {
                 None if source.state == ColumnState::Delivered => ColumnState::Withheld,
                 None => source.state,
             };
+
+            // No snapshot fills a column whose drop waits for consent.
+            if source.is_adopted && source.state == ColumnState::Obsolete {
+                mapping.unfilled.retain(|id| *id != source.id);
+            }
         }
         step
     }
@@ -196,7 +203,9 @@ impl Planner<'_> {
         let is_dropped = |column: &&MappedColumn| {
             (mapping.is_surplus(&column.name)
                 || column.id().is_some_and(|id| self.identity.dropped.iter().any(|own| own == id)))
-                && column.holds.as_ref().is_some_and(|source| source.state == ColumnState::Obsolete)
+                && column.holds.as_ref().is_some_and(|source| {
+                    source.state == ColumnState::Obsolete && !source.is_adopted
+                })
         };
         // MySQL cannot drop a table's only column, so the drop waits for the new columns.
         let may_drop = self.settings.is_exact_copy() && mapping.columns.len() > 1;
@@ -351,7 +360,9 @@ impl Planner<'_> {
     fn copy_values(&self, mapping: &Mapping) -> Result<Option<Step>> {
         let is_obsolete = |column: &MappedColumn| {
             self.settings.is_exact_copy()
-                && column.holds.as_ref().is_some_and(|source| source.state == ColumnState::Obsolete)
+                && column.holds.as_ref().is_some_and(|source| {
+                    source.state == ColumnState::Obsolete && !source.is_adopted
+                })
         };
         // An update would fire the table's triggers.
         let may_update = |name: &str| !self.table.is_linked && !self.is_primary(name);

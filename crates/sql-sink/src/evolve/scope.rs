@@ -58,6 +58,8 @@ impl Scopes<'_> {
     fn claim(&self, member: &Member) -> Option<String> {
         let partition = &member.partition;
         match partition.membership {
+            // Adopted rows do not name their partition.
+            Membership::Column if self.root.is_adopted => None,
             Membership::Column => Some(format!(
                 "t.{} = {}",
                 self.engine.quoted(SOURCE_PARTITION),

@@ -155,6 +155,29 @@ const TABLE: &str = "*1 id integer, 2 a text, 3 b text";
 const ENGINES: [&str; 2] = ["postgres", "mysql"];
 
 #[test]
+fn only_the_drop_of_an_adopted_column_waits_for_consent() {
+    for engine in ENGINES {
+        let mut model = Model::new(engine, "follow", TABLE);
+        model.mapping.mark_adopted();
+        model.column("a").is_nullable = false;
+        model.apply("*1 id integer, 2 a text, 3 b text, 4 c text", &[]).unwrap();
+        assert_eq!(model.mapping.held_drops(), []);
+
+        model.apply("*1 id integer, 3 b text", &["2", "4"]).unwrap();
+        assert_eq!(model.contents(), "a=2 b=3 id=1");
+        assert!(model.column("a").is_nullable);
+        let first = model.mapping.held_drops().remove(0);
+
+        // The code stays with the column when another one takes its name.
+        model.apply("*1 id integer, 3 a text", &["2", "4"]).unwrap();
+        assert_eq!(model.contents(), format!("a=3 {}=2 id=1", set_aside("a", "2")));
+        model.apply("*1 id integer", &["2", "3", "4"]).unwrap();
+        let is_covered = model.mapping.held_drops().into_iter().map(|it| it.code == first.code);
+        assert_eq!(Vec::from_iter(is_covered), [true, false]);
+    }
+}
+
+#[test]
 fn a_swap_that_somebody_has_made_is_accepted() {
     for engine in ENGINES {
         let mut model = Model::new(engine, "none", TABLE);

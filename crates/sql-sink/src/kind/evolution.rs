@@ -5,10 +5,13 @@ use highwater_cdc::defaults;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_control::connector::is_set;
 use highwater_control::error::CommandError;
+use highwater_control::kind::Draft;
 use highwater_control::server::Server;
 use highwater_control::text::{items, plain, segment};
 use http::Method;
 use serde_json::{Value, json};
+
+use crate::settings::ADOPTION;
 
 /// The sink setting that controls how schema changes are applied to the target's tables.
 pub(super) const KEY: &str = "schema.evolution";
@@ -91,6 +94,24 @@ impl Evolution {
         let applies_defaults = configs.is_source_new && support.defaults && sink_follows;
         Ok(Self { sets_sink, consumers_follow_ids, applies_defaults })
     }
+}
+
+/// Returns true if a new sink adopts the target's tables: it is a way back, and the server supports that.
+pub(super) async fn adopts_tables(api: &dyn Server, draft: &Draft) -> Result<bool, CommandError> {
+    if draft.options.reverses.is_none() {
+        // The tables would be bound to the source's first definitions instead of its present ones.
+        if draft.stored_source.is_some()
+            && draft.stored_sink.is_none()
+            && is_set(&json!(draft.options.sink_settings), ADOPTION, "true")
+        {
+            let what = format!("{ADOPTION} needs a sink that starts together with its source");
+            return Err(CommandError::usage(what).remedy(format!("omit {ADOPTION}")));
+        }
+        return Ok(false);
+    }
+
+    let keys = api.get("/connector-plugins/SqlSink/config").await?;
+    Ok(draft.stored_sink.is_none() && items(&keys).iter().any(|key| key["name"] == ADOPTION))
 }
 
 async fn accepts_follow(api: &dyn Server) -> Result<bool, CommandError> {

@@ -11,6 +11,7 @@ mod connect;
 mod connect_value;
 mod decoder;
 mod described;
+mod first_versions;
 mod identity;
 mod naming;
 mod pattern;

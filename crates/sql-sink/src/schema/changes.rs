@@ -11,7 +11,7 @@ use crate::sql::Dialect as _;
 use crate::types::Engine;
 
 /// A stored record of the indexes, constraints, defaults and generated columns that Highwater
-/// created in one target table. Highwater never removes anything that is not listed here.
+/// created or adopted in one target table. Highwater never removes anything that is not listed here.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Created {
@@ -33,6 +33,9 @@ pub(super) struct Created {
     /// releases lack it, so an upgrade rewrites no table.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) may_retype: bool,
+    /// The columns that an adopted table had. They stand in for its `Mapping` until the first record.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) adopted_columns: Vec<String>,
 }
 
 /// The expression of a generated column, as the source's catalog prints it and as the target's
@@ -511,6 +514,23 @@ impl Comparison<'_> {
 }
 
 impl Created {
+    /// Adds an adopted table's constraints to `wanted`, even if the sink's level creates none. They
+    /// would otherwise look as if the source had dropped them.
+    pub(super) fn keep_adopted(&self, source: &Table, wanted: &mut Table) {
+        if self.adopted_columns.is_empty() {
+            return;
+        }
+
+        for object in &source.objects {
+            // A migration replaces a check in two steps, or under another name.
+            let is_kept =
+                object.kind == ObjectKind::Check || self.objects.contains_key(&object.key());
+            if is_kept && wanted.object(&object.key()).is_none() {
+                wanted.objects.push(object.clone());
+            }
+        }
+    }
+
     pub(super) fn record(&mut self, effect: &Effect) {
         match effect {
             Effect::Default { column, default } => {

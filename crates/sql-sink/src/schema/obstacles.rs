@@ -130,6 +130,10 @@ impl<'a> Obstacles<'a> {
             found.extend((!parents.is_empty()).then(|| partitions::add_spares(&self.table.name)));
         }
 
+        if error.cause == Cause::Check && !has_object {
+            found.extend(self.own_partitioning().await?);
+        }
+
         for old in self.table.columns.clone() {
             let cell = cells
                 .iter()
@@ -167,6 +171,19 @@ impl<'a> Obstacles<'a> {
             found.extend(statements(self.editor().alter_column(&old, &new)));
         }
         Ok(found)
+    }
+
+    /// Returns the statement that removes the partitions which a rehearsal has given a MySQL table.
+    async fn own_partitioning(&mut self) -> Result<Option<String>> {
+        if self.catalog.engine != Engine::MySql || !self.is_partitioned() {
+            return Ok(None);
+        }
+
+        let key = format!("partitioning of {}", self.table.name);
+        let ledger = self.store.ledger().await?;
+        let is_own = ledger.has_id(&key) || ledger.claims.contains(&key);
+        let table = Engine::MySql.qualified(&self.table.name);
+        Ok(is_own.then(|| format!("ALTER TABLE {table} REMOVE PARTITIONING")))
     }
 
     /// Returns the statements that give a narrowed MySQL column its `original` type again.
@@ -241,6 +258,7 @@ impl<'a> Obstacles<'a> {
         let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
         let dependents = self.dependents(&names).await?;
         let foreign_keys = self.foreign_keys().await?;
+        let partitioning = self.own_partitioning().await?;
         let editor = self.editor();
         // MySQL rejects the removal of a key that has an auto-increment column.
         let has_default = |column: &&Column| {
@@ -254,14 +272,12 @@ impl<'a> Obstacles<'a> {
                 &Column { default: String::new(), identity: String::new(), ..old.clone() },
             )
         });
-        let uses = |object: &&Object| names.iter().any(|name| mentions(&object.definition, name));
-        let mut objects: Vec<_> = self.own_objects().filter(uses).collect();
-        objects.sort_by_key(|object| object.kind != ObjectKind::ForeignKey);
+        let objects =
+            self.removals(|object| names.iter().any(|name| mentions(&object.definition, name)));
         let nullable = columns.iter().filter(|column| !self.table.key.contains(&column.name));
         let nullable = nullable
             .flat_map(|old| editor.alter_column(old, &Column { is_nullable: true, ..old.clone() }));
         let generated = names.iter().flat_map(|name| self.of_delivery(name)).collect();
-        let objects = statements(objects.into_iter().map(|object| editor.drop_object(object)));
         Ok(vec![
             statements(defaults),
             dependents,
@@ -269,6 +285,7 @@ impl<'a> Obstacles<'a> {
             generated,
             foreign_keys,
             statements(nullable),
+            Vec::from_iter(partitioning),
         ])
     }
 
@@ -276,6 +293,26 @@ impl<'a> Obstacles<'a> {
     pub(crate) async fn of_removal(&mut self) -> Result<Vec<String>> {
         let views = dependents(&mut self.store, &self.table, None).await?;
         Ok([views, self.foreign_keys().await?].concat())
+    }
+
+    /// Returns the statements that remove the views, indexes and constraints that use a column.
+    pub(crate) async fn of_column_removal(&mut self, column: &str) -> Result<Vec<String>> {
+        let dependents = self.dependents(&[column]).await?;
+        let objects = self.removals(|object| object.columns.iter().any(|own| own == column));
+        Ok([dependents, objects].concat())
+    }
+
+    /// Returns the statements that drop the table's foreign keys, and if it `is_replaced`, also its
+    /// indexes and other constraints.
+    pub(crate) fn of_retirement(&self, is_replaced: bool) -> Vec<String> {
+        self.removals(|object| is_replaced || object.kind == ObjectKind::ForeignKey)
+    }
+
+    /// Returns the statements that drop the chosen objects. A foreign key can depend on an index.
+    fn removals(&self, is_chosen: impl Fn(&Object) -> bool) -> Vec<String> {
+        let mut objects: Vec<_> = self.own_objects().filter(|object| is_chosen(object)).collect();
+        objects.sort_by_key(|object| object.kind != ObjectKind::ForeignKey);
+        statements(objects.into_iter().map(|object| self.editor().drop_object(object)))
     }
 
     /// Returns statements that drop the foreign keys which refer to this table, if Highwater

@@ -248,6 +248,10 @@ impl Store<'_> {
         Ok(rows.values().find_map(|json| serde_json::from_str(json).ok()))
     }
 
+    pub(crate) async fn manages(&mut self, table: &TableName) -> Result<bool> {
+        Ok(self.created(table).await?.is_some())
+    }
+
     pub(super) async fn set_created(&mut self, table: &TableName, created: &Created) -> Result<()> {
         self.target
             .store_row(&created_row(table), &serde_json::to_string(created).unwrap_or_default())
@@ -295,6 +299,10 @@ impl Store<'_> {
             });
         }
 
+        for held in mappings.iter().filter(|mapping| mapping.is_held) {
+            rows.remove(&format!("+{}", held.table));
+        }
+
         for (row, json) in rows {
             let Some(created) = parse(json).filter(|created| row == format!("+{}", created.target))
             else {
@@ -305,7 +313,7 @@ impl Store<'_> {
             managed.push(Managed {
                 source,
                 name,
-                delivered: Vec::new(),
+                delivered: created.adopted_columns.clone(),
                 withheld: Vec::new(),
                 created,
                 is_stored: true,

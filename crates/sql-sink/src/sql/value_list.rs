@@ -64,7 +64,7 @@ impl ValueList {
 
     /// Returns the beginning and the end of a statement that adds partition key `values` to the
     /// stored list. The caller inserts the `FROM` clause's table expression between the two parts.
-    pub(super) fn addition(&self, engine: Engine, values: &[String]) -> [String; 2] {
+    pub(crate) fn addition(&self, engine: Engine, values: &[String]) -> [String; 2] {
         let Self { list_id, partition_id, .. } = self;
         let hash = row_hash(engine, values);
         let otherwise = match engine {

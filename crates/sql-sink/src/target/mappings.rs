@@ -119,10 +119,11 @@ impl Target {
     }
 
     /// Deletes the stored mappings of dropped source tables, so that the records of those tables
-    /// are applied again after an offset reset.
+    /// are applied again after an offset reset. A drop that waits for consent continues to wait.
     pub(super) async fn forget_dropped_tables(&mut self) -> Result<()> {
         let connector = literal(&self.connector);
-        let dropped = "target_table LIKE '.%' AND source_name LIKE '%\"is_dropped\":true%'";
+        let dropped = "target_table LIKE '.%' AND source_name LIKE '%\"is_dropped\":true%' \
+                       AND source_name NOT LIKE '%\"is_held\":true%'";
         self.execute(format!("DELETE FROM {TABLES} WHERE connector = {connector} AND {dropped}"))
             .await
             .map(drop)

@@ -2,7 +2,7 @@
 //!
 //! If a second table needs the name of an existing target table, the existing table is renamed to a
 //! placeholder name. It is not dropped, because a later record may give it a new name, as when two
-//! tables swap names. The sink only ever drops tables that it created.
+//! tables swap names. The sink drops only the tables that it created, and adopted ones after consent.
 
 use std::sync::Arc;
 
@@ -52,7 +52,9 @@ impl Applier {
         stored: Option<Mapping>,
     ) -> Result<Option<Mapping>> {
         let mut mapping = stored.clone().unwrap_or_else(|| Mapping::new(id, before));
-        let is_taken = self.occupant(&mapping.table, id).is_some_and(|other| !other.is_dropped);
+        let is_taken = self
+            .occupant(&mapping.table, id)
+            .is_some_and(|other| !other.is_dropped || other.is_held);
         let table = if is_taken { None } else { self.target.describe(&mapping.table).await? };
         let (Some(table), Some(identity)) = (table, &before.identity) else { return Ok(stored) };
         if !self.may_write(before, &Action::Alter).await? {
@@ -200,7 +202,10 @@ impl Applier {
                 self.rename_table(&copy.name, name).await?;
             }
             None => {
-                if self.occupant(name, &mapping.id).is_some_and(|other| !other.is_dropped) {
+                if self
+                    .occupant(name, &mapping.id)
+                    .is_some_and(|other| !other.is_dropped || other.is_held)
+                {
                     self.vacate(subject).await?;
                 }
                 if !mapping.columns.is_empty() || mapping.origin != shape.source {
@@ -235,6 +240,10 @@ impl Applier {
     /// different name.
     pub(super) fn must_vacate(&self, Subject { shape, identity, .. }: Subject<'_>) -> bool {
         let occupant = self.occupant(&shape.table, &identity.table_id);
+        if occupant.as_ref().is_some_and(|other| other.is_held) {
+            return true;
+        }
+
         // A new partitioned table first shows in a partition's record, which cannot say what it replaces.
         let is_new_root = identity.partition.is_some()
             && occupant.as_ref().is_some_and(|other| other.origin == shape.source);
@@ -274,10 +283,10 @@ impl Applier {
         let name = &shape.table;
         let table = self.target.describe(&shape.table).await?;
         let mut occupant = self.occupant(name, &identity.table_id);
-        // The sink has written that table only before it had ids.
+        // The sink has written that table only before it had ids, or its first record is yet to come.
         if let Some(id) = identity.replaces.as_ref().filter(|id| !self.mappings.contains_key(*id))
             && occupant.is_none()
-            && self.target.remembers(name).await?
+            && (self.target.remembers(name).await? || self.is_prepared(name).await?)
         {
             occupant = Some(Mapping::new(id, shape));
             self.store(&Mapping::new(id, shape)).await?;
@@ -301,10 +310,18 @@ impl Applier {
         let aside = other.aside_name();
         let stays = table.clone().filter(|table| !is_copy(table));
         if table.is_some() && stays.is_none() {
+            if other.is_held {
+                self.isolate(name, true).await?;
+            }
             self.rename_table(name, &aside).await?;
         }
         self.record_move(&mut other, aside, None).await?;
         Ok(stays)
+    }
+
+    /// Returns true if Highwater has created a table for this sink, ahead of its records.
+    async fn is_prepared(&mut self, name: &TableName) -> Result<bool> {
+        Store { target: &mut self.target, connector: &self.settings.connector }.manages(name).await
     }
 
     fn name_taken(&self, table: &Table, copy: &TableName) -> SinkError {
@@ -391,7 +408,15 @@ impl Applier {
         subject: Subject<'_>,
         mut mapping: Mapping,
     ) -> Result<()> {
-        self.discard_copy(subject, &mut mapping).await?;
+        if mapping.is_adopted
+            && self.follows_tables(subject.identity)
+            && self.settings.is_exact_copy()
+        {
+            self.hold_table(subject, &mut mapping).await?;
+        } else {
+            self.discard_copy(subject, &mut mapping).await?;
+        }
+
         (mapping.is_dropped, mapping.unfilled) = (true, Vec::new());
         self.store(&mapping).await
     }

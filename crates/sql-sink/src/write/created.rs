@@ -126,7 +126,7 @@ impl Applier {
 
     /// Runs statements that drop objects which block a schema change. Returns true if at least one
     /// statement succeeded.
-    async fn remove(&mut self, statements: &[String]) -> Result<bool> {
+    pub(super) async fn remove(&mut self, statements: &[String]) -> Result<bool> {
         let mut has_removed = false;
         for sql in statements {
             let outcome = match self.settings.engine() {

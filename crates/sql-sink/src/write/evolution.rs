@@ -111,7 +111,9 @@ impl Applier {
         let Change { shape, action, .. } = change;
         let Some(identity) = &shape.identity else {
             let is_ddl = *action == Action::Alter;
-            return Ok(if is_ddl {
+            // The empty snapshot after a drop can lack the table's id.
+            let is_held = action.row().is_none() && self.is_held(&shape.table);
+            return Ok(if is_ddl || is_held {
                 Placement::Nowhere
             } else {
                 Placement::ByName(Arc::clone(shape))

@@ -195,6 +195,9 @@ impl Applier {
             if subject.mode == Mode::Probe {
                 return Ok(Placement::Due);
             }
+            if let Some(adopted) = self.adopted_rows_within(&member, &table) {
+                self.hold_rows(&partition.name, &table, &adopted).await?;
+            }
             self.remove_rows(root, &table, &stale).await?;
         }
 
@@ -207,6 +210,7 @@ impl Applier {
             }
             self.store(&Mapping {
                 member: Some(member),
+                is_adopted: self.is_adopted(&partition.id),
                 ..Mapping::new(&partition.id, subject.shape)
             })
             .await?;
@@ -239,6 +243,7 @@ impl Applier {
         let is_dropped = identity.is_dropped;
         *own = Mapping {
             is_dropped,
+            is_adopted: own.is_adopted,
             member: is_dropped.then_some(member),
             ..Mapping::new(&own.id, shape)
         };
@@ -293,6 +298,11 @@ impl Applier {
             return self.store(&root).await.map(|()| true);
         };
 
+        let is_dropped = shape.identity.as_ref().is_some_and(|identity| identity.is_dropped);
+        if is_dropped && self.is_adopted(&member.partition.id) {
+            self.hold_rows(&member.partition.name, &table, &scope).await?;
+        }
+
         let had_rows = self.remove_rows(shape, &table, &scope).await? > 0;
         self.free_name(shape, &table).await?;
         let connector = &self.settings.connector;
@@ -337,6 +347,17 @@ impl Applier {
             return Ok(0);
         }
         self.clear_where(&[&binding], &[Some(condition.to_owned())]).await
+    }
+
+    fn is_adopted(&self, id: &str) -> bool {
+        self.mappings.get(id).is_some_and(|mapping| mapping.is_adopted)
+    }
+
+    /// Returns the condition for the rows that adopted partitions have left in the bounds of `new`.
+    fn adopted_rows_within(&self, new: &Member, table: &Table) -> Option<String> {
+        let mut scopes = self.scopes(&new.partition.root, table)?;
+        scopes.members.retain(|member| self.is_adopted(&member.partition.id));
+        scopes.superseded_by(new)
     }
 
     fn members<'a>(&'a self, root_id: &'a str) -> impl Iterator<Item = &'a Member> {

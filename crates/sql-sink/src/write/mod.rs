@@ -5,10 +5,11 @@
 //! `reader` decodes records while `writer` applies the previous batch. `tables` finds or
 //! creates each record's target table. `evolution`, `copies` and `merging` use a source table's ids
 //! to track it through schema changes. `removal` guards the rows that no source change deletes.
-//! `live_tables` protects the tables that were cut over.
+//! `live_tables` protects the tables that were cut over, and `adopted` those that the sink took over.
 //!
 //! Any failure stops the writer. The next writer starts from the checkpoints.
 
+mod adopted;
 mod apply;
 mod bulk_load;
 mod cascade;

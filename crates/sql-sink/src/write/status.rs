@@ -51,6 +51,8 @@ pub(super) struct Status {
     /// A warning for the status, set while definitions from the source's catalog cannot be applied
     /// to the target.
     pub(super) schema_warning: Option<String>,
+    /// The warnings about drops that wait for consent.
+    pub(super) held_drops: Vec<String>,
 }
 
 /// The number of tables with kept rows that get a warning each.
@@ -78,7 +80,9 @@ impl Status {
     fn warnings(&self) -> Vec<String> {
         let kept = self.kept_rows().take(MAX_KEPT_WARNINGS);
         let kept = kept.map(|(table, kept)| kept_rows_warning(table, kept));
-        kept.chain(self.warning().or_else(|| self.schema_warning.clone())).collect()
+        kept.chain(self.warning().or_else(|| self.schema_warning.clone()))
+            .chain(self.held_drops.iter().cloned())
+            .collect()
     }
 
     fn warning(&self) -> Option<String> {

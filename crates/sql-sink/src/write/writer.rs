@@ -13,6 +13,7 @@ use super::status::{Counts, Status};
 use super::waiting::Waiting;
 use super::{Entry, Item};
 use crate::error::{Result, code, retry};
+use crate::evolve::HeldDrop;
 use crate::record::Action;
 use crate::target::{Checkpoints, Violation};
 use crate::types::Engine;
@@ -35,6 +36,8 @@ pub(crate) struct Writer {
     has_snapshot_end: bool,
     /// The direct copy that the next commit confirms.
     loaded: Option<Loaded>,
+    /// The consented drops that the target has rejected, with their warnings.
+    rejected_drops: Vec<(HeldDrop, String)>,
     status: watch::Sender<Status>,
     reporter: Reporter,
 }
@@ -54,6 +57,7 @@ impl Writer {
             checked: None,
             has_snapshot_end: false,
             loaded: None,
+            rejected_drops: Vec::new(),
             status,
             reporter,
         }
@@ -122,7 +126,16 @@ impl Writer {
         }
         self.checked = Some(Instant::now());
         self.applier.check_copies().await?;
+        self.report_held_drops().await?;
         if self.applier.target.has_new_defects { self.report_defects().await } else { Ok(()) }
+    }
+
+    async fn report_held_drops(&mut self) -> Result<()> {
+        let warnings = Box::pin(self.applier.review_held_drops(&self.rejected_drops)).await?;
+        if self.status.borrow().held_drops != warnings {
+            self.report(|status| status.held_drops = warnings);
+        }
+        Ok(())
     }
 
     /// Prepares the target tables of a batch. If an entry needs a schema change that must wait for earlier
@@ -136,6 +149,7 @@ impl Writer {
         batch: &mut [Entry],
         round: &mut Round,
     ) -> Result<usize, ConnectorError> {
+        Box::pin(self.applier.bind_adopted(batch, round.is_open())).await?;
         if !round.is_open() {
             self.follow_schema(batch).await?;
             self.applier.notice_narrowing().await?;
@@ -162,6 +176,9 @@ impl Writer {
             }
             self.applier.evolve(change, round.is_open()).await.map_err(untolerated)?;
             entry.is_evolved = true;
+            if self.applier.settings.adopts_tables {
+                self.report_held_drops().await?;
+            }
         }
         Ok(end)
     }
@@ -230,7 +247,11 @@ impl Destination for Writer {
         if !self.applier.settings.sweeps {
             self.applier.target.accept_kept_rows().await?;
         }
+
         self.check_copies().await?;
+        self.rejected_drops = Box::pin(self.applier.run_consented_drops()).await?;
+        self.report_held_drops().await?;
+
         self.report_defects().await?;
         for partition in self.checkpoints.keys() {
             self.applier.reject_abandoned_rows(partition).await?;

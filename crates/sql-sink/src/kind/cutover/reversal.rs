@@ -8,6 +8,8 @@ use highwater_control::connector::Pipeline;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Reversal, ReversalTarget, refused};
 use highwater_control::remedy::RETRY;
+use highwater_control::selection::internal::{EXTENSION_TABLES, extension_tables};
+use highwater_control::selection::is_bookkeeping;
 use highwater_control::text::plain;
 use highwater_verify::{CopyOptions, Database, Engine, Listed, Scope, TableName};
 
@@ -16,6 +18,7 @@ use super::privileges::{freezing_postgres, grantee};
 use super::rehearsal::{lineages, own_tables};
 use crate::kind::access::role_map;
 use crate::kind::config::configure_comparison;
+use crate::kind::obstacles::listed;
 use crate::kind::schema::LEVEL;
 use crate::kind::stored::forget_at;
 use crate::privileges::ROLE_MAP;
@@ -78,7 +81,17 @@ impl ReversalTarget for SqlCutover<'_> {
         }
 
         let mut plan = Reversal::default();
-        let (key, list) = table_list(scope, own_tables(&mut new).await?);
+        let mut tables = own_tables(&mut new).await?;
+        let of_extensions = extension_tables(&mut new).await?;
+        if lineages(scope).any(|name| of_extensions.contains(name)) {
+            plan.source_settings.insert(EXTENSION_TABLES.to_owned(), "true".into());
+        } else {
+            // An exclusion would keep a cut-over back from copying the users' rows in them.
+            tables.retain(|name| !of_extensions.contains(name));
+        }
+        self.warn_of_unshared(scope, &tables);
+
+        let (key, list) = table_list(scope, tables);
         plan.source_settings.extend((!list.is_empty()).then(|| (key.to_owned(), list.into())));
         let level = Some(pipeline.sink.setting(LEVEL)).filter(|level| !level.is_empty());
         plan.sink_settings.insert(LEVEL.to_owned(), level.as_deref().unwrap_or("none").into());
@@ -179,6 +192,19 @@ impl ReversalTarget for SqlCutover<'_> {
 }
 
 impl SqlCutover<'_> {
+    /// Names the new database's `tables` that the way back leaves out, although the whole database moves.
+    fn warn_of_unshared(&self, scope: Scope<'_>, tables: &[TableName]) {
+        let copies: BTreeSet<_> = lineages(scope).map(|name| scope.names.of(name)).collect();
+        let others = tables.iter().filter(|it| !copies.contains(*it) && !is_bookkeeping(&it.table));
+        let names: Vec<_> = others.map(ToString::to_string).collect();
+
+        if scope.is_whole && !names.is_empty() {
+            let names = listed(&names);
+            self.log
+                .warn(&format!("these tables are no copies, so they are not copied back: {names}"));
+        }
+    }
+
     /// Fails if the way in which a MySQL source was frozen also binds its user.
     async fn require_writable(
         &self,

@@ -1,6 +1,8 @@
 //! Removes the differences in the objects that Highwater has created, between the copier's steps.
 
-use std::collections::BTreeSet;
+mod rebuild;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_database::ReadOnlySession;
 
@@ -42,6 +44,19 @@ impl Pass {
         survey.ledger.claim(&survey.source.items, &survey.target.items);
         runner.store().set_ledger(&survey.ledger).await?;
         Ok(Self { survey, target, repaired: BTreeSet::new(), failures: Vec::new() })
+    }
+
+    /// Takes over the target's items that are equal to the source's.
+    pub(in crate::schema) fn adopt_shared(&mut self) {
+        let survey = &mut self.survey;
+        let originals: BTreeMap<_, _> =
+            survey.source.items.iter().map(|it| (it.key(), it)).collect();
+
+        for item in &survey.target.items {
+            if originals.get(&item.key()).is_some_and(|source| survey.is_equal(source, item)) {
+                survey.ledger.adopt(item);
+            }
+        }
     }
 
     /// Reads the target again, after the copier has changed it.

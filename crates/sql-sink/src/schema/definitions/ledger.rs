@@ -28,7 +28,19 @@ fn digest(source: &Item, target: &Item) -> String {
     base16ct::lower::encode_string(&hash[..16])
 }
 
+fn is_recorded(item: &Item) -> bool {
+    use Class::{Column, ColumnRule, Local, Name, Table, TriggerOrder, Uncopied};
+    !matches!(item.class(), Table | Column | ColumnRule | Name | Uncopied | Local | TriggerOrder)
+}
+
 impl Ledger {
+    /// Takes over an item of the target. An extension stays the operator's, because it can hold data.
+    pub(super) fn adopt(&mut self, item: &Item) {
+        if is_recorded(item) && item.class() != Class::Container {
+            self.owned.insert(item.id());
+        }
+    }
+
     pub(super) fn owns(&self, item: &Item) -> bool {
         self.owned.contains(&item.id()) || self.claims.contains(&item.key())
     }
@@ -58,14 +70,7 @@ impl Ledger {
         self.settle(target);
         let foreign: BTreeSet<_> =
             target.iter().filter(|item| !self.owns(item)).map(Item::key).collect();
-        let is_recorded = |item: &&Item| {
-            use Class::{Column, ColumnRule, Local, Name, Table, TriggerOrder, Uncopied};
-            !matches!(
-                item.class(),
-                Table | Column | ColumnRule | Name | Uncopied | Local | TriggerOrder
-            )
-        };
-        let keys = source.iter().filter(is_recorded).map(Item::key);
+        let keys = source.iter().filter(|item| is_recorded(item)).map(Item::key);
         self.claims = keys.filter(|key| !foreign.contains(key)).collect();
     }
 

@@ -1,0 +1,87 @@
+//! Lists the adopted tables and columns that the source has dropped. They hold data that Highwater
+//! did not write, so their drop waits for consent (rule R14).
+
+use std::fmt;
+
+use sha2::{Digest as _, Sha256};
+
+use super::mapping::{ColumnState, Mapping, set_aside};
+use crate::record::TableName;
+use crate::sql::Table;
+use crate::types::Engine;
+
+/// A drop that waits for consent.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct HeldDrop {
+    pub(crate) mapping_id: String,
+    pub(crate) table: TableName,
+    /// `None` if the whole table is dropped.
+    pub(crate) column: Option<String>,
+    /// The word with which an operator consents. It is derived from ids, which are never used again,
+    /// so it covers no later object of the same name (rule R15).
+    pub(crate) code: String,
+}
+
+impl fmt::Display for HeldDrop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.column {
+            Some(column) => write!(f, "column {column} of {}", self.table),
+            None => write!(f, "table {}", self.table),
+        }
+    }
+}
+
+impl Mapping {
+    /// Records that the table and its mapped columns were there before the sink.
+    pub(crate) fn mark_adopted(&mut self) {
+        self.is_adopted = true;
+        for source in self.columns.iter_mut().filter_map(|column| column.holds.as_mut()) {
+            source.is_adopted = true;
+        }
+    }
+
+    pub(crate) fn held_drops(&self) -> Vec<HeldDrop> {
+        if self.is_dropped {
+            return Vec::from_iter(self.is_held.then(|| self.held_drop(None, "")));
+        }
+
+        let mut drops = Vec::new();
+        for column in &self.columns {
+            if let Some(source) = &column.holds
+                && source.is_adopted
+                && source.state == ColumnState::Obsolete
+            {
+                drops.push(self.held_drop(Some(column.name.clone()), &source.id));
+            }
+        }
+        drops
+    }
+
+    fn held_drop(&self, column: Option<String>, column_id: &str) -> HeldDrop {
+        let digest = Sha256::digest(format!("{}\0{column_id}", self.id));
+        HeldDrop {
+            mapping_id: self.id.clone(),
+            table: self.table.clone(),
+            column,
+            code: base16ct::lower::encode_string(&digest[..6]),
+        }
+    }
+
+    /// Forgets the held column `name`, which `table` no longer has.
+    pub(crate) fn forget_column(&mut self, engine: Engine, name: &str, table: &Table) {
+        let Some(at) = self.columns.iter().position(|column| column.name == name) else { return };
+        if let Some(source) = &self.columns[at].holds {
+            // MySQL has committed a rename that the sink has yet to record.
+            if table.column(engine, &set_aside(&source.name, &source.id)).is_some() {
+                return;
+            }
+        }
+
+        self.columns.remove(at);
+        if engine == Engine::MySql {
+            for later in &mut self.columns[at..] {
+                later.number = later.number.saturating_sub(1);
+            }
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Takes over the definitions that an existing target shares with its source, so that they follow
+//! the source as if Highwater had created them. What only the target has stays the operator's.
+
+use super::Copier;
+use crate::error::Result;
+use crate::record::target_table;
+use crate::schema::changes::{Comparison, Created, Editor};
+use crate::schema::model::{Catalog, Column, Table};
+use crate::schema::reader::Reader;
+use crate::schema::runner::Runner;
+use crate::schema::wanted::Translator;
+use crate::schema::{Stage, read_only, shared_engine, target_catalog};
+use crate::target::Target;
+
+impl Copier {
+    /// Records the shared definitions, and changes none. Returns a warning for each table that is
+    /// left out. It is safe to call again until the sink has started.
+    pub(crate) async fn adopt(&self) -> Result<Vec<String>> {
+        if !self.settings.adopts_tables || shared_engine(&self.settings).is_none() {
+            return Ok(Vec::new());
+        }
+
+        let mut target = Target::connect(&self.settings).await?;
+        let mut runner = Runner::new(&mut target, &self.settings);
+        runner.lock(true).await?;
+
+        let warnings = self.adopt_tables(&mut runner).await?;
+        if let Some(mut pass) = self.begin_pass(&mut runner, Stage::CaughtUp).await? {
+            pass.adopt_shared();
+            pass.end(&mut runner).await?;
+        }
+
+        runner.unlock().await?;
+        Ok(warnings)
+    }
+
+    async fn adopt_tables(&self, runner: &mut Runner<'_>) -> Result<Vec<String>> {
+        let Self { settings, topic, selection, .. } = self;
+        let mut session = read_only(&settings.address, "target").await?;
+        let mut reader = Reader::Separate(&mut session);
+        let mut target = target_catalog(settings, &mut reader).await?;
+        let names = self.copy_names(&target)?;
+        reader.fill(&mut target, &Vec::from_iter(names.values().cloned())).await?;
+
+        let source = self.source(&Vec::from_iter(names.keys().cloned())).await?.catalog;
+        let translator =
+            Translator::new(settings, [&source, &target], &names, selection.has_column_rules);
+
+        let mut warnings = Vec::new();
+        for (name, copy) in &names {
+            let Some((own, actual)) = source.table(name).zip(target.table(copy)) else { continue };
+            let wanted = translator.wanted(own, actual).table;
+            if let Some(part) = other_design(own, &wanted, actual) {
+                warnings.push(format!(
+                    "the two databases differ in {part} of {copy}, so change that table's indexes, \
+                     constraints and enum labels in both"
+                ));
+                continue;
+            }
+
+            let mut created = shared_parts(Editor { target: &target, table: actual }, own, &wanted);
+            created.target =
+                target_table(settings, topic, target.dialect(), &selection.database, name)?;
+            runner.store().set_created(&created.target, &created).await?;
+        }
+
+        runner.store().claim(shared_enums(&source, &target)).await?;
+        Ok(warnings)
+    }
+}
+
+/// Names a part of `actual` that would be rewritten only to resemble the source.
+fn other_design(source: &Table, wanted: &Table, actual: &Table) -> Option<String> {
+    let differs = |old: &&Column| {
+        let Some(new) = wanted.column(&old.name) else { return false };
+        let has_more_labels = !old.labels.is_empty()
+            && old.labels.len() < new.labels.len()
+            && old.labels.iter().all(|label| new.labels.contains(label));
+
+        (old.is_custom || new.is_custom) && old.declared != new.declared && !has_more_labels
+            || old.collation != new.collation
+            || old.generated.is_empty() != new.generated.is_empty()
+    };
+    if let Some(column) = actual.columns.iter().find(differs) {
+        return Some(format!("column {}", column.name));
+    }
+    if actual.key != wanted.key {
+        return Some("the primary key".to_owned());
+    }
+
+    let has_own_partitions = actual.partitioning == source.partitioning
+        && actual.partitions.iter().any(|own| !source.partitions.contains(own));
+    has_own_partitions.then(|| "the partitions".to_owned())
+}
+
+fn shared_parts(editor: Editor<'_>, source: &Table, wanted: &Table) -> Created {
+    let actual = editor.table;
+    let mut created = Created { source: source.name.clone(), ..Created::default() };
+
+    // Two servers can print one expression differently, which must not rewrite the table.
+    for column in wanted.columns.iter().filter(|column| !column.generated.is_empty()) {
+        created
+            .generated
+            .entry(column.name.clone())
+            .or_default()
+            .source
+            .clone_from(&column.generated);
+    }
+    created = Comparison { editor, wanted, created: &created, delivered: &[] }.claimed();
+
+    // A constraint rejects rows even if the sink's level would not have created it.
+    for object in source.objects.iter().filter(|own| actual.object(&own.key()).is_some()) {
+        created.objects.entry(object.key()).or_insert_with(|| object.definition.clone());
+    }
+
+    let stored = wanted.columns.iter().filter(|column| column.generated.is_empty());
+    created.adopted_columns = stored.map(|column| column.name.clone()).collect();
+    created
+}
+
+/// Returns the ledger's keys of the enum types that both databases have, with the same labels.
+fn shared_enums(source: &Catalog, target: &Catalog) -> Vec<String> {
+    let shared = target.prerequisites.iter().filter(|own| {
+        !own.labels.is_empty()
+            && source.prerequisites.iter().any(|it| it.is_same(own) && it.labels == own.labels)
+    });
+    shared.map(|own| format!("type {}", own.references.concat())).collect()
+}

@@ -1,0 +1,7 @@
+//! Tables that had their rows before the sink started, such as those of a move's old database.
+//!
+//! `binding` links them to the source's ids, after which they follow it like any other copy. `drops`
+//! keeps them and their columns until an operator consents to a drop.
+
+mod binding;
+mod drops;
