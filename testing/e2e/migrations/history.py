@@ -17,6 +17,8 @@ MIGRATIONS = 7
 # The steps that act on Highwater, with their weights. A stopped or killed part stays down until `start` or `catch_up`.
 INTERRUPTIONS = {"wait": 6, "catch_up": 2, "stop_source": 3, "stop_sink": 1, "kill": 2, "start": 4}
 TRANSACTIONS = ("begin", "commit", "rollback")
+# The phases of a move. After `cut_over`, the statements run in the other database.
+PHASES = ("begin_copy", "rehearse", "cut_over")
 
 
 @dataclass(frozen=True)
@@ -31,6 +33,8 @@ class Setup:
     secrets: str = "copied"
     # PostgreSQL's periodic catalog checks are `frequent` or `rare`.
     checks: str = "frequent"
+    # The value of `--schema`, or `default`.
+    schema: str = "default"
 
     def model(self) -> Model:
         return Model(self.source, has_exclusion=self.secrets == "excluded")
@@ -217,6 +221,20 @@ class Generator:
             self.steps += self.between_statements(False)
         return True
 
+    def create_first_tables(self, has_partitions: bool) -> None:
+        for table in TABLES[:2]:
+            for step in (f"create_table {table} {self.types()}", f"insert {table}", f"insert {table}"):
+                self.add(step)
+        if has_partitions:
+            for step in self.partition_migration(TABLES[0]):
+                self.add(step)
+
+    def add_phase(self, first_step: str, migrations: int) -> None:
+        self.steps.append(first_step)
+        for _ in range(migrations):
+            while not self.migrate():
+                pass
+
 
 def draw(source: str, target: str, metadata: str, seed: str) -> History:
     """Returns the history of a seed."""
@@ -224,14 +242,20 @@ def draw(source: str, target: str, metadata: str, seed: str) -> History:
     secrets, checks = choices.choice(("copied", "copied", "excluded")), choices.choice(("frequent", "rare"))
     setup = Setup(source, target, metadata, secrets, checks)
     generator = Generator(setup, seed)
-    for table in TABLES[:2]:
-        for step in (f"create_table {table} {generator.types()}", f"insert {table}", f"insert {table}"):
-            generator.add(step)
-    if choices.random() < 0.3:
-        for step in generator.partition_migration(TABLES[0]):
-            generator.add(step)
-    generator.steps.append("catch_up")
-    for _ in range(MIGRATIONS):
-        while not generator.migrate():
-            pass
+    generator.create_first_tables(has_partitions=choices.random() < 0.3)
+    generator.add_phase("catch_up", MIGRATIONS)
+    return History(setup, tuple(generator.steps))
+
+
+def draw_move(engine: str, seed: str) -> History:
+    """Returns a history that moves a database there and back, with migrations after each phase."""
+    choices = random.Random(f"setup {seed}")
+    setup = Setup(engine, engine, checks=choices.choice(("frequent", "rare")), schema="full")
+    generator = Generator(setup, seed)
+    generator.create_first_tables(has_partitions=choices.random() < 0.3)
+    generator.add_phase("begin_copy", 1)
+    for _ in ("there", "back"):
+        generator.add_phase("catch_up", 1)
+        generator.add_phase("rehearse", 1)
+        generator.add_phase("cut_over", 4)
     return History(setup, tuple(generator.steps))

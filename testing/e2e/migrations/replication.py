@@ -32,6 +32,7 @@ class Replication:
 
     def __init__(self, source: Schema, target: Schema | Lake, server: Server, flags: Sequence[str]) -> None:
         self.source, self.target, self.server, self.flags = source, target, server, flags
+        self.name = source.name
         self.has_connectors = self.is_running = False
         self.stopped: set[str] = set()
         self.states: list[dict[str, compare.Contents]] = []
@@ -57,8 +58,8 @@ class Replication:
     def stop(self, suffix: str) -> None:
         """Stops the source connector, or with the suffix `-sink` the sink."""
         if self.is_running and self.has_connectors:
-            self.server.rest("PUT", f"/connectors/{self.source.name}{suffix}/stop")
-            self.stopped.add(self.source.name + suffix)
+            self.server.rest("PUT", f"/connectors/{self.name}{suffix}/stop")
+            self.stopped.add(self.name + suffix)
 
     def catch_up(self) -> None:
         """Runs `replicate --until-caught-up`, which must succeed."""

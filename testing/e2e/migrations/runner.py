@@ -4,8 +4,9 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from testing.e2e.migrations.history import INTERRUPTIONS, TRANSACTIONS, History, Setup, applied
+from testing.e2e.migrations.history import INTERRUPTIONS, PHASES, TRANSACTIONS, History, Setup, applied
 from testing.e2e.migrations.model import SECRET, SECRET_MARK, Inapplicable, Model
+from testing.e2e.migrations.move import Move
 from testing.e2e.migrations.oracle import SimulatedOracle
 from testing.e2e.migrations.replication import Mismatch, Replication, replication
 from testing.e2e.migrations.session import Session
@@ -36,12 +37,13 @@ class Run:
 
     def __init__(self, setup: Setup, pipeline: Replication, session: Session | SimulatedOracle) -> None:
         self.pipeline, self.session = pipeline, session
+        self.move = Move(pipeline)
         self.model = setup.model()
         self.before_transaction: Model | None = None
         self.script: list[str] = []
 
     def step(self, step: str) -> None:
-        if step in INTERRUPTIONS:
+        if step in INTERRUPTIONS or step in PHASES:
             self.interrupt(step)
         elif step in TRANSACTIONS:
             self.transaction(step)
@@ -83,11 +85,25 @@ class Run:
             "stop_sink": lambda: self.pipeline.stop("-sink"),
             "kill": self.pipeline.kill,
             "start": self.pipeline.start,
+            "begin_copy": self.move.begin_copy,
+            "rehearse": self.move.rehearse,
+            "cut_over": self.cut_over,
         }
         actions[step]()
 
+    def cut_over(self) -> None:
+        # The model knows nothing of the tables and columns that wait for consent.
+        if self.move.is_reversed:
+            self.catch_up()
+
+        self.session.close()
+        self.session = Session(self.move.copy)
+        self.move.cut_over()
+        self.pipeline.assert_equal()
+
     def catch_up(self) -> None:
         self.pipeline.catch_up()
+        self.move.settle_drops()
         self.model.note_catalog_check()
         if self.model.has_exclusion:
             self.pipeline.assert_never_logged(SECRET_MARK)
@@ -99,7 +115,8 @@ def flags(setup: Setup) -> list[str]:
     settings = [rf"{key}=.*\.{SECRET}"] if setup.secrets == "excluded" else []
     if setup.source == "postgres":
         settings.append(f"slot.watch.interval.ms={CHECK_INTERVALS_MS[setup.checks]}")
-    return [f"--set={setting}" for setting in settings]
+    level = [] if setup.schema == "default" else [f"--schema={setup.schema}"]
+    return level + [f"--set={setting}" for setting in settings]
 
 
 def run(history: History) -> Failure | None:
