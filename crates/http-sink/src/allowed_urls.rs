@@ -10,8 +10,13 @@ use reqwest::Url;
 /// The server setting that lists the URLs to which HTTP sinks may send.
 pub const ALLOWED_URLS: &str = "worker.allowed_urls";
 
+const BROKER_SCHEME: &str = "kafka";
+
 /// The URL prefixes to which an HTTP sink may post. A URL matches a prefix if the scheme, host,
 /// port and leading path segments are equal. The default list allows no URL.
+///
+/// An entry `kafka://HOST:PORT` allows a broker. Its host can begin with `*.`, because managed
+/// clusters add brokers without notice.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AllowedUrls(Vec<Url>);
 
@@ -23,6 +28,11 @@ impl AllowedUrls {
     pub fn parse<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<Self, Problem> {
         let entry = |(number, text): (usize, &str)| {
             let problem = |why: &str| Problem::new(ALLOWED_URLS, format!("entry {number} {why}"));
+            if text.trim().split(':').next() == Some(BROKER_SCHEME) {
+                let why = "must be kafka://HOST:PORT or kafka://*.DOMAIN:PORT";
+                return broker_entry(text).ok_or_else(|| problem(why));
+            }
+
             let url = http_url(text).map_err(problem)?;
             if has_login(&url) || url.query().or(url.fragment()).is_some() || text.contains('*') {
                 return Err(problem("must not have a user, password, query, fragment or wildcard"));
@@ -41,7 +51,10 @@ impl AllowedUrls {
         if self.0.iter().any(|prefix| covers(prefix, url)) {
             return Ok(());
         }
-        let origin = shell_word(&url.origin().ascii_serialization());
+        let origin = shell_word(&match broker_address(url) {
+            Some(address) => format!("{BROKER_SCHEME}://{address}"),
+            None => url.origin().ascii_serialization(),
+        });
         Err(format!(
             "is not under any URL in the server setting {ALLOWED_URLS}; add it there, or start the \
              server with --allow-url {origin}"
@@ -67,7 +80,26 @@ pub(crate) fn has_login(url: &Url) -> bool {
     !url.username().is_empty() || url.password().is_some()
 }
 
+/// Returns `HOST:PORT` of a broker's URL.
+fn broker_address(url: &Url) -> Option<String> {
+    if url.scheme() != BROKER_SCHEME {
+        return None;
+    }
+    Some(format!("{}:{}", url.host_str()?.to_ascii_lowercase(), url.port()?))
+}
+
+fn broker_entry(text: &str) -> Option<Url> {
+    let url = Url::parse(text.trim().trim_end_matches('/')).ok()?;
+    let address = broker_address(&url)?;
+    let is_bare = url.as_str().eq_ignore_ascii_case(&format!("{BROKER_SCHEME}://{address}"));
+    (is_bare && !address.strip_prefix("*.").unwrap_or(&address).contains('*')).then_some(url)
+}
+
 fn covers(prefix: &Url, url: &Url) -> bool {
+    if let Some((allowed, address)) = broker_address(prefix).zip(broker_address(url)) {
+        return allowed.strip_prefix('*').map_or(allowed == address, |end| address.ends_with(end));
+    }
+
     let folder = prefix.path().trim_end_matches('/');
     // Some servers decode `..%2F`, or drop the parameter of `..;`, before they resolve the path.
     let stays_below = |rest: &str| {
@@ -105,6 +137,24 @@ mod tests {
             let url = http_url(url).unwrap();
             assert_eq!(allowed.check(&url).is_ok(), expected, "{url}");
             assert!(AllowedUrls::default().check(&url).is_err());
+        }
+    }
+
+    #[test]
+    fn brokers_are_compared_by_host_and_port() {
+        let allowed = AllowedUrls::parse(["kafka://One:1", "kafka://*.bus.example:2"]).unwrap();
+        for (url, expected) in [
+            ("kafka://one:1", true),
+            ("kafka://b7.bus.example:2", true),
+            ("kafka://one:2", false),
+            ("kafka://omnibus.example:2", false),
+            ("http://one:1", false),
+        ] {
+            assert_eq!(allowed.check(&url.parse().unwrap()).is_ok(), expected, "{url}");
+        }
+
+        for entry in ["kafka://a", "kafka://*:1", "kafka://u:p@a:1", "kafka://a:1/topic"] {
+            assert!(AllowedUrls::parse([entry]).is_err(), "{entry}");
         }
     }
 

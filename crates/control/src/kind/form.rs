@@ -42,6 +42,9 @@ pub struct Form {
     pub is_database: bool,
     /// The sentence that says what a successful check has shown.
     pub passed: &'static str,
+    /// The keys that only this kind has in a pipeline file, each with the setting that it stands for.
+    #[serde(skip)]
+    pub file_keys: &'static [(&'static str, &'static str)],
 }
 
 impl Form {
@@ -56,6 +59,7 @@ impl Form {
             variables: &[],
             modes: &[],
             is_database: false,
+            file_keys: &[],
             passed: "The database passed the checks, and the server accepted the destination's settings.",
         }
     }

@@ -7,6 +7,7 @@ mod fencing;
 pub(super) mod groups;
 pub(super) mod log_dirs;
 pub(super) mod open_transaction;
+mod rights;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -286,12 +287,12 @@ fn is_led(topic: &MetadataResponseTopic, partitions: i32) -> bool {
     led >= usize::try_from(partitions).unwrap_or_else(|_| topic.partitions.len().max(1))
 }
 
-async fn create(cluster: &Cluster, topic: &NewTopic) -> Result<bool, Failure> {
+fn creation_request(topic: &NewTopic) -> CreateTopicsRequest {
     let config = |(name, value): (&String, &String)| CreatableTopicConfig {
         name: name.clone(),
         value: Some(value.clone()),
     };
-    let request = CreateTopicsRequest {
+    CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: topic.name.clone(),
             num_partitions: topic.partitions,
@@ -301,8 +302,11 @@ async fn create(cluster: &Cluster, topic: &NewTopic) -> Result<bool, Failure> {
         }],
         timeout_ms: CHANGE_TIMEOUT_MS,
         validate_only: false,
-    };
-    let answer = cluster.ask_controller(&request).await?;
+    }
+}
+
+async fn create(cluster: &Cluster, topic: &NewTopic) -> Result<bool, Failure> {
+    let answer = cluster.ask_controller(&creation_request(topic)).await?;
     let made = answer.topics.into_iter().find(|made| made.name == topic.name);
     let made: CreatableTopicResult = made.ok_or_else(|| silent("CreateTopics", &topic.name))?;
     if made.error_code == ErrorCode::TOPIC_ALREADY_EXISTS {
