@@ -1,5 +1,5 @@
 .PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak soak-incidents bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-apicurio compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
-.PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg bench-replicate
+.PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg bench-kafka bench-replicate
 .PHONY: check check-api lint test-system test-oracle-docker test-sqlserver-docker test-servicenow-server
 
 # Where rustup puts cargo, also in a shell that was open before.
@@ -26,7 +26,7 @@ help:
 	@echo "make docs           build the manual in target/book"
 	@echo "make dist           build and test the release archive in target/dist"
 	@echo "make bench-NAME     postgres, mysql, sqlserver, oracle, servicenow, log,"
-	@echo "                    worker, streams, sink, replicate, iceberg, console"
+	@echo "                    worker, streams, sink, replicate, iceberg, kafka, console"
 	@echo
 	@echo "Targets install missing packages with apt-get, or list them."
 	@echo "CONTRIBUTING.md has the other targets and all variables."
@@ -152,6 +152,9 @@ bench-replicate: release-build
 bench-iceberg: release-build
 	@$(RELEASE) python3 -m testing.benchmarks.iceberg.bench
 
+bench-kafka: release-build
+	@$(RELEASE) python3 -m testing.benchmarks.kafka.bench
+
 bench-oracle: release-build
 	@$(RELEASE) python3 -m testing.benchmarks.oracle
 
@@ -165,6 +168,7 @@ compat:
 compat-debezium:
 	@testing/support/install.sh test compat
 	@python3 -m testing.peers.debezium.run
+	@python3 -m testing.peers.debezium.run --destination
 
 compat-debezium-mysql:
 	@testing/support/install.sh test compat

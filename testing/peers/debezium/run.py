@@ -10,6 +10,7 @@ Environment:
 """
 
 # suite: part=debezium full
+# suite: part=debezium-kafka-sink full arguments=--destination
 
 import argparse
 import json
@@ -29,7 +30,7 @@ if __name__ == "__main__" and not find_spec("confluent_kafka"):
     interpreter = python_with(PYTHON["confluent-kafka-python"][1])
     os.execv(interpreter, [interpreter, *sys.argv])
 
-from testing.peers.debezium import cases_pipelines, cases_values
+from testing.peers.debezium import cases_pipelines, cases_values, destination
 from testing.peers.debezium.case import Case
 from testing.peers.debezium.comparison import Record, Report
 from testing.peers.debezium.decode import document, read_avro
@@ -68,15 +69,19 @@ def supported(cases: list[Case], postgres: Postgres) -> list[Case]:
     return [case for case in cases if case.extension in available]
 
 
-def capture(cases: list[Case], folder: Path, only_debezium: bool) -> tuple[list[Scenario], Captured]:
+def capture(cases: list[Case], folder: Path, options: argparse.Namespace) -> tuple[list[Scenario], Captured]:
     """Starts the servers, runs the cases and reads all topics."""
     binary = build()
     debezium = Debezium(binary, folder)
-    sides = [debezium] if only_debezium else [debezium, Highwater(binary, folder)]
+    registry = Registry()
+    sides: list[Highwater] = [debezium]
+    if options.destination:
+        sides.append(destination.KafkaDestination(binary, folder, registry.url))
+    elif not options.only_debezium:
+        sides.append(Highwater(binary, folder))
     slots = 2 * len(cases) + 10
     limits = {"max_replication_slots": slots, "max_wal_senders": slots, "max_connections": 300}
     postgres = Postgres(str(folder), *processes.free_ports(1), fsync="off", autovacuum="off", **limits)
-    registry = Registry()
     with ExitStack() as stack:
         registry.start()
         stack.callback(registry.stop)
@@ -114,17 +119,18 @@ def main() -> int:
     parser.add_argument("--short", action="store_true", help="run only the main cases")
     parser.add_argument("--record", type=Path, metavar="DIR", help="write DIR/CASE.jsonl and DIR/highwater/CASE.jsonl")
     parser.add_argument("--only-debezium", action="store_true", help="run only Debezium, and compare nothing")
+    parser.add_argument("--destination", action="store_true", help="compare the records of a Kafka destination")
     options = parser.parse_args()
-    cases = select(options.short)
+    cases = [case for case in select(options.short) if case.name in destination.CASE_NAMES or not options.destination]
     with tempfile.TemporaryDirectory(prefix="highwater-debezium-") as folder:
         os.chmod(folder, 0o755)  # PostgreSQL may run as another user.
-        scenarios, captured = capture(cases, Path(folder), options.only_debezium)
+        scenarios, captured = capture(cases, Path(folder), options)
     if options.record:
         write_records(options.record, scenarios, captured, "debezium")
         if not options.only_debezium:
             write_records(options.record / "highwater", scenarios, captured, "highwater")
 
-    report = Report(LISTED)
+    report = Report([*LISTED, *destination.LISTED] if options.destination else LISTED)
     for scenario in scenarios:
         name = scenario.case.name
         for side, error in scenario.errors.items():

@@ -232,6 +232,8 @@ fn configuration_reference_matches_the_code() {
     let no_urls = highwater_iceberg::Allowed::new(allowed.clone(), |_| Err(String::new()));
     let iceberg = highwater_iceberg::IcebergSink::new(no_urls);
     let fresh = with_section(&fresh, "iceberg sink keys", &table(iceberg.config().keys()));
+    let kafka = highwater_kafka_sink::definition();
+    let fresh = with_section(&fresh, "kafka sink keys", &table(kafka.keys()));
     let sink = highwater_file::FileSinkConnector::new(allowed);
     let fresh = with_section(&fresh, "file source keys", &table(source.config().keys()));
     let fresh = with_section(&fresh, "file sink keys", &table(sink.config().keys()));

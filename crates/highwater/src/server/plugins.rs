@@ -9,6 +9,7 @@ use highwater_file::{FileSinkConnector, FileSourceConnector};
 use highwater_http_sink::HttpSink;
 use highwater_iceberg::IcebergKind;
 use highwater_kafka::Bootstrap;
+use highwater_kafka_sink::KafkaKind;
 use highwater_mysql::MySqlConnector;
 use highwater_oracle::OracleConnector;
 use highwater_oracle_driver::Driver;
@@ -61,6 +62,7 @@ impl Registry {
         Self { plugins, kinds }
             .with_destination(SqlKind::default())
             .with_destination(IcebergKind::default())
+            .with_destination(KafkaKind::default())
     }
 
     /// Adds a destination: its sink, its URLs in the commands, and its form in the console.

@@ -40,7 +40,7 @@ pub(crate) struct ServerFlags {
     /// Existing folder that connectors may read and write. Repeatable. Replaces worker.allowed_paths.
     #[arg(long, value_name = "FOLDER")]
     pub(crate) allow_path: Vec<String>,
-    /// URL that HTTP and Iceberg sinks may contact, including the paths below it. Repeatable.
+    /// URL that sinks may contact, including the paths below it. Repeatable.
     /// Replaces worker.allowed_urls.
     #[arg(long, value_name = "URL")]
     pub(crate) allow_url: Vec<String>,

@@ -29,6 +29,7 @@ const CRATES: &[&str] = &[
     "highwater_http_sink",
     "highwater_iceberg",
     "highwater_kafka",
+    "highwater_kafka_sink",
     "highwater_log",
     "highwater_mysql",
     "highwater_net",

@@ -1,0 +1,190 @@
+//! Derives the layout of a table's records from its description. No I/O.
+
+use highwater_cdc::apply::split_type;
+use highwater_cdc::encode::{Format, JsonEncoder, NameMode, TimeMode};
+use highwater_cdc::schema::described_types::{DescribedType, DescribedTypes};
+use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
+use highwater_cdc::{Cell, Op};
+use highwater_connector::{Column, Dialect, TableDescription, name_parts};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::layout::TopicLayout;
+use super::source_block::SQL_SERVER;
+use crate::error::Result;
+use crate::settings::KafkaSinkSettings;
+use crate::state::{TopicColumn, TopicContent};
+use crate::value_text::ValueEncoding;
+
+/// The facts that all layouts of a task share.
+pub(super) struct LayoutContext<'a> {
+    pub(super) settings: &'a KafkaSinkSettings,
+    pub(super) format: &'a Format,
+    pub(super) trail: &'a str,
+    pub(super) database: &'a str,
+}
+
+impl LayoutContext<'_> {
+    pub(super) fn layout(&self, description: TableDescription) -> Result<TopicLayout> {
+        let renamed = self.settings.selection.copy_name(&description.table);
+        let name = renamed.as_ref().unwrap_or(&description.table);
+        let topic = self.settings.template.topic(self.trail, name)?;
+
+        let is_binlog = matches!(self.format.connector, "mysql" | "mariadb");
+        let mut parts = name_parts(name);
+        let table = parts.pop().unwrap_or_default();
+        let namespace = parts.pop().unwrap_or_default();
+        let names = if is_binlog {
+            [&*namespace, "", &*table]
+        } else {
+            [self.database, &*namespace, &*table]
+        };
+
+        let (typed, key) = DescribedTypes::schemas(&description);
+        let columns = description
+            .columns
+            .iter()
+            .zip(typed)
+            .map(|(it, typed)| self.column(it, typed))
+            .collect();
+        let record_key = if key.is_empty() { Key::None } else { Key::Columns(key.clone()) };
+        // Debezium's adjustment keeps a digit after a dot, which Avro rejects.
+        let needs_avro_name = self.settings.is_avro()
+            && self.format.modes.is_none_or(|it| it.schema_names == NameMode::Avro);
+        let schema_name = if needs_avro_name { avro_name(&topic) } else { topic.clone() };
+        let schema =
+            TableSchema::new(names, schema_name.into(), description.version, columns, record_key);
+        let schema = if is_binlog { schema.of_binlog() } else { schema };
+
+        Ok(TopicLayout {
+            topic: topic.into(),
+            content: self.content(&description, &schema),
+            names: description.columns.iter().map(|it| it.name.clone()).collect(),
+            relaxed: schema.relaxed(),
+            description,
+            key,
+            schema,
+            is_binlog,
+        })
+    }
+
+    fn column(&self, column: &Column, typed: ColumnSchema) -> ColumnSchema {
+        use LogicalType as T;
+
+        if let Some(modes) = &self.format.modes {
+            return match self.format.connector {
+                SQL_SERVER => with_exact_times(typed, modes.time),
+                _ => with_schema_name(typed, &column.source_type),
+            };
+        }
+
+        // A plain row keeps the JSON types that the trail has.
+        let kind = match (column.json_type.as_str(), typed.logical_type) {
+            ("boolean", _) => T::Boolean,
+            (
+                "number",
+                exact @ (T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::Float32 | T::Year),
+            ) => exact,
+            ("number", _) => T::Float64,
+            _ => T::Text,
+        };
+        ColumnSchema::new(&column.name, kind, !column.key || column.nullable)
+    }
+
+    fn content(&self, description: &TableDescription, schema: &TableSchema) -> TopicContent {
+        let modes = self.format.modes.as_ref();
+        let types = DescribedTypes::of(description);
+        let columns =
+            description.columns.iter().zip(schema.columns()).zip(self.field_names(schema));
+        let columns = columns.map(|((described, column), field)| TopicColumn {
+            id: described.id.clone(),
+            name: column.name.clone(),
+            source_name: self.source_name(&description.table, &column.name),
+            fields: vec![field],
+            encoding: match types.column(described) {
+                DescribedType {
+                    dialect: Dialect::Oracle, logical: LogicalType::Binary, ..
+                } => ValueEncoding::Base64,
+                _ => ValueEncoding::of(&column.logical_type, modes),
+            },
+        });
+
+        let mut key_schema = Vec::new();
+        if self.settings.is_avro() || modes.is_some_and(|it| it.key_schema) {
+            for (at, column) in schema.key_columns() {
+                let (type_name, ..) = split_type(&description.columns[at].source_type);
+                key_schema.extend([type_name, column.default.clone().unwrap_or_default()]);
+            }
+        }
+
+        TopicContent {
+            table: description.table.clone(),
+            table_id: description.identity.id.clone(),
+            revision: description.identity.revision,
+            is_dropped: description.identity.is_dropped,
+            is_envelope: modes.is_some(),
+            is_avro: self.settings.is_avro(),
+            has_value_schema: modes.is_some_and(|it| it.value_schema),
+            columns: columns.collect(),
+            key: schema.key_columns().map(|(_, column)| column.name.clone()).collect(),
+            key_schema,
+        }
+    }
+
+    fn source_name(&self, table: &str, column: &str) -> String {
+        let Some(Ok(shape)) = self.settings.selection.shape_of(table) else {
+            return column.to_owned();
+        };
+        let shaped = shape.columns().iter().find(|it| it.target.as_deref() == Some(column));
+        shaped.map_or(column, |it| &it.source).to_owned()
+    }
+
+    /// Returns the columns' names after `field.name.adjustment.mode`, by encoding a row of nulls.
+    fn field_names(&self, schema: &TableSchema) -> Vec<String> {
+        #[derive(Default, Deserialize)]
+        struct NullImages {
+            after: Map<String, Value>,
+        }
+
+        let row = vec![Cell::Null; schema.columns().len()];
+        let json = JsonEncoder::new(self.format.clone()).rows(schema, &Op::Read(&row[..]));
+        let images: NullImages =
+            serde_json::from_slice(&json.unwrap_or_default()).unwrap_or_default();
+        images.after.into_iter().map(|(name, _)| name).collect()
+    }
+}
+
+/// Names PostgreSQL's string types as Debezium does. A description does not store these names.
+fn with_schema_name(mut column: ColumnSchema, source_type: &str) -> ColumnSchema {
+    let item = match &mut column.logical_type {
+        LogicalType::Array(item) => &mut **item,
+        scalar => scalar,
+    };
+    match source_type.trim_end_matches("[]").rsplit('.').next() {
+        Some("ltree") => *item = LogicalType::NamedText("Ltree"),
+        Some("tsvector") => *item = LogicalType::NamedText("Tsvector"),
+        _ if matches!(item, LogicalType::NamedText(_)) => *item = LogicalType::Text,
+        _ => {}
+    }
+    column
+}
+
+/// Keeps the offsets and the seventh digits of SQL Server's times, which the shared ISO formats lack.
+fn with_exact_times(column: ColumnSchema, mode: TimeMode) -> ColumnSchema {
+    let name = match (&column.logical_type, mode) {
+        (LogicalType::ZonedTimestamp { .. }, _) => "ZonedTimestamp",
+        (LogicalType::Timestamp { .. }, TimeMode::Iso) => "IsoTimestamp",
+        (LogicalType::Time { .. }, TimeMode::Iso) => "IsoTime",
+        _ => return column,
+    };
+    ColumnSchema { logical_type: LogicalType::TimeText(name), default: None, ..column }
+}
+
+/// Converts a topic's name to an Avro namespace.
+fn avro_name(topic: &str) -> String {
+    let part = |part: &str| {
+        let start = if part.starts_with(|it: char| !it.is_ascii_digit()) { "" } else { "_" };
+        format!("{start}{}", part.replace('-', "_"))
+    };
+    topic.split('.').map(part).collect::<Vec<_>>().join(".")
+}

@@ -1,0 +1,176 @@
+//! One version of a table, prepared for the encoders. No I/O.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use highwater_cdc::Cell;
+use highwater_cdc::apply::{self, Images, Members, join_keys, key_text, reached_keys, runs_action};
+use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::schema::{ColumnSchema, LogicalType, TableSchema};
+use highwater_connector::text::row_data;
+use highwater_connector::{CascadeColumn, TableDescription};
+use serde_json::value::RawValue;
+
+use crate::state::TopicContent;
+use crate::value_text::trim_fraction;
+
+pub(super) const PLACEHOLDER: &str = "__debezium_unavailable_value";
+
+type TrailRow<'a> = Vec<apply::Cell<Cow<'a, str>>>;
+
+/// The rows of one change, with a cell for each column.
+pub(crate) struct ChangedRows<'a> {
+    pub(super) before: Option<TrailRow<'a>>,
+    pub(super) after: Option<TrailRow<'a>>,
+    pub(super) is_key_changed: bool,
+}
+
+impl ChangedRows<'_> {
+    /// Returns true if the new row lacks a value.
+    pub(crate) fn is_partial(&self) -> bool {
+        self.after.iter().flatten().any(apply::Cell::is_missing)
+    }
+}
+
+pub(crate) struct TopicLayout {
+    pub(crate) topic: Arc<str>,
+    pub(crate) content: TopicContent,
+    pub(super) description: TableDescription,
+    pub(super) names: Vec<String>,
+    pub(super) key: Vec<usize>,
+    pub(super) schema: TableSchema,
+    /// The schema for a row from before `SET NOT NULL`.
+    pub(super) relaxed: TableSchema,
+    pub(super) is_binlog: bool,
+}
+
+impl TopicLayout {
+    /// Reads the rows of an event, or returns the reason why they are invalid.
+    pub(crate) fn rows<'a>(&self, event: &ChangeEvent<'a>) -> Result<ChangedRows<'a>, String> {
+        let mut before = event.envelope.before.map(|image| self.row(image)).transpose()?;
+        let mut after = event.envelope.after.map(|image| self.row(image)).transpose()?;
+        if !event.states.is_empty() {
+            let images = Images { before: before.as_deref_mut(), after: after.as_deref_mut() };
+            images.remove_placeholders(&self.names, &event.states, PLACEHOLDER);
+        }
+
+        let is_key_changed = match (&mut before, &mut after) {
+            (Some(before), Some(after)) => join_keys(&self.key, before, after),
+            _ => false,
+        };
+        if !before.iter().chain(&after).all(|row| self.has_valid_key(row)) {
+            return Err("its key is missing or invalid".to_owned());
+        }
+        Ok(ChangedRows { before, after, is_key_changed })
+    }
+
+    fn row<'a>(&self, image: &'a RawValue) -> Result<TrailRow<'a>, String> {
+        let mut row = vec![apply::Cell::Missing; self.names.len()];
+        let mut next = 0;
+        for member in Members::of(image) {
+            let (name, cell) = member.map_err(|error| error.to_string())?;
+            // The members are usually in the order of the columns.
+            let at = (next..row.len()).chain(0..next).find(|at| self.names[*at] == name);
+            let at = at.ok_or_else(|| format!("column {name} is not described"))?;
+            row[at] = match (cell, &self.schema.columns()[at].logical_type) {
+                (apply::Cell::Text(text), LogicalType::TimeText(_)) => {
+                    apply::Cell::Text(iso_text(&text).into())
+                }
+                (cell, _) => cell,
+            };
+            next = at + 1;
+        }
+        Ok(row)
+    }
+
+    fn has_valid_key(&self, row: &TrailRow<'_>) -> bool {
+        use LogicalType::{Int16, Int32, Int64};
+
+        self.schema.key_columns().all(|(at, column)| match (&row[at], &column.logical_type) {
+            (apply::Cell::Text(text), Int16 | Int32 | Int64) => text.parse::<i128>().is_ok(),
+            (cell, _) => !cell.is_missing(),
+        })
+    }
+
+    /// Converts a row for the encoders. `missing` supplies the cells that the row lacks.
+    pub(super) fn cells<'r>(
+        &self,
+        row: &'r TrailRow<'_>,
+        missing: fn(&ColumnSchema) -> Cell<'static>,
+    ) -> Vec<Cell<'r>> {
+        let cells = row.iter().zip(self.schema.columns()).map(|(cell, column)| match cell {
+            apply::Cell::Missing => missing(column),
+            apply::Cell::Null => Cell::Null,
+            apply::Cell::Text(text) => self.text_cell(text, column),
+        });
+        cells.collect()
+    }
+
+    fn text_cell<'r>(&self, text: &'r str, column: &ColumnSchema) -> Cell<'r> {
+        use LogicalType as T;
+
+        let epoch = match (&column.logical_type, text) {
+            (T::Boolean, "true") => return Cell::Text("t"),
+            (T::Boolean, "false") => return Cell::Text("f"),
+            (T::Date, _) if self.is_binlog => "1970-01-01",
+            (T::Timestamp { .. } | T::ZonedTimestamp { .. }, _) if self.is_binlog => {
+                "1970-01-01 00:00:00"
+            }
+            _ => return Cell::Text(text),
+        };
+
+        // Debezium replaces MySQL's invalid dates, such as 0000-00-00.
+        match text.get(..10).map(str::parse::<jiff::civil::Date>) {
+            Some(Ok(_)) => Cell::Text(text),
+            _ if column.is_optional => Cell::Unavailable,
+            _ => Cell::Text(epoch),
+        }
+    }
+
+    pub(super) fn schema_for(&self, rows: &ChangedRows<'_>) -> &TableSchema {
+        let lacks_required = |row: &TrailRow<'_>| {
+            let mut cells = row.iter().zip(self.schema.columns());
+            cells.any(|(cell, column)| matches!(cell, apply::Cell::Null) && !column.is_optional)
+        };
+        if rows.before.iter().chain(&rows.after).any(lacks_required) {
+            &self.relaxed
+        } else {
+            &self.schema
+        }
+    }
+
+    /// Names a changed row for an error message.
+    pub(crate) fn subject(&self, rows: &ChangedRows<'_>) -> String {
+        let table = &self.content.table;
+        match rows.after.as_ref().or(rows.before.as_ref()) {
+            Some(row) if !self.key.is_empty() => {
+                let key = key_text(&self.names, &self.key, row);
+                format!("the row of {table} with key {}", row_data(format_args!("{key:.200}")))
+            }
+            _ => format!("a row of {table}"),
+        }
+    }
+
+    /// Returns the tables that a change may have altered through foreign keys, without any record.
+    pub(crate) fn cascades(&self, rows: &ChangedRows<'_>) -> Vec<&str> {
+        let identity = &self.description.identity;
+        let Some(before) = &rows.before else { return Vec::new() };
+
+        let index_of = |column: &CascadeColumn| self.names.iter().position(|it| *it == column.name);
+        let keys = Vec::from_iter(&identity.cascades);
+        let direct = keys.iter().enumerate().filter(|(_, key)| {
+            Some(&key.parent_id) == identity.id.as_ref()
+                && runs_action(key, before, rows.after.as_deref(), index_of)
+        });
+        let reached = direct.flat_map(|(first, _)| reached_keys(&keys, first));
+        reached.map(|at| keys[at].table.as_str()).collect()
+    }
+}
+
+/// Converts a time such as `2024-02-29 13:14:15.1200000+05:30` to ISO 8601, as Java prints it.
+fn iso_text(text: &str) -> String {
+    let zone = text.rfind(['+', '-']).filter(|at| text.len() - at == "+05:30".len());
+    let (local, offset) = text.split_at(zone.unwrap_or(text.len()));
+    let offset = if matches!(offset, "" | "+00:00") { "Z" } else { offset };
+    trim_fraction(local).replace(' ', "T") + offset
+}

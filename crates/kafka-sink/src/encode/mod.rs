@@ -1,0 +1,323 @@
+//! Encodes the changes of a trail as the records of per-table topics.
+//!
+//! `describe` builds a table's `layout`, which reads the trail's rows. `source_block` reads the rest
+//! of the envelope. The encoders of `highwater_cdc` then write the keys and values.
+
+mod describe;
+mod layout;
+mod source_block;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_cdc::decode::{ChangeEvent, Operation, key_columns};
+use highwater_cdc::encode::{Encoder as _, Format, JsonEncoder, TimeMode, ValuesEncoder};
+use highwater_cdc::task::now_us;
+use highwater_cdc::{Cell, Change, Op, ValueError};
+use highwater_connector::{
+    ColumnStates, Hw, LogRecord, NEW_KEY_HEADER, OLD_KEY_HEADER, Problem, STATES_HEADER,
+    SchemaAndValue, TableDescription, Value,
+};
+use highwater_data::{AvroConverter, DataError, JsonConverter, JsonOptions, Role};
+use highwater_kafka::OutgoingRecord;
+
+use self::describe::LayoutContext;
+use self::layout::PLACEHOLDER;
+pub(crate) use self::layout::{ChangedRows, TopicLayout};
+use self::source_block::{DEBEZIUM_SOURCES, SQL_SERVER, TrailSource};
+use crate::error::{CODES, Result, invalid_setting};
+use crate::settings::KafkaSinkSettings;
+use crate::settings::keys::FORMAT;
+
+/// The header that has the name of the sink which wrote a record.
+pub(crate) const SINK_HEADER: &str = "hw.sink";
+/// The header that has a record's identity, which a repeat of the record has too.
+const ID_HEADER: &str = "hw.id";
+
+pub(crate) const NEEDS_ROW_FORMAT: &str = "must be row, because the format debezium needs a PostgreSQL, MySQL, MariaDB or SQL Server source";
+
+type RowChange<'a> = Change<'a, &'a [Cell<'a>], &'a TrailSource<'a>>;
+type EncodeResult<T> = Result<T, DataError>;
+
+fn unfit(error: ValueError) -> DataError {
+    DataError::unfit(error.to_string())
+}
+
+/// Returns a converter that writes JSON without a schema, and keeps NULL.
+pub(crate) fn plain_json() -> Result<JsonConverter> {
+    let options = JsonOptions {
+        schemas_enable: false,
+        replace_null_with_default: false,
+        ..JsonOptions::default()
+    };
+    JsonConverter::new(options).map_err(|error| CODES.interrupted(error.to_string()))
+}
+
+pub(crate) struct TopicEncoder {
+    settings: Arc<KafkaSinkSettings>,
+    format: Format,
+    json: JsonEncoder,
+    values: ValuesEncoder,
+    plain_json: JsonConverter,
+    avro_keys: Option<AvroConverter>,
+    avro_values: Option<AvroConverter>,
+    /// The headers that every record has.
+    headers: Vec<(Cow<'static, str>, Bytes)>,
+}
+
+impl TopicEncoder {
+    /// Creates the encoder for the source that wrote `record`.
+    pub(crate) fn new(settings: &Arc<KafkaSinkSettings>, record: &LogRecord) -> Result<Self> {
+        let format = format_of(settings, record)?;
+        let mut headers = Vec::new();
+        if format.modes.is_some() {
+            headers = vec![
+                ("__debezium.context.connectorLogicalName", format.server.clone()),
+                ("__debezium.context.taskId", "0".to_owned()),
+                ("__debezium.context.connectorName", format.connector.to_owned()),
+                ("__debezium.context.runId", uuid::Uuid::new_v4().to_string()),
+            ];
+        }
+        headers.push((SINK_HEADER, settings.connector.clone()));
+
+        Ok(Self {
+            settings: Arc::clone(settings),
+            json: JsonEncoder::new(format.clone()),
+            values: ValuesEncoder::new(format.clone()),
+            plain_json: plain_json()?,
+            avro_keys: settings.avro(Role::Key).map_err(invalid_setting)?,
+            avro_values: settings.avro(Role::Value).map_err(invalid_setting)?,
+            headers: headers.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
+            format,
+        })
+    }
+
+    pub(crate) fn layout(
+        &self,
+        trail: &str,
+        event: &ChangeEvent<'_>,
+        table: TableDescription,
+    ) -> Result<TopicLayout> {
+        let [database, ..] = event.name_parts();
+        let database = database.unwrap_or_default();
+        LayoutContext { settings: &self.settings, format: &self.format, trail, database }
+            .layout(table)
+    }
+
+    /// Returns the records of a row change or a truncate. A key change is a delete and a create.
+    pub(crate) async fn encode(
+        &mut self,
+        layout: &TopicLayout,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        rows: &ChangedRows<'_>,
+    ) -> EncodeResult<Vec<OutgoingRecord>> {
+        let source = match (&record.value, self.format.modes) {
+            (Some(value), Some(_)) => TrailSource::parse(value, self.format.source_fields),
+            _ => Some(TrailSource::default()),
+        };
+        let source = source.ok_or_else(|| DataError::unfit("its source block is invalid"))?;
+
+        let before = rows.before.as_ref().map(|row| {
+            layout.cells(row, |column| if column.is_optional { Cell::Null } else { Cell::Absent })
+        });
+        let after = rows.after.as_ref().map(|row| layout.cells(row, |_| Cell::Unchanged));
+        let op = match (event.operation, before.as_deref(), after.as_deref()) {
+            (Operation::Insert, _, Some(row)) => Op::Create(row),
+            (Operation::SnapshotRow, _, Some(row)) => Op::Read(row),
+            (Operation::Update, before, Some(after)) => {
+                Op::Update { before, after, key_changed: rows.is_key_changed }
+            }
+            (Operation::Delete, Some(row), _) => Op::Delete(row),
+            (Operation::Truncate, ..) => Op::Truncate,
+            _ => return Err(DataError::unfit("it has no row")),
+        };
+        let change = Change {
+            op,
+            table: layout.schema_for(rows),
+            row_id: None,
+            origin: source.origin(event.commit_time_us().unwrap_or_default()),
+            source: &source,
+            now_us: now_us(),
+        };
+
+        let mut records = Vec::with_capacity(1);
+        if let Op::Update { before: Some(old), after: new, key_changed: true } = op {
+            let halves =
+                [(Op::Delete(old), NEW_KEY_HEADER, new), (Op::Create(new), OLD_KEY_HEADER, old)];
+            for (op, header, other) in halves {
+                let other_key = self.key_header(layout, other)?;
+                let first = records.len();
+                self.append(layout, &Change { op, ..change }, &mut records).await?;
+                for record in &mut records[first..] {
+                    record.headers.insert(0, (header.into(), other_key.clone()));
+                }
+            }
+        } else {
+            self.append(layout, &change, &mut records).await?;
+        }
+
+        for (part, record) in (0..).zip(&mut records) {
+            let id = if part == 0 {
+                event.id.clone()
+            } else {
+                Hw { part, ..event.hw.clone() }.record_id_text()
+            };
+            record.headers.push((ID_HEADER.into(), id.into()));
+        }
+        Ok(records)
+    }
+
+    /// Appends the record of a change that keeps its key, and the tombstone of a delete.
+    async fn append(
+        &mut self,
+        layout: &TopicLayout,
+        change: &RowChange<'_>,
+        records: &mut Vec<OutgoingRecord>,
+    ) -> EncodeResult<()> {
+        let key = match change.op {
+            Op::Create(row) | Op::Read(row) | Op::Delete(row) | Op::Update { after: row, .. } => {
+                self.key(layout, row).await?
+            }
+            _ => None,
+        };
+        let has_tombstone = key.is_some() && matches!(change.op, Op::Delete(_));
+
+        let mut states = ColumnStates::default();
+        let value = match change.op {
+            _ if self.format.modes.is_some() => self.envelope(layout, change, &mut states).await?,
+            Op::Create(row) | Op::Read(row) => self.row(layout, change, row, &mut states).await?,
+            Op::Update { after, .. } if key.is_some() => {
+                self.row(layout, change, after, &mut states).await?
+            }
+            _ if has_tombstone => None,
+            _ => {
+                return Err(DataError::unfit(
+                    "without a key, the format row can express only inserts",
+                ));
+            }
+        };
+
+        if value.is_some() {
+            let mut record = self.record(layout, key.clone(), value);
+            if !states.is_empty() {
+                record.headers.push((STATES_HEADER.into(), states.encode().into()));
+            }
+            records.push(record);
+        }
+        if has_tombstone {
+            records.push(self.record(layout, key, None));
+        }
+        Ok(())
+    }
+
+    fn record(
+        &self,
+        layout: &TopicLayout,
+        key: Option<Bytes>,
+        value: Option<Bytes>,
+    ) -> OutgoingRecord {
+        let mut headers = Vec::with_capacity(self.headers.len() + 1);
+        headers.extend_from_slice(&self.headers);
+        OutgoingRecord { topic: Arc::clone(&layout.topic), partition: None, key, value, headers }
+    }
+
+    async fn key(&mut self, layout: &TopicLayout, row: &[Cell<'_>]) -> EncodeResult<Option<Bytes>> {
+        let Some(avro) = &self.avro_keys else {
+            return self.json.key(&layout.schema, row, None).map_err(unfit);
+        };
+        let Some(key) = self.values.key(&layout.schema, row, None).map_err(unfit)? else {
+            return Ok(None);
+        };
+        avro.from_connect(&layout.topic, key.schema.as_ref(), &key.value).await
+    }
+
+    /// Returns a key as JSON without its schema, as Kafka Connect's header converter writes it.
+    fn key_header(&mut self, layout: &TopicLayout, row: &[Cell<'_>]) -> EncodeResult<Bytes> {
+        let key = self.json.key(&layout.schema, row, None).map_err(unfit)?.unwrap_or_default();
+        Ok(key_columns(&key).map(|it| key.slice_ref(it.get().as_bytes())).unwrap_or_default())
+    }
+
+    async fn envelope(
+        &mut self,
+        layout: &TopicLayout,
+        change: &RowChange<'_>,
+        states: &mut ColumnStates,
+    ) -> EncodeResult<Option<Bytes>> {
+        // Debezium fills the required columns that an old row lacks. Without a schema in the record,
+        // the direct encoder would leave them out.
+        let needs_fillers = !layout.content.has_value_schema
+            && matches!(change.op, Op::Delete(old) | Op::Update { before: Some(old), .. } if old.contains(&Cell::Absent));
+        if self.avro_values.is_none() && !needs_fillers {
+            return self.json.value(change, states).map(Some).map_err(unfit);
+        }
+
+        let SchemaAndValue { schema, value } = self.values.value(change, states).map_err(unfit)?;
+        match &self.avro_values {
+            Some(avro) => avro.from_connect(&layout.topic, schema.as_ref(), &value).await,
+            None => self.plain_json.from_connect(schema.as_ref(), &value),
+        }
+    }
+
+    async fn row<'a>(
+        &mut self,
+        layout: &TopicLayout,
+        change: &RowChange<'a>,
+        row: &'a [Cell<'a>],
+        states: &mut ColumnStates,
+    ) -> EncodeResult<Option<Bytes>> {
+        const BEFORE_ROW: &str = r#"{"before":null,"after":"#;
+
+        let op = Op::Read(row);
+        let Some(avro) = &self.avro_values else {
+            let omitted =
+                row.iter().zip(&layout.names).filter(|(cell, _)| **cell == Cell::Unchanged);
+            states.unchanged.extend(omitted.map(|(_, name)| name.clone()));
+            let images = self.json.rows(change.table, &op).map_err(unfit)?;
+            return Ok(Some(images.slice(BEFORE_ROW.len()..images.len() - 1)));
+        };
+
+        let envelope = self.values.value(&Change { op, ..*change }, states).map_err(unfit)?;
+        if let Value::Struct(envelope) = &envelope.value
+            && let Some(after @ Value::Struct(fields)) = envelope.get("after")
+        {
+            return avro.from_connect(&layout.topic, Some(fields.schema()), after).await;
+        }
+        Err(DataError::unfit("it has no row"))
+    }
+}
+
+fn format_of(settings: &KafkaSinkSettings, record: &LogRecord) -> Result<Format> {
+    let mut server = settings.template.server_name(&record.from.topic);
+    let Some(mut modes) = settings.modes else {
+        return Ok(Format {
+            connector: "row",
+            server,
+            source_fields: &[],
+            placeholder: None,
+            modes: None,
+        });
+    };
+
+    let source =
+        TrailSource::parse(record.value.as_deref().unwrap_or_default(), &[]).unwrap_or_default();
+    let known =
+        DEBEZIUM_SOURCES.into_iter().find(|(name, _)| source.text("connector") == Some(name));
+    let (connector, source_fields) =
+        known.ok_or_else(|| invalid_setting(Problem::new(FORMAT, NEEDS_ROW_FORMAT)))?;
+
+    // Debezium's topics for SQL Server have the database after the prefix.
+    if connector == SQL_SERVER
+        && let Some((prefix, database)) = server.rsplit_once('.')
+        && source.text("db") == Some(database)
+    {
+        server = prefix.to_owned();
+    }
+    if matches!(connector, "mysql" | "mariadb") && modes.time == TimeMode::Adaptive {
+        modes.time = TimeMode::AdaptiveMicros;
+    }
+
+    let placeholder = Some(PLACEHOLDER.to_owned());
+    Ok(Format { connector, server, source_fields, placeholder, modes: Some(modes) })
+}

@@ -1,0 +1,170 @@
+//! The plan's checks of the cluster. They create no topic, and write no record.
+
+use std::collections::HashMap;
+
+use highwater_control::operator::Operator;
+use highwater_control::text::safe;
+use highwater_kafka::NewTopic;
+
+use crate::cluster::{MAX_MESSAGE_BYTES, RemoteTopic, TargetCluster, max_record_bytes};
+use crate::error::{Result, cluster_error, unusable_topic};
+use crate::settings::KafkaSinkSettings;
+use crate::settings::keys::{ADOPTED_TOPICS, TOPIC_CONFIG_PREFIX};
+use crate::settings::template::{RENAME_TABLE, collision_key};
+use crate::state::{SinkState, StateOwner};
+
+/// Kafka's default for `max.message.bytes`, rounded down. A lower limit gets a warning.
+const USUAL_RECORD_BYTES: usize = 1_000_000;
+
+pub(super) struct PlannedTable {
+    pub(super) name: String,
+    /// The qualified name after the destination's renames.
+    pub(super) target_name: String,
+    pub(super) has_key: bool,
+}
+
+pub(super) struct ClusterCheck<'a> {
+    operator: &'a dyn Operator,
+    settings: &'a KafkaSinkSettings,
+    trail: &'a str,
+    cluster: TargetCluster,
+}
+
+impl<'a> ClusterCheck<'a> {
+    pub(super) fn new(
+        operator: &'a dyn Operator,
+        settings: &'a KafkaSinkSettings,
+        trail: &'a str,
+    ) -> Self {
+        Self { operator, settings, trail, cluster: TargetCluster::new(settings) }
+    }
+
+    pub(super) async fn run(&self, tables: &[PlannedTable], is_new: bool) -> Result<()> {
+        let state_topic = self.settings.state_topic(self.trail);
+        let topics = self.topic_names(tables, &state_topic.name)?;
+        self.check_brokers().await?;
+
+        let state = match self.existing(&state_topic).await? {
+            Some(topic) => {
+                SinkState::read(&self.cluster, &topic, &StateOwner::of(self.settings).await?)
+                    .await?
+            }
+            None => self.try_creation(&state_topic).await.map(|_| SinkState::default())?,
+        };
+        // Only taking the transactional id proves the right to it, but that would fence a running sink.
+        if is_new && state.checkpoint.is_none() {
+            TargetCluster::open_writer(self.settings, &state_topic.name).await?;
+        }
+
+        let mut limits = Vec::new();
+        for (table, name) in tables.iter().zip(&topics) {
+            limits.push((self.check_topic(table, name, &state).await?, name));
+        }
+        if let Some((limit, topic)) = limits.into_iter().min() {
+            self.report_limit(limit, topic);
+        }
+
+        for unused in self.settings.adopted_topics.iter().filter(|it| !topics.contains(it)) {
+            self.operator
+                .warn(&format!("{ADOPTED_TOPICS} lists {unused}, which is no table's topic"));
+        }
+        Ok(())
+    }
+
+    fn topic_names(&self, tables: &[PlannedTable], state_topic: &str) -> Result<Vec<String>> {
+        let mut owners =
+            HashMap::from([(collision_key(state_topic), "the state topic".to_owned())]);
+        let mut names = Vec::new();
+        for table in tables {
+            let name = self.settings.template.topic(self.trail, &table.target_name)?;
+            let own = format!("topic {name} of table {}", table.name);
+            if let Some(other) = owners.insert(collision_key(&name), own.clone()) {
+                return Err(unusable_topic(format!("{own} collides with {other}"), RENAME_TABLE));
+            }
+            names.push(name);
+        }
+        Ok(names)
+    }
+
+    async fn check_brokers(&self) -> Result<()> {
+        for broker in self.cluster.admin.brokers().await.map_err(cluster_error)? {
+            self.settings.caller.check_broker(&broker).map_err(|reason| {
+                unusable_topic(
+                    format!("the cluster's {reason}"),
+                    "allow every broker of the cluster",
+                )
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the topic if it exists, and checks the rights to it.
+    async fn existing(&self, NewTopic { name, .. }: &NewTopic) -> Result<Option<RemoteTopic>> {
+        let Some(topic) = self.cluster.describe(name).await? else { return Ok(None) };
+        if self.cluster.admin.may_read_and_write(name).await.map_err(cluster_error)? {
+            return Ok(Some(topic));
+        }
+        let what = format!("the login may not both read and write topic {name}");
+        Err(unusable_topic(what, "grant Read and Write on the topic"))
+    }
+
+    /// Returns the size limit that a new topic would have.
+    async fn try_creation(&self, topic: &NewTopic) -> Result<usize> {
+        let mut config = self.cluster.admin.validate_topic(topic).await.map_err(cluster_error)?;
+        config.extend(topic.configs.clone());
+        Ok(max_record_bytes(&config))
+    }
+
+    /// Checks the topic of one table, and returns its size limit.
+    async fn check_topic(
+        &self,
+        table: &PlannedTable,
+        name: &str,
+        state: &SinkState,
+    ) -> Result<usize> {
+        let wanted = self.settings.table_topic(name, table.has_key);
+        let is_known = state.topics.contains_key(name);
+        if !is_known && !table.has_key && self.settings.modes.is_none() {
+            self.operator.warn(&safe(format!(
+                "table {} has no primary key, so in the format row any change but an insert stops the destination",
+                table.name
+            )));
+        }
+
+        let Some(topic) = self.existing(&wanted).await? else {
+            return self.try_creation(&wanted).await;
+        };
+        if is_known {
+            return Ok(topic.max_record_bytes);
+        }
+
+        // The source may still find a key, such as a unique index.
+        if !table.has_key
+            && let Err(error) = topic.admit_keyless(&table.name)
+        {
+            self.operator.warn(&safe(error.what));
+        }
+        if table.has_key && !self.cluster.is_empty(&topic).await? {
+            self.operator.warn(&match self.settings.adopted_topics.iter().any(|it| it == name) {
+                true => format!("topic {name} is adopted: each key that its table lacks gets a tombstone"),
+                false => format!(
+                    "topic {name} has other records, so a truncate or a snapshot removes no keys there; \
+                     to allow that, add it to {ADOPTED_TOPICS}"
+                ),
+            });
+        }
+        Ok(topic.max_record_bytes)
+    }
+
+    fn report_limit(&self, limit: usize, topic: &str) {
+        let text = format!(
+            "a record of more than {limit} bytes in topic {topic} stops the destination; the limit is \
+             the topic's {MAX_MESSAGE_BYTES}, which {TOPIC_CONFIG_PREFIX}{MAX_MESSAGE_BYTES} sets for new topics"
+        );
+        if limit < USUAL_RECORD_BYTES {
+            self.operator.warn(&text)
+        } else {
+            self.operator.detail(&text)
+        }
+    }
+}

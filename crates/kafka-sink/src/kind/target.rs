@@ -1,0 +1,219 @@
+//! The steps of a plan, or of `highwater replicate`, for one cluster.
+
+use async_trait::async_trait;
+use highwater_cdc::rules::shape;
+use highwater_cdc::schema::NEED_EVENTS_KEY;
+use highwater_control::connector::is_set;
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::CommandError;
+use highwater_control::host::{Host, Permission};
+use highwater_control::internal::Client;
+use highwater_control::kind::internal::{ReceivedTables, SettingChanges};
+use highwater_control::kind::{
+    Draft, ReplicateOptions, SinkMatch, Target, Verifier, VerifyOptions, rejected,
+};
+use highwater_control::operator::Operator;
+use highwater_control::server::Server;
+use highwater_control::text::plain;
+use highwater_destination::selection::EXCLUDED_COLUMNS;
+use serde_json::{Map, Value};
+
+use super::checks::{ClusterCheck, PlannedTable};
+use super::verifier::TopicVerifier;
+use super::{CommandResult, command_error, read_settings, settings_of, whole_rows};
+use crate::connector::CLASS;
+use crate::encode::NEEDS_ROW_FORMAT;
+use crate::settings::access::{Caller, URL_START, parse_brokers};
+use crate::settings::keys::{
+    CLIENT_KEYS, FORMAT, KEY_SCHEMAS, PARTITIONS, PASSWORD, REGISTRY_URL, REPLICATION, SERVERS,
+    TOPIC_CONFIG_PREFIX, TOPICS, VALUE_SCHEMAS, definition,
+};
+
+/// The defaults of a source with only copies, each with the value that topics need: no row twice,
+/// and whole rows.
+const SOURCE_OVERRIDES: [[&str; 3]; 2] =
+    [["snapshot.read.order", "auto", "key"], ["cdc.lob.unchanged.mode", "omit", "reselect"]];
+
+pub(super) struct KafkaTarget {
+    pub(super) brokers: Vec<String>,
+    pub(super) server: Option<Host>,
+    /// The tables that get a topic. Known after [`Target::examine`].
+    pub(super) tables: Vec<PlannedTable>,
+}
+
+#[async_trait(?Send)]
+impl Target for KafkaTarget {
+    fn url(&self) -> String {
+        format!("{URL_START}{}", self.brokers.join(","))
+    }
+
+    fn password_key(&self) -> Option<&'static str> {
+        Some(PASSWORD)
+    }
+
+    fn permissions(&self) -> Vec<Permission> {
+        self.brokers.iter().map(|broker| Permission::Url(format!("{URL_START}{broker}"))).collect()
+    }
+
+    fn sink_match(&self, sink: &Value) -> SinkMatch {
+        // One common broker identifies the cluster.
+        let brokers = parse_brokers(&plain(&sink[SERVERS])).unwrap_or_default();
+        brokers.iter().any(|broker| self.brokers.contains(broker)).into()
+    }
+
+    fn verifier(
+        &self,
+        _source: &Endpoint,
+        options: &VerifyOptions,
+    ) -> CommandResult<Box<dyn Verifier>> {
+        self.row_verifier(options)
+    }
+
+    fn row_verifier(&self, options: &VerifyOptions) -> CommandResult<Box<dyn Verifier>> {
+        if options.copy.base.table_format.is_some() {
+            return Err(
+                CommandError::usage("--table-format does not apply to topics").remedy("omit it")
+            );
+        }
+        let caller = self.server.clone().map_or(Caller::Command, Caller::Server);
+        Ok(Box::new(TopicVerifier {
+            caller,
+            given: settings_of(&options.sink_settings.clone().into()),
+        }))
+    }
+
+    fn accept(&self, options: &ReplicateOptions) -> CommandResult<()> {
+        match options.sink_settings.get(SERVERS) {
+            Some(given) if *given != self.brokers.join(",") => {
+                Err(CommandError::usage(format!("{SERVERS} cannot be set"))
+                    .remedy("put the brokers in the URL"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn source_settings(
+        &mut self,
+        _api: &dyn Server,
+        draft: &Draft,
+    ) -> CommandResult<Map<String, Value>> {
+        let mut settings = draft.settings_for_names()?;
+        // Consumers of topics react to each change, also during the first snapshot.
+        if draft.source.is_some()
+            && draft.stored_sink.is_none()
+            && draft.source_config[NEED_EVENTS_KEY].is_null()
+        {
+            settings.insert(NEED_EVENTS_KEY.to_owned(), "true".into());
+        }
+        for [key, unwanted, wanted] in SOURCE_OVERRIDES {
+            if is_set(&draft.source_config, key, unwanted) && !draft.source_given.contains_key(key)
+            {
+                settings.insert(key.to_owned(), wanted.into());
+            }
+        }
+        Ok(settings)
+    }
+
+    async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> CommandResult<()> {
+        let sink = self.sink_config(api.operator(), draft)?;
+        let is_row = is_set(&sink, FORMAT, "row");
+        let source_class = plain(&draft.source_config["connector.class"]).to_lowercase();
+        if !is_row && draft.source.is_none() && !source_class.contains("sqlserver") {
+            return Err(rejected(
+                &format!("the format {NEEDS_ROW_FORMAT}"),
+                format!("set format: row, or {FORMAT}=row"),
+            ));
+        }
+        if draft.stored_sink.is_some()
+            && let Some(before) = &Client::new(api).config(&draft.sink).await?
+        {
+            check_changes(&SettingChanges {
+                operator: api.operator(),
+                definition: definition(),
+                before,
+                after: &sink,
+            })?;
+        }
+
+        let mut source = draft.select_tables(api).await?;
+        let Some(received) = ReceivedTables::read(api, draft, source.as_mut()).await? else {
+            return Ok(());
+        };
+        if is_row && let Some(source) = &mut source {
+            whole_rows::check(api, draft, source, &received).await?;
+        }
+
+        let narrowing = draft.narrowing(api).await?;
+        let has_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
+        let published = received.tables.iter().filter(|(_, table)| match has_roots {
+            true => !table.parents.iter().any(|parent| received.tables.contains_key(parent)),
+            false => !table.is_partitioned,
+        });
+        self.tables = Vec::from_iter(published.map(|(name, table)| PlannedTable {
+            name: name.clone(),
+            target_name: narrowing.copy_name(name).unwrap_or_else(|| name.clone()),
+            has_key: table.columns.iter().any(|column| column.is_key),
+        }));
+        Ok(())
+    }
+
+    fn sink_config(&self, _operator: &dyn Operator, draft: &Draft) -> CommandResult<Value> {
+        let settings = [(SERVERS.to_owned(), self.brokers.join(","))];
+        draft.sink_config_for(self, CLASS, settings.into()).map(Value::from)
+    }
+
+    async fn check_sink(&mut self, api: &dyn Server, draft: &Draft) -> CommandResult<()> {
+        draft.validate_sink(api).await?;
+
+        let operator = api.operator();
+        let values = settings_of(&draft.sink_config);
+        let caller = self.server.clone().map_or(Caller::Command, Caller::Server);
+        // A stored secret is masked, and only the server resolves references.
+        let is_unknown = |key: &str| {
+            values.get(key).is_some_and(|it| {
+                it.contains("${") || !draft.options.sink_settings.contains_key(key)
+            })
+        };
+        if CLIENT_KEYS.iter().any(|key| is_unknown(key.name)) {
+            operator
+                .warn("only the sink has its login, so it checks the topics when it writes them");
+            return Ok(());
+        }
+
+        let settings = read_settings(values, caller)?;
+        let check = ClusterCheck::new(operator, &settings, &draft.trail);
+        check.run(&self.tables, draft.stored_sink.is_none()).await.map_err(command_error)
+    }
+}
+
+/// Rejects the changes after which consumers could not read the existing topics.
+fn check_changes(changes: &SettingChanges<'_>) -> CommandResult<()> {
+    const MIXED: &str = "its topics would have records in two forms";
+
+    changes.refuse_other_start()?;
+    for key in changes.keys() {
+        match key {
+            TOPICS => changes.refuse(key, "its topics would no longer be updated")?,
+            FORMAT
+            | KEY_SCHEMAS
+            | VALUE_SCHEMAS
+            | "field.name.adjustment.mode"
+            | "schema.name.adjustment.mode" => changes.refuse_partial(key, MIXED)?,
+            REGISTRY_URL if changes.of(key).is_some_and(|urls| urls.contains(&"")) => {
+                changes.refuse_partial(key, MIXED)?
+            }
+            EXCLUDED_COLUMNS | shape::SETTING => changes.operator.warn(
+                "earlier records keep their values until compaction or retention removes them",
+            ),
+            _ if [PARTITIONS, REPLICATION].contains(&key)
+                || key.starts_with(TOPIC_CONFIG_PREFIX) =>
+            {
+                changes
+                    .operator
+                    .warn(&format!("{key} applies only to topics that are created from now on"));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}

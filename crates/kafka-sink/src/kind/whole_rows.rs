@@ -1,0 +1,55 @@
+//! Rejects the format `row` for tables whose updates can lack values, as for a webhook that
+//! replaces documents.
+
+use std::collections::BTreeSet;
+
+use highwater_connector::qualified_name;
+use highwater_control::kind::internal::{ReceivedTables, copied_tables};
+use highwater_control::kind::{Draft, rejected};
+use highwater_control::server::Server;
+use highwater_verify::{Database, Engine};
+
+use super::CommandResult;
+
+/// The columns whose values PostgreSQL can move to a TOAST table, and then omits unless they change.
+const OMITTABLE_COLUMNS: &str = "
+    SELECT nspname::text, relname::text, attname::text, format('%I.%I', nspname, relname)
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_attribute ON attrelid = c.oid
+    WHERE relkind = 'r' AND reltoastrelid <> 0 AND relreplident <> 'f' AND attlen = -1 AND NOT attisdropped";
+
+pub(super) async fn check(
+    api: &dyn Server,
+    draft: &Draft,
+    source: &mut Database,
+    received: &ReceivedTables,
+) -> CommandResult<()> {
+    // The sink warns about the tables that it already has, so that they block no other edit.
+    let copied = copied_tables(api, draft).await?;
+
+    let mut fixes = BTreeSet::new();
+    if source.engine == Engine::Postgres {
+        let rows = source.rows(OMITTABLE_COLUMNS).await?;
+        for [schema, table, column, quoted] in rows.into_iter().flat_map(<[String; 4]>::try_from) {
+            let name = qualified_name(&schema, &table);
+            let mut sent = received.tables.get(&name).into_iter().flat_map(|it| &it.columns);
+            if !copied.contains(&name) && sent.any(|it| it.name == column && !it.is_key) {
+                fixes.insert(format!("ALTER TABLE {quoted} REPLICA IDENTITY FULL"));
+            }
+        }
+    } else if copied.is_empty()
+        && !source.value("SELECT @@GLOBAL.binlog_row_image").await?.starts_with("FULL")
+    {
+        fixes.insert("SET GLOBAL binlog_row_image = 'FULL'".to_owned());
+    }
+
+    if fixes.is_empty() {
+        return Ok(());
+    }
+    Err(rejected(
+        "the format row replaces each row whole, but the source's updates can omit unchanged values",
+        format!(
+            "use the format debezium, or run in the source database: {}",
+            Vec::from_iter(fixes).join("; ")
+        ),
+    ))
+}

@@ -1,0 +1,164 @@
+//! The sink's configuration: `keys` defines it, `template` names the topics, and `access` applies
+//! the server's allow-lists.
+
+pub(crate) mod access;
+pub(crate) mod keys;
+pub(crate) mod template;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use highwater_cdc::encode::{JSON_CONVERTER, NameMode, ValueModes};
+use highwater_connector::{Config, Problem};
+use highwater_data::{AvroConverter, Role};
+use highwater_destination::selection::Selection;
+use highwater_kafka::{Bootstrap, Compression, NewTopic, TOPIC_NAME_RULE, is_topic_name};
+
+use self::access::{Caller, read_bootstrap, read_registry};
+use self::keys::{
+    ADOPTED_TOPICS, COMPRESSION, DEBEZIUM_KEYS, DELIVERY, FORMAT, KEY_SCHEMAS, PARTITIONS,
+    REGISTRY_URL, REPLICATION, STATE_TOPIC, TOPIC_CONFIG_PREFIX, TOPICS, TRANSACTION_TIMEOUT,
+    VALUE_SCHEMAS,
+};
+use self::template::TopicTemplate;
+
+pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
+
+/// Kafka never compacts the active segment, and each start reads the whole state topic.
+const STATE_SEGMENT_BYTES: usize = 50 << 20;
+
+pub(crate) struct KafkaSinkSettings {
+    pub(crate) connector: String,
+    pub(crate) caller: Caller,
+    pub(crate) bootstrap: Bootstrap,
+    pub(crate) template: TopicTemplate,
+    pub(crate) selection: Selection,
+    /// Debezium's representation of values. `None` in the format `row`.
+    pub(crate) modes: Option<ValueModes>,
+    /// `None` for at-least-once delivery.
+    pub(crate) transaction_timeout: Option<Duration>,
+    pub(crate) compression: Compression,
+    pub(crate) adopted_topics: Vec<String>,
+    registry: Option<BTreeMap<String, String>>,
+    state_topic: Option<String>,
+    new_topic: NewTopic,
+}
+
+impl KafkaSinkSettings {
+    pub(crate) fn read(config: &Config, caller: Caller) -> Result<Self, Problem> {
+        for key in [STATE_TOPIC, ADOPTED_TOPICS] {
+            if !config.list(key).into_iter().all(is_topic_name) {
+                return Err(Problem::new(key, format!("has an invalid name; {TOPIC_NAME_RULE}")));
+            }
+        }
+
+        let is_transactional = config.text(DELIVERY) == "exactly_once";
+        let settings = Self {
+            connector: config.connector().to_owned(),
+            bootstrap: read_bootstrap(config, &caller)?,
+            template: TopicTemplate::parse(config.text(TOPICS))?,
+            selection: Selection::read(config)?,
+            modes: read_modes(config)?,
+            transaction_timeout: is_transactional.then(|| config.millis(TRANSACTION_TIMEOUT)),
+            compression: match config.text(COMPRESSION) {
+                "gzip" => Compression::Gzip,
+                "snappy" => Compression::Snappy,
+                "lz4" => Compression::Lz4,
+                "zstd" => Compression::Zstd,
+                _ => Compression::None,
+            },
+            adopted_topics: config.list(ADOPTED_TOPICS).into_iter().map(str::to_owned).collect(),
+            registry: read_registry(config, &caller)?,
+            state_topic: config.given(STATE_TOPIC).map(str::to_owned),
+            new_topic: read_new_topic(config)?,
+            caller,
+        };
+        settings.avro(Role::Key)?;
+        Ok(settings)
+    }
+
+    pub(crate) const fn is_avro(&self) -> bool {
+        self.registry.is_some()
+    }
+
+    /// Returns the converter of keys or values, or `None` for JSON.
+    pub(crate) fn avro(&self, role: Role) -> Result<Option<AvroConverter>, Problem> {
+        let Some(options) = &self.registry else { return Ok(None) };
+        AvroConverter::new(options, role).map(Some).map_err(|problems| {
+            let messages: Vec<_> = problems.into_iter().map(|it| it.message).collect();
+            Problem::new(REGISTRY_URL, messages.join("; "))
+        })
+    }
+
+    /// Returns the state topic. By default it has the prefix of the other topics, so that one grant
+    /// covers them all.
+    pub(crate) fn state_topic(&self, trail: &str) -> NewTopic {
+        let name = self.state_topic.clone().unwrap_or_else(|| {
+            let connector =
+                self.connector.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
+            format!("{}highwater-state.{connector}", self.template.prefix(trail))
+        });
+        let configs = [
+            (CLEANUP_POLICY.to_owned(), "compact".to_owned()),
+            ("segment.bytes".to_owned(), STATE_SEGMENT_BYTES.to_string()),
+        ];
+        NewTopic {
+            name,
+            partitions: 1,
+            replication: self.new_topic.replication,
+            configs: configs.into(),
+        }
+    }
+
+    pub(crate) fn table_topic(&self, name: &str, has_key: bool) -> NewTopic {
+        let mut topic = NewTopic { name: name.to_owned(), ..self.new_topic.clone() };
+        if !has_key {
+            topic.configs.insert(CLEANUP_POLICY.to_owned(), "delete".to_owned());
+        }
+        topic
+    }
+}
+
+fn read_new_topic(config: &Config) -> Result<NewTopic, Problem> {
+    if let Some(key) = [PARTITIONS, REPLICATION].iter().find(|key| config.int(key) == 0) {
+        return Err(Problem::new(key, "must be positive, or -1 for the cluster's default"));
+    }
+
+    let given = config.below(TOPIC_CONFIG_PREFIX);
+    let mut configs = BTreeMap::from([(CLEANUP_POLICY.to_owned(), "compact".to_owned())]);
+    configs.extend(given.keys().map(|key| (key.to_owned(), given.text(key).to_owned())));
+    Ok(NewTopic {
+        name: String::new(),
+        partitions: config.int(PARTITIONS).try_into().unwrap_or(-1),
+        replication: config.int(REPLICATION).try_into().unwrap_or(-1),
+        configs,
+    })
+}
+
+fn read_modes(config: &Config) -> Result<Option<ValueModes>, Problem> {
+    if config.text(FORMAT) == "row" {
+        return match DEBEZIUM_KEYS.iter().find(|key| key.default != Some(config.text(key.name))) {
+            Some(key) => Err(Problem::new(key.name, "applies only to the format debezium")),
+            None => Ok(None),
+        };
+    }
+
+    let stated = config
+        .clone()
+        .with("key.converter", JSON_CONVERTER)
+        .with("value.converter", JSON_CONVERTER);
+    let modes = ValueModes::read(&stated, true).map_err(|what| Problem::new(FORMAT, what))?;
+    let mut modes = modes.unwrap_or_default();
+    modes.key_schema = config.flag(KEY_SCHEMAS);
+    modes.value_schema = config.flag(VALUE_SCHEMAS);
+
+    if config.given(REGISTRY_URL).is_some() {
+        if let Some(key) = [KEY_SCHEMAS, VALUE_SCHEMAS].iter().find(|key| config.flag(key)) {
+            return Err(Problem::new(key, format!("applies only to JSON, without {REGISTRY_URL}")));
+        }
+        if modes.schema_names == NameMode::None {
+            modes.schema_names = NameMode::Avro;
+        }
+    }
+    Ok(Some(modes))
+}

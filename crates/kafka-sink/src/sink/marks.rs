@@ -1,0 +1,195 @@
+//! Applies the records that have no row: truncates, snapshot marks, gaps and schema changes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_connector::LogRecord;
+use highwater_destination::Round;
+use highwater_destination::internal::{Removal, ReplacingRead, review};
+use highwater_kafka::OutgoingRecord;
+use tokio::time::timeout;
+
+use super::publisher::Publisher;
+use super::sweep::{RunningSweep, SweepScope, TopicSweep};
+use super::topics::OpenTopic;
+use crate::encode::{SINK_HEADER, TopicLayout};
+use crate::error::Result;
+use crate::state::{TopicDefect, TopicState};
+
+/// The time between two checks of the open transaction's age during a search.
+const SEARCH_TICK: Duration = Duration::from_millis(200);
+
+impl Publisher {
+    pub(super) async fn apply_mark(
+        &mut self,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        layout: Option<Arc<TopicLayout>>,
+        round: &mut Round,
+    ) -> Result<()> {
+        // The source empties a renamed table's former name, but a rule can keep the topic the same.
+        let Some(layout) = layout.filter(|it| !self.topics.is_former_name(it)) else {
+            return Ok(());
+        };
+        let content = &layout.content;
+        let has_key = !content.key.is_empty();
+
+        // A new table may get its key from the next statement, and the key decides the cleanup policy.
+        let is_needed = !content.is_dropped && (has_key || event.operation != Operation::Ddl);
+        if !is_needed && !self.topics.states().contains_key(&*layout.topic) {
+            return Ok(());
+        }
+
+        let topic = self.open(&layout).await?;
+        match event.operation {
+            Operation::SnapshotBegin => self.begin_snapshot(&topic, round).await,
+            Operation::SnapshotEnd => self.end_snapshot(&topic, record, round).await,
+            Operation::Truncate if has_key => self.truncate(&topic, round).await,
+            Operation::Truncate => self.send_change(record, event, &layout).await,
+            Operation::Gap => {
+                self.topics.note_defect(&content.table, TopicDefect::SkippedChange);
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Prepares a search of a topic. The search reads only committed records.
+    async fn sweep_of(
+        &mut self,
+        topic: &OpenTopic,
+        scope: SweepScope,
+        round: &mut Round,
+    ) -> Result<Option<TopicSweep>> {
+        let stored = self.topics.states().get(&topic.remote.name);
+        let Some(owned_until) = stored.and_then(|state| state.owned_until.clone()) else {
+            return Ok(None);
+        };
+        if self.uncommitted.contains(&topic.layout.topic) {
+            round.commit(self).await?;
+        }
+
+        Ok(Some(TopicSweep {
+            cluster: self.topics.cluster.clone(),
+            topic: Arc::clone(&topic.layout.topic),
+            sink: self.topics.settings.connector.clone(),
+            extents: self.topics.cluster.extents(&topic.remote).await?,
+            owned_until,
+            scope,
+        }))
+    }
+
+    async fn begin_snapshot(&mut self, topic: &OpenTopic, round: &mut Round) -> Result<()> {
+        let sweep = self.sweep_of(topic, SweepScope::Truncate, round).await?;
+        self.upkeep.note_read(&topic.layout.content.table);
+
+        self.topics.edit(&topic.remote.name, |state| {
+            state.defect =
+                (sweep.is_none() && topic.remote.is_compacted).then_some(TopicDefect::NotAdopted);
+            state.snapshot_from = sweep.map(|sweep| sweep.ends());
+        });
+        Ok(())
+    }
+
+    async fn end_snapshot(
+        &mut self,
+        topic: &OpenTopic,
+        mark: &LogRecord,
+        round: &mut Round,
+    ) -> Result<()> {
+        let name = &topic.remote.name;
+        let Some(TopicState { snapshot_from: Some(from), kept_rows, .. }) =
+            self.topics.states().get(name).cloned()
+        else {
+            return Ok(());
+        };
+
+        let mut kept = None;
+        if from.iter().any(|offset| *offset > 0)
+            && !topic.layout.content.key.is_empty()
+            && let Some(sweep) =
+                self.sweep_of(topic, SweepScope::Before(from.clone()), round).await?
+        {
+            let mut removal = self.count(&sweep, round).await?;
+            removal.has_known_extra_rows |= kept_rows.is_some();
+            kept = review(&*self.context, &ReplacingRead::of_mark(mark), &removal).await?;
+            if kept.is_none() && removal.rows > 0 {
+                self.remove(&sweep, round).await?;
+                self.swept_rows += removal.rows;
+            }
+        }
+
+        self.topics.edit(name, |state| {
+            state.snapshot_from = None;
+            state.kept_rows = kept;
+        });
+        Ok(())
+    }
+
+    async fn truncate(&mut self, topic: &OpenTopic, round: &mut Round) -> Result<()> {
+        let Some(sweep) = self.sweep_of(topic, SweepScope::Truncate, round).await? else {
+            self.topics.note_defect(&topic.layout.content.table, TopicDefect::NotAdopted);
+            return Ok(());
+        };
+        self.remove(&sweep, round).await
+    }
+
+    async fn count(&mut self, sweep: &TopicSweep, round: &mut Round) -> Result<Removal> {
+        let mut search = sweep.start();
+        let rows = self.count_keys(&mut search, round).await?;
+        let mut removal =
+            Removal { rows, table_rows: rows + search.current_rows(), ..Removal::default() };
+
+        if rows > 0 && search.has_foreign_records() {
+            let own = self.count_keys(&mut sweep.start_for_own_keys(), round).await?;
+            removal.has_known_extra_rows = own < rows;
+        }
+        Ok(removal)
+    }
+
+    async fn count_keys(&mut self, search: &mut RunningSweep, round: &mut Round) -> Result<u64> {
+        let mut count = 0;
+        while let Some(keys) = self.next_keys(search, round).await? {
+            count += keys.len() as u64;
+        }
+        Ok(count)
+    }
+
+    /// Writes the tombstones. After a crash in between, the next search finds only the remaining keys.
+    async fn remove(&mut self, sweep: &TopicSweep, round: &mut Round) -> Result<()> {
+        let sink = Bytes::from(sweep.sink.clone());
+        let mut search = sweep.start();
+        while let Some(keys) = self.next_keys(&mut search, round).await? {
+            self.uncommitted.insert(Arc::clone(&sweep.topic));
+            for (partition, key) in keys {
+                let tombstone = OutgoingRecord {
+                    topic: Arc::clone(&sweep.topic),
+                    partition: Some(partition),
+                    key: Some(key),
+                    value: None,
+                    headers: vec![(SINK_HEADER.into(), sink.clone())],
+                };
+                self.transaction.send(tombstone).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn next_keys(
+        &mut self,
+        search: &mut RunningSweep,
+        round: &mut Round,
+    ) -> Result<Option<Vec<(i32, Bytes)>>> {
+        loop {
+            self.reporter.step()?;
+            if self.transaction.must_split() {
+                round.commit(self).await?;
+            }
+            if let Ok(keys) = timeout(SEARCH_TICK, search.next()).await {
+                return keys;
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The task's side of the destination.
+//!
+//! This file claims the checkpoint. `publisher` applies the trail through `transaction`, and `topics`
+//! keeps the state of each topic. `marks` handles the records without a row, for which `sweep` finds
+//! vanished keys. `upkeep` repairs replaced topics, and `status` reports the other defects.
+
+mod marks;
+mod publisher;
+mod status;
+mod sweep;
+#[cfg(test)]
+mod tests;
+mod topics;
+mod transaction;
+mod upkeep;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_connector::{Hw, Problem, SinkContext, SinkRecord, TopicPartition};
+use highwater_destination::selection::Selection;
+use highwater_destination::{Claim, CommitPolicy, Decoded, ErrorCodes, Reader, Reporter, Store};
+
+use self::publisher::Publisher;
+use self::topics::TopicSet;
+use self::transaction::TargetTransaction;
+use crate::cluster::{RemoteTopic, TargetCluster};
+use crate::error::{CODES, Result, for_task, invalid_setting};
+use crate::settings::KafkaSinkSettings;
+use crate::state::{SinkState, StateOwner};
+
+/// The start of an envelope that has no row.
+const MARK_START: &[u8] = br#"{"before":null,"after":null"#;
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum TrailItem {
+    #[default]
+    Nothing,
+    Row,
+    /// A truncate, a snapshot mark, a gap or a schema change.
+    Mark,
+}
+
+/// Only classifies records. The publisher encodes them, because a record with its schema can be a
+/// hundred times as large as the one in the queue.
+pub(crate) struct TrailClassifier;
+
+impl Reader for TrailClassifier {
+    type Item = TrailItem;
+
+    async fn read(&mut self, record: &SinkRecord, _hw: Option<&Hw>) -> Result<Decoded<TrailItem>> {
+        let is_mark = record.original.value.as_ref().is_some_and(|it| it.starts_with(MARK_START));
+        Ok(Decoded::new(if is_mark { TrailItem::Mark } else { TrailItem::Row }))
+    }
+}
+
+pub(crate) struct KafkaStore {
+    settings: Arc<KafkaSinkSettings>,
+}
+
+impl KafkaStore {
+    pub(crate) fn new(settings: KafkaSinkSettings) -> Self {
+        Self { settings: Arc::new(settings) }
+    }
+
+    /// Fences the previous task, and returns the state that it has committed.
+    async fn take_over(
+        &self,
+        cluster: &TargetCluster,
+        topic: RemoteTopic,
+    ) -> Result<(SinkState, TargetTransaction)> {
+        let owner = StateOwner::of(&self.settings).await?;
+
+        // The first read keeps this task from fencing another sink.
+        let state = SinkState::read(cluster, &topic, &owner).await?;
+        let writer = TargetCluster::open_writer(&self.settings, &topic.name).await?;
+        let state = state.catch_up(cluster, &topic, &owner).await?;
+        Ok((state, TargetTransaction::new(writer, topic, owner, self.settings.transaction_timeout)))
+    }
+
+    /// Applies an operator's change of the offset. The sink keeps the ownership of its topics.
+    pub(crate) async fn move_checkpoint(&self, trail: &str, offset: Option<i64>) -> Result<()> {
+        let cluster = TargetCluster::new(&self.settings);
+        let topic = cluster.ensure(&self.settings.state_topic(trail)).await?;
+        let (state, mut transaction) = self.take_over(&cluster, topic).await?;
+
+        let applied = state.applied().moved_to(offset);
+        let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
+        topics.abandon_snapshots();
+        transaction.commit(topics.take_changes(&transaction.state_topic.name), &applied).await
+    }
+}
+
+#[async_trait]
+impl Store for KafkaStore {
+    type Reader = TrailClassifier;
+    type Destination = Publisher;
+
+    const ERRORS: ErrorCodes = CODES;
+
+    fn policy(&self) -> CommitPolicy {
+        CommitPolicy::EachBatch { records: 16_000 }
+    }
+
+    fn selection(&self) -> Selection {
+        self.settings.selection.clone()
+    }
+
+    async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<TrailClassifier> {
+        TargetCluster::new(&self.settings).log_in().await.map(|()| TrailClassifier)
+    }
+
+    async fn claim(
+        &mut self,
+        context: &Arc<dyn SinkContext>,
+        partitions: &[TopicPartition],
+        reporter: Reporter,
+    ) -> Result<Claim<Publisher>> {
+        let [trail] = partitions else {
+            return Err(invalid_setting(Problem::new("topics", "must be one trail")));
+        };
+        let cluster = TargetCluster::new(&self.settings);
+        let topic = cluster.ensure(&self.settings.state_topic(&trail.topic)).await?;
+        let (state, transaction) = self.take_over(&cluster, topic).await.map_err(for_task)?;
+
+        let mut applied = state.applied();
+        let copies = state.topics.values().filter_map(|it| it.content.table_id.clone()).collect();
+        let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
+        if applied.identify_topic(&**context, trail).await? {
+            topics.abandon_snapshots();
+        }
+
+        let publisher = Publisher::new(context, reporter, trail.clone(), topics, transaction);
+        let mut claim = Claim::new(publisher, [(trail.clone(), applied)].into());
+        claim.omissions = state.omissions.into_values().collect();
+        claim.copies = copies;
+        Ok(claim)
+    }
+}

@@ -1,0 +1,356 @@
+//! Applies batches of the trail to the topics.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_cdc::apply::{Descriptions, is_source_envelope};
+use highwater_cdc::decode::{ChangeEvent, stated_format};
+use highwater_connector::remedy::TASK_RETRIES;
+use highwater_connector::{
+    ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
+    TableDescription, TableKey, TopicPartition, schema_topic,
+};
+use highwater_data::DataError;
+use highwater_destination::internal::rebuilds_of;
+use highwater_destination::{Destination, Entry, Reporter, Round, Traffic, Written};
+use highwater_kafka::{OutgoingRecord, partition_of};
+
+use super::topics::{OpenTopic, TopicSet};
+use super::transaction::TargetTransaction;
+use super::upkeep::TopicUpkeep;
+use super::{TrailItem, status};
+use crate::cluster::MAX_MESSAGE_BYTES;
+use crate::encode::{TopicEncoder, TopicLayout};
+use crate::error::{CODES, Result, bad_record, for_task};
+use crate::state::{StateKey, TopicDefect};
+
+/// The most bytes that a batch of one record needs besides its contents, and that each header needs.
+const BATCH_OVERHEAD: usize = 61 + 26;
+const HEADER_OVERHEAD: usize = 5;
+
+const SKIP: &str = "exclude the table, or set errors.tolerance=all to skip the record";
+
+pub(crate) struct Publisher {
+    pub(super) context: Arc<dyn SinkContext>,
+    pub(super) reporter: Reporter,
+    pub(super) trail: TopicPartition,
+    pub(super) topics: TopicSet,
+    pub(super) transaction: TargetTransaction,
+    pub(super) upkeep: TopicUpkeep,
+    /// The topics that have records in the open transaction.
+    pub(super) uncommitted: HashSet<Arc<str>>,
+    pub(super) swept_rows: u64,
+    rows: u64,
+    encoder: Option<TopicEncoder>,
+    /// The generation to which the cached versions belong.
+    generation: Option<Generation>,
+    descriptions: Descriptions,
+    /// The version of each table that was used last.
+    layouts: HashMap<String, (u32, Arc<TopicLayout>)>,
+}
+
+fn unreadable(record: &LogRecord, reason: &str) -> ConnectorError {
+    bad_record(
+        format!("the record at offset {} cannot be delivered: {reason}", record.offset),
+        SKIP,
+    )
+}
+
+fn decode(Entry { record, hw, .. }: &Entry<TrailItem>) -> Result<ChangeEvent<'_>> {
+    let LogRecord { from, offset, key, value, headers, .. } = record;
+    let hw = hw.clone().ok_or_else(|| unreadable(record, "it has no source position"))?;
+    let event = ChangeEvent::decode_with(hw, *offset, key.as_deref(), value.as_deref(), headers)
+        .map_err(|error| unreadable(record, &error.detail))?;
+
+    let has_source_text =
+        is_source_envelope(stated_format(headers), value.as_deref().unwrap_or_default());
+    if event.server() != Some(&from.topic) || event.table_key().is_some() && !has_source_text {
+        return Err(unreadable(record, "it is not a trail's record with the source's own text"));
+    }
+    Ok(event)
+}
+
+fn wire_size(record: &OutgoingRecord) -> usize {
+    let contents = record.key.iter().chain(&record.value).map(|part| part.len());
+    let headers =
+        record.headers.iter().map(|(name, value)| HEADER_OVERHEAD + name.len() + value.len());
+    BATCH_OVERHEAD + contents.chain(headers).sum::<usize>()
+}
+
+fn encoding_error(subject: &str, error: DataError) -> ConnectorError {
+    let what = format!("{subject} cannot be encoded: {error}");
+    if matches!(error, DataError::Unfit(_)) {
+        return bad_record(
+            what,
+            "choose a format or value mode that can express it, or exclude its column or table",
+        );
+    }
+    let remedy =
+        format!("check the registry, its login and the subject's compatibility; {TASK_RETRIES}");
+    ConnectorError { remedy, ..CODES.interrupted(what) }
+}
+
+impl Publisher {
+    pub(super) fn new(
+        context: &Arc<dyn SinkContext>,
+        reporter: Reporter,
+        trail: TopicPartition,
+        topics: TopicSet,
+        transaction: TargetTransaction,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            reporter,
+            trail,
+            topics,
+            transaction,
+            upkeep: TopicUpkeep::default(),
+            uncommitted: HashSet::new(),
+            swept_rows: 0,
+            rows: 0,
+            encoder: None,
+            generation: None,
+            descriptions: Descriptions::default(),
+            layouts: HashMap::new(),
+        }
+    }
+
+    async fn apply(&mut self, entry: &Entry<TrailItem>, round: &mut Round) -> Result<()> {
+        let record = &entry.record;
+        let event = decode(entry)?;
+        match (entry.item, self.layout(record, &event).await?) {
+            (TrailItem::Mark, layout) => {
+                Box::pin(self.apply_mark(record, &event, layout, round)).await
+            }
+            (_, Some(layout)) if event.table_key().is_some() => {
+                self.send_change(record, &event, &layout).await
+            }
+            _ => Err(unreadable(record, "it has no row of a described table")),
+        }
+    }
+
+    fn encoder(&mut self, record: &LogRecord) -> Result<&mut TopicEncoder> {
+        match &mut self.encoder {
+            Some(encoder) => Ok(encoder),
+            none => Ok(none.insert(TopicEncoder::new(&self.topics.settings, record)?)),
+        }
+    }
+
+    async fn layout(
+        &mut self,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+    ) -> Result<Option<Arc<TopicLayout>>> {
+        if self.generation.replace(event.hw.generation) != Some(event.hw.generation) {
+            self.descriptions = Descriptions::default();
+            self.layouts.clear();
+            self.encoder = None;
+        }
+
+        let Some(table) = event.qualified_table() else { return Ok(None) };
+        if let Some((version, layout)) = self.layouts.get(table)
+            && event.hw.table_version == Some(*version)
+        {
+            return Ok(Some(Arc::clone(layout)));
+        }
+
+        let Some(description) = Box::pin(self.describe(table, event)).await? else {
+            return Ok(None);
+        };
+        let version = description.version;
+        let layout =
+            Arc::new(self.encoder(record)?.layout(&record.from.topic, event, description)?);
+        self.layouts.insert(table.to_owned(), (version, Arc::clone(&layout)));
+        Ok(Some(layout))
+    }
+
+    async fn describe(
+        &mut self,
+        table: &str,
+        event: &ChangeEvent<'_>,
+    ) -> Result<Option<TableDescription>> {
+        let key =
+            TableKey { table: table.to_owned(), version: event.hw.table_version.unwrap_or(0) };
+        let topic = schema_topic(&self.trail.topic);
+        let known = self.descriptions.including(&*self.context, &topic, Some(&key)).await?;
+
+        // A record without a row need not name a version.
+        let mut found = known.get(&key);
+        if found.is_none() && event.table_key().is_none() {
+            let versions =
+                known.values().filter(|it| it.table == table && !it.identity.is_displaced);
+            found = versions.max_by_key(|it| it.version);
+        }
+        // The name of a displaced table, and so its topic, belongs to another table.
+        Ok(found.filter(|it| !it.identity.is_displaced).cloned())
+    }
+
+    pub(super) async fn open(&mut self, layout: &Arc<TopicLayout>) -> Result<Arc<OpenTopic>> {
+        if let Some(open) = self.topics.open.get(&layout.topic)
+            && Arc::ptr_eq(&open.layout, layout)
+        {
+            return Ok(Arc::clone(open));
+        }
+
+        let state_topic = &self.transaction.state_topic.name;
+        let open = Box::pin(self.topics.prepare(layout, state_topic)).await?;
+        // After a crash, the records that follow would look like another producer's.
+        if !self.transaction.is_atomic() {
+            let changes = self.topics.take_changes(state_topic);
+            self.transaction.store(changes).await?;
+        }
+        Ok(open)
+    }
+
+    /// Sends all records of one change, or none.
+    pub(super) async fn send_change(
+        &mut self,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        layout: &Arc<TopicLayout>,
+    ) -> Result<()> {
+        let table = &layout.content.table;
+        let topic = self.open(layout).await?;
+        if layout.content.key.is_empty() {
+            topic.remote.admit_keyless(table)?;
+        }
+
+        let rows = layout
+            .rows(event)
+            .map_err(|reason| unreadable(record, &format!("in {table}, {reason}")))?;
+        let encoded = self.encoder(record)?.encode(layout, record, event, &rows).await;
+        let records = encoded.map_err(|error| encoding_error(&layout.subject(&rows), error))?;
+
+        let limit = topic.remote.max_record_bytes;
+        if let Some(size) = records.iter().map(wire_size).find(|size| *size > limit) {
+            let subject = layout.subject(&rows);
+            let what = format!(
+                "{subject} needs {size} bytes, but topic {} accepts only {limit}",
+                layout.topic
+            );
+            return Err(bad_record(
+                what,
+                &format!("raise the topic's {MAX_MESSAGE_BYTES}, or exclude the large column"),
+            ));
+        }
+
+        for mut record in records {
+            // Records without a key stay in one partition, and so in order.
+            record.partition =
+                Some(record.key.as_ref().map_or(0, |key| partition_of(key, topic.partitions)));
+            self.transaction.send(record).await?;
+        }
+        self.uncommitted.insert(Arc::clone(&layout.topic));
+        self.rows += 1;
+
+        if !layout.content.is_envelope && rows.is_partial() {
+            self.topics.note_defect(table, TopicDefect::PartialRow);
+        }
+        if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
+            for child in layout.cascades(&rows) {
+                self.topics.note_defect(child, TopicDefect::UnloggedCascade);
+            }
+        }
+        Ok(())
+    }
+
+    /// Skips a bad record if `errors.tolerance` or a requested rebuild allows that.
+    async fn skip(&mut self, entry: &Entry<TrailItem>, error: ConnectorError) -> Result<()> {
+        if let Err(error) = self.context.report(&SinkRecord::raw(entry.record.clone()), error).await
+        {
+            rebuilds_of(&self.reporter).excuse(&entry.record, error)?;
+        }
+        if let Some(table) = decode(entry).ok().and_then(|event| event.table) {
+            self.topics.note_defect(&table, TopicDefect::SkippedChange);
+        }
+        Ok(())
+    }
+
+    pub(super) fn publish_status(&self) {
+        let facts = status::facts(&self.topics, &self.reporter, self.swept_rows);
+        self.reporter.publish(self.rows, facts);
+    }
+}
+
+#[async_trait]
+impl Destination for Publisher {
+    type Item = TrailItem;
+
+    async fn recover(&mut self) -> Result<()> {
+        self.find_replaced_topics().await?;
+        self.publish_status();
+        Ok(())
+    }
+
+    async fn prepare(
+        &mut self,
+        batch: &mut [Entry<TrailItem>],
+        round: &mut Round,
+    ) -> Result<usize> {
+        if self.transaction.must_split() {
+            round.commit(self).await?;
+        }
+
+        // A mark may have to commit, so it is a batch of its own. Earlier transactions commit first.
+        let Some(mark) = batch.iter().position(|entry| entry.item == TrailItem::Mark) else {
+            return Ok(batch.len());
+        };
+        Ok(batch[..mark]
+            .iter()
+            .rposition(|entry| entry.is_boundary)
+            .map_or(mark.max(1), |at| at + 1))
+    }
+
+    async fn write(
+        &mut self,
+        batch: &mut Vec<Entry<TrailItem>>,
+        round: &mut Round,
+    ) -> Result<Written> {
+        for (at, entry) in batch.iter().enumerate() {
+            if entry.item == TrailItem::Nothing {
+                continue;
+            }
+            let error = match self.apply(entry, round).await {
+                Ok(()) => continue,
+                Err(error) if error.kind == ErrorKind::Data => error,
+                Err(error) => return Err(error),
+            };
+            if let Err(error) = self.skip(entry, error).await {
+                batch.truncate(at);
+                return Ok(Written::Until(error));
+            }
+        }
+        Ok(Written::All)
+    }
+
+    async fn commit(&mut self, round: &Round) -> Result<()> {
+        let topic = &self.transaction.state_topic.name;
+        let mut state = self.topics.take_changes(topic);
+        for (id, omission) in round.omissions() {
+            state.push(StateKey::Omission(id).record(topic, omission.as_ref()));
+        }
+
+        let applied = round.checkpoints().get(&self.trail).cloned().unwrap_or_default();
+        self.transaction.commit(state, &applied).await?;
+        self.uncommitted.clear();
+        self.publish_status();
+        Ok(())
+    }
+
+    async fn check(&mut self, round: &mut Round, traffic: Traffic) -> Result<()> {
+        if !round.is_open() && self.upkeep.is_due() {
+            self.find_replaced_topics().await?;
+            self.request_reads(traffic).await?;
+            if self.topics.has_changes() {
+                round.commit(self).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn fail(&mut self, error: ConnectorError) -> ConnectorError {
+        self.transaction.abort().await;
+        for_task(error)
+    }
+}

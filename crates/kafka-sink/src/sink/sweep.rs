@@ -1,0 +1,213 @@
+//! Runs the sources' search for vanished keys on a topic of the target cluster.
+
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use highwater_cdc::route::{TopicRegistry, TopicRule};
+use highwater_cdc::schema::{Key, TableSchema};
+use highwater_cdc::task::Background;
+use highwater_cdc::task::vanished::{Search, Vanished};
+use highwater_connector::{Generation, Hw, LoggedRecord, OwnRecord, SourceOffset, TaskStore};
+use highwater_kafka::ReadRecord;
+use tokio::sync::mpsc;
+
+use crate::cluster::TargetCluster;
+use crate::encode::SINK_HEADER;
+use crate::error::{CODES, Result};
+
+/// The memory for the keys that are reversed at once, because Kafka reads only forwards.
+const WINDOW_BYTES: usize = 16 << 20;
+const FIRST_WINDOW_OFFSETS: i64 = 16_384;
+
+/// The position of the records whose keys stay. The sink decides that by offsets, which also hold
+/// for a baseline and across generations.
+const CURRENT: Hw = Hw {
+    generation: Generation::from_bits(1),
+    lane: None,
+    position: String::new(),
+    index: 0,
+    part: 0,
+    commit_time_us: None,
+    table_version: None,
+    xid: None,
+    count: None,
+    repeats_from_us: None,
+};
+
+#[derive(Clone)]
+pub(super) enum SweepScope {
+    Truncate,
+    /// The keys whose last records precede these offsets of the partitions.
+    Before(Vec<i64>),
+}
+
+#[derive(Clone)]
+pub(super) struct TopicSweep {
+    pub(super) cluster: TargetCluster,
+    pub(super) topic: Arc<str>,
+    pub(super) sink: String,
+    /// The offsets to search. They exclude the tombstones that the search causes.
+    pub(super) extents: Vec<Range<i64>>,
+    pub(super) owned_until: Vec<i64>,
+    pub(super) scope: SweepScope,
+}
+
+impl TopicSweep {
+    pub(super) fn ends(&self) -> Vec<i64> {
+        self.extents.iter().map(|extent| extent.end).collect()
+    }
+
+    pub(super) fn start(&self) -> RunningSweep {
+        // The source's statement does not cover the rows of another program.
+        self.spawn(!matches!(self.scope, SweepScope::Truncate))
+    }
+
+    pub(super) fn start_for_own_keys(&self) -> RunningSweep {
+        self.spawn(false)
+    }
+
+    fn spawn(&self, includes_foreign: bool) -> RunningSweep {
+        let log = Arc::new(SweptLog {
+            sweep: self.clone(),
+            includes_foreign,
+            has_foreign_records: AtomicBool::new(false),
+            current_rows: AtomicU64::new(0),
+        });
+        let table = TableSchema::new([""; 3], Arc::clone(&self.topic), 0, Vec::new(), Key::None);
+        let topics = TopicRegistry::new(TopicRule::Debezium, Vec::new());
+        let search = Search::new(&table, &topics, CURRENT.position, CURRENT.generation);
+
+        let (sender, found) = mpsc::channel(1);
+        let work = Background::spawn(search.run(Arc::clone(&log) as Arc<dyn TaskStore>, sender));
+        RunningSweep { log, found, _work: work }
+    }
+}
+
+pub(super) struct RunningSweep {
+    log: Arc<SweptLog>,
+    found: mpsc::Receiver<Vanished>,
+    _work: Background<()>,
+}
+
+impl RunningSweep {
+    pub(super) async fn next(&mut self) -> Vanished {
+        let found = self.found.recv().await;
+        found.unwrap_or_else(|| Err(CODES.interrupted("the search for vanished keys ended early")))
+    }
+
+    /// Returns true if another program has written the topic since the sink took it over.
+    pub(super) fn has_foreign_records(&self) -> bool {
+        self.log.has_foreign_records.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of records whose keys stay, as an estimate of the table's size.
+    pub(super) fn current_rows(&self) -> u64 {
+        self.log.current_rows.load(Ordering::Relaxed)
+    }
+}
+
+/// The topic as the search sees it: the keys, without their values.
+struct SweptLog {
+    sweep: TopicSweep,
+    includes_foreign: bool,
+    has_foreign_records: AtomicBool,
+    current_rows: AtomicU64,
+}
+
+impl SweptLog {
+    fn stays(&self, partition: i32, record: &ReadRecord) -> bool {
+        let precedes =
+            |offsets: &[i64]| offsets.get(partition as usize).is_some_and(|it| record.offset < *it);
+        if matches!(&self.sweep.scope, SweepScope::Before(offsets) if !precedes(offsets)) {
+            return true;
+        }
+
+        match record.header(SINK_HEADER) {
+            _ if precedes(&self.sweep.owned_until) => false,
+            // No consent covers another pipeline's rows (rule R15).
+            Some(sink) => *sink != self.sweep.sink,
+            None => {
+                self.has_foreign_records.store(true, Ordering::Relaxed);
+                !self.includes_foreign
+            }
+        }
+    }
+
+    /// Returns the keys at these offsets, or `None` if they exceed [`WINDOW_BYTES`].
+    async fn window(
+        &self,
+        partition: i32,
+        offsets: Range<i64>,
+    ) -> Result<Option<Vec<LoggedRecord>>> {
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let add = |record: ReadRecord| {
+            if bytes > WINDOW_BYTES {
+                return ControlFlow::Break(());
+            }
+            bytes += size_of::<LoggedRecord>() + record.key.as_ref().map_or(0, Bytes::len);
+            records.push(LoggedRecord {
+                partition,
+                hw: self.stays(partition, &record).then_some(CURRENT),
+                // A slice would keep the whole response in memory.
+                key: record.key.as_deref().map(Bytes::copy_from_slice),
+                value: record.value.map(|_| Bytes::new()),
+            });
+            ControlFlow::Continue(())
+        };
+
+        let flow = self.sweep.cluster.read(&self.sweep.topic, partition, offsets, add).await?;
+        Ok(flow.is_continue().then_some(records))
+    }
+}
+
+#[async_trait]
+impl TaskStore for SweptLog {
+    async fn store(&self, _offset: &SourceOffset) -> Result<()> {
+        Err(CODES.interrupted("a search stores no offset"))
+    }
+
+    async fn read_back(
+        &self,
+        _topic: &str,
+        _from: i64,
+        _take: &mut (dyn FnMut(OwnRecord) + Send),
+    ) -> Result<()> {
+        Err(CODES.interrupted("a search reads only backwards"))
+    }
+
+    async fn read_newest_first(
+        &self,
+        _topic: &str,
+        take: &mut (dyn FnMut(LoggedRecord) -> ControlFlow<()> + Send),
+    ) -> Result<()> {
+        let mut current_rows = 0;
+        for (partition, mut unread) in (0..).zip(self.sweep.extents.clone()) {
+            let mut width = FIRST_WINDOW_OFFSETS;
+            while !unread.is_empty() {
+                let start = unread.start.max(unread.end - width);
+                let Some(records) = self.window(partition, start..unread.end).await? else {
+                    width /= 2;
+                    continue;
+                };
+
+                // Compaction leaves few records in a wide range.
+                if (records.len() as i64) < FIRST_WINDOW_OFFSETS / 2 {
+                    width = width.saturating_mul(2);
+                }
+                unread.end = start;
+                current_rows +=
+                    records.iter().filter(|it| it.hw.is_some() && it.value.is_some()).count();
+                if records.into_iter().rev().try_for_each(&mut *take).is_break() {
+                    return Ok(());
+                }
+            }
+        }
+
+        self.current_rows.store(current_rows as u64, Ordering::Relaxed);
+        Ok(())
+    }
+}

@@ -1,0 +1,187 @@
+//! The sink's topics: their creation, their tables, and the right to remove their keys.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use highwater_kafka::OutgoingRecord;
+
+use crate::cluster::{RemoteTopic, TargetCluster};
+use crate::encode::TopicLayout;
+use crate::error::{Result, unusable_topic};
+use crate::settings::KafkaSinkSettings;
+use crate::settings::template::{RENAME_TABLE, collision_key};
+use crate::state::{StateKey, TopicContent, TopicDefect, TopicState};
+
+/// A topic that this task has prepared for one version of its table.
+pub(super) struct OpenTopic {
+    pub(super) remote: RemoteTopic,
+    pub(super) layout: Arc<TopicLayout>,
+    /// The number of partitions among which keys are divided.
+    pub(super) partitions: i32,
+}
+
+pub(super) struct TopicSet {
+    pub(super) settings: Arc<KafkaSinkSettings>,
+    pub(super) cluster: TargetCluster,
+    pub(super) open: HashMap<Arc<str>, Arc<OpenTopic>>,
+    states: BTreeMap<String, TopicState>,
+    /// The topics whose states the next commit stores.
+    changed: BTreeSet<String>,
+}
+
+fn is_same_table(one: &TopicContent, other: &TopicContent) -> bool {
+    one.table == other.table || one.table_id.is_some() && one.table_id == other.table_id
+}
+
+impl TopicSet {
+    pub(super) fn new(
+        settings: &Arc<KafkaSinkSettings>,
+        cluster: TargetCluster,
+        states: BTreeMap<String, TopicState>,
+    ) -> Self {
+        let settings = Arc::clone(settings);
+        Self { settings, cluster, open: HashMap::new(), states, changed: BTreeSet::new() }
+    }
+
+    pub(super) const fn states(&self) -> &BTreeMap<String, TopicState> {
+        &self.states
+    }
+
+    pub(super) fn edit(&mut self, topic: &str, edit: impl FnOnce(&mut TopicState)) {
+        if let Some(state) = self.states.get_mut(topic) {
+            edit(state);
+            self.changed.insert(topic.to_owned());
+        }
+    }
+
+    /// Edits each state for which `is_wanted` is true.
+    pub(super) fn edit_where(
+        &mut self,
+        is_wanted: impl Fn(&str, &TopicState) -> bool,
+        edit: impl Fn(&mut TopicState),
+    ) {
+        for (topic, state) in &mut self.states {
+            if is_wanted(topic, state) {
+                edit(state);
+                self.changed.insert(topic.clone());
+            }
+        }
+    }
+
+    pub(super) fn forget_where(&mut self, is_wanted: impl Fn(&str, &TopicState) -> bool) {
+        for (topic, _) in self.states.extract_if(.., |topic, state| is_wanted(topic, state)) {
+            self.open.remove(topic.as_str());
+            self.changed.insert(topic);
+        }
+    }
+
+    pub(super) fn note_defect(&mut self, table: &str, defect: TopicDefect) {
+        self.edit_where(
+            |_, state| state.content.table == table && state.defect < Some(defect),
+            |state| state.note_defect(defect),
+        );
+    }
+
+    /// Keeps the ends of running snapshots from removing keys, because their rows may be skipped.
+    pub(super) fn abandon_snapshots(&mut self) {
+        self.edit_where(
+            |_, state| state.snapshot_from.is_some(),
+            |state| state.snapshot_from = None,
+        );
+    }
+
+    pub(super) fn has_changes(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    pub(super) fn take_changes(&mut self, state_topic: &str) -> Vec<OutgoingRecord> {
+        let changed = std::mem::take(&mut self.changed).into_iter();
+        changed
+            .map(|name| StateKey::Topic(name.clone()).record(state_topic, self.states.get(&name)))
+            .collect()
+    }
+
+    /// Returns true if the topic has already followed the layout's table to a newer name.
+    pub(super) fn is_former_name(&self, layout: &TopicLayout) -> bool {
+        let own = &layout.content;
+        self.states.get(&*layout.topic).is_some_and(|TopicState { content, .. }| {
+            content.table != own.table
+                && is_same_table(content, own)
+                && content.revision > own.revision
+        })
+    }
+
+    /// Prepares the topic of a table, and creates it if necessary.
+    pub(super) async fn prepare(
+        &mut self,
+        layout: &Arc<TopicLayout>,
+        state_topic: &str,
+    ) -> Result<Arc<OpenTopic>> {
+        let name = &*layout.topic;
+        let content = &layout.content;
+        self.reject_collision(layout, state_topic)?;
+        let remote =
+            self.cluster.ensure(&self.settings.table_topic(name, !content.key.is_empty())).await?;
+
+        let mut state = match self.states.get(name).filter(|it| it.topic_id == remote.id) {
+            Some(stored) => stored.clone(),
+            None => self.new_state(&remote, content),
+        };
+        let is_new = state.partitions == 0;
+        state.follow(content.clone());
+        // In a compacted topic, a key that moved would keep an old row in its former partition.
+        if is_new || !remote.is_compacted {
+            state.partitions = remote.partitions;
+        }
+
+        let is_adopted = self.settings.adopted_topics.iter().any(|topic| topic == name);
+        if state.owned_until.is_none()
+            && (is_adopted || is_new && self.cluster.is_empty(&remote).await?)
+        {
+            let extents = self.cluster.extents(&remote).await?;
+            state.owned_until = Some(extents.iter().map(|extent| extent.end).collect());
+        }
+
+        let open = Arc::new(OpenTopic {
+            remote,
+            layout: Arc::clone(layout),
+            partitions: state.partitions,
+        });
+        self.forget_where(|topic, other| topic != name && other.content.table == content.table);
+        if self.states.get(name) != Some(&state) {
+            self.states.insert(name.to_owned(), state);
+            self.changed.insert(name.to_owned());
+        }
+        self.open.insert(Arc::clone(&layout.topic), Arc::clone(&open));
+        Ok(open)
+    }
+
+    fn new_state(&self, remote: &RemoteTopic, content: &TopicContent) -> TopicState {
+        let had_topic = self.states.values().any(|state| is_same_table(&state.content, content));
+        TopicState {
+            content: content.clone(),
+            topic_id: remote.id.clone(),
+            defect: had_topic.then_some(TopicDefect::Replaced),
+            ..TopicState::default()
+        }
+    }
+
+    fn reject_collision(&self, layout: &TopicLayout, state_topic: &str) -> Result<()> {
+        let TopicLayout { topic, content, .. } = layout;
+        let key = collision_key(topic);
+        let other = self.states.iter().find(|(name, state)| {
+            name.len() == key.len()
+                && collision_key(name) == key
+                && !state.content.is_dropped
+                && !is_same_table(&state.content, content)
+        });
+
+        let rival = match other {
+            Some((name, state)) => format!("topic {name} of table {}", state.content.table),
+            None if collision_key(state_topic) == key => "the state topic".to_owned(),
+            None => return Ok(()),
+        };
+        let what = format!("topic {topic} of table {} collides with {rival}", content.table);
+        Err(unusable_topic(what, RENAME_TABLE))
+    }
+}

@@ -1,0 +1,89 @@
+//! Writes records, and commits them with the state that covers them.
+
+use std::time::Duration;
+
+use highwater_cdc::apply::Applied;
+use highwater_kafka::{OutgoingRecord, Writer};
+use tokio::time::{Instant, timeout};
+
+use crate::cluster::RemoteTopic;
+use crate::error::{Result, cluster_error};
+use crate::state::{OwnedCheckpoint, StateKey, StateOwner};
+
+const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The number of records after which other tasks, such as the producer's sender, get the thread.
+const YIELD_RECORDS: u64 = 512;
+
+pub(super) struct TargetTransaction {
+    pub(super) state_topic: RemoteTopic,
+    writer: Box<dyn Writer>,
+    owner: StateOwner,
+    /// `None` for at-least-once delivery.
+    timeout: Option<Duration>,
+    /// The time of the first uncommitted record.
+    began: Option<Instant>,
+}
+
+impl TargetTransaction {
+    pub(super) fn new(
+        writer: Box<dyn Writer>,
+        state_topic: RemoteTopic,
+        owner: StateOwner,
+        timeout: Option<Duration>,
+    ) -> Self {
+        Self { state_topic, writer, owner, timeout, began: None }
+    }
+
+    pub(super) const fn is_atomic(&self) -> bool {
+        self.timeout.is_some()
+    }
+
+    /// Returns true if the cluster would soon abort the open transaction.
+    pub(super) fn must_split(&self) -> bool {
+        self.began.zip(self.timeout).is_some_and(|(began, timeout)| began.elapsed() >= timeout / 2)
+    }
+
+    pub(super) async fn send(&mut self, record: OutgoingRecord) -> Result<()> {
+        self.began.get_or_insert_with(Instant::now);
+        let sequence = match self.writer.try_send(&record).map_err(cluster_error)? {
+            Some(sequence) => sequence,
+            None => self.writer.send(record).await.map_err(cluster_error)?,
+        };
+
+        if sequence % YIELD_RECORDS == 0 {
+            // The writer keeps each acknowledgement until it is collected.
+            self.writer.acknowledged().map_err(cluster_error)?;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Writes records of the state topic. Without transactions, all earlier records come first.
+    pub(super) async fn store(&mut self, state: Vec<OutgoingRecord>) -> Result<()> {
+        if !self.is_atomic() {
+            self.writer.commit().await.map_err(cluster_error)?;
+        }
+        self.writer.offsets(state).await.map_err(cluster_error)
+    }
+
+    pub(super) async fn commit(
+        &mut self,
+        mut state: Vec<OutgoingRecord>,
+        applied: &Applied,
+    ) -> Result<()> {
+        let checkpoint = OwnedCheckpoint { owner: self.owner.clone(), position: applied.into() };
+        state.push(StateKey::Checkpoint.record(&self.state_topic.name, Some(&checkpoint)));
+
+        self.store(state).await?;
+        self.writer.commit().await.map_err(cluster_error)?;
+        self.began = None;
+        Ok(())
+    }
+
+    /// Releases the consumers that wait for the open transaction. If that fails, its timeout or the
+    /// next task does.
+    pub(super) async fn abort(&mut self) {
+        let _ = timeout(ABORT_TIMEOUT, self.writer.abort()).await;
+    }
+}

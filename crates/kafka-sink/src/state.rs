@@ -1,0 +1,296 @@
+//! The records of the state topic. Their JSON is a stored format: fields may only be added.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use highwater_cdc::apply::Applied;
+use highwater_destination::StoredCheckpoint;
+use highwater_destination::internal::KeptRows;
+use highwater_kafka::{OutgoingRecord, ReadRecord};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{RemoteTopic, TargetCluster};
+use crate::error::{CODES, Result, unusable_topic};
+use crate::settings::KafkaSinkSettings;
+use crate::settings::access::Caller;
+use crate::settings::keys::STATE_TOPIC;
+use crate::value_text::ValueEncoding;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StateKey {
+    Checkpoint,
+    Topic(String),
+    Omission(String),
+}
+
+impl StateKey {
+    /// Returns the record that stores `value` under this key, or that deletes the key.
+    pub(crate) fn record(&self, topic: &str, value: Option<&impl Serialize>) -> OutgoingRecord {
+        // Strings and numbers always serialise.
+        OutgoingRecord {
+            topic: topic.into(),
+            partition: Some(0),
+            key: Some(serde_json::to_vec(self).unwrap_or_default().into()),
+            value: value.map(|it| serde_json::to_vec(it).unwrap_or_default().into()),
+            headers: Vec::new(),
+        }
+    }
+}
+
+/// The sink to which a state topic belongs.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct StateOwner {
+    /// The id of the server's own log.
+    pub(crate) server: Option<String>,
+    pub(crate) connector: String,
+}
+
+impl StateOwner {
+    pub(crate) async fn of(settings: &KafkaSinkSettings) -> Result<Self> {
+        let server = match &settings.caller {
+            Caller::Server(host) => {
+                Some(host.cluster_id().await.map_err(|it| CODES.interrupted(it))?)
+            }
+            Caller::Command => None,
+        };
+        Ok(Self { server, connector: settings.connector.clone() })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct OwnedCheckpoint {
+    pub(crate) owner: StateOwner,
+    pub(crate) position: StoredCheckpoint,
+}
+
+/// The reason why a topic, replayed by key, may differ from its table.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TopicDefect {
+    NotAdopted,
+    SkippedChange,
+    PartialRow,
+    UnloggedCascade,
+    /// The topic, its table or the form of its records was replaced. The sink requests a read.
+    Replaced,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct TopicColumn {
+    pub(crate) id: Option<String>,
+    pub(crate) name: String,
+    /// The name before the destination's renames.
+    pub(crate) source_name: String,
+    /// The column's names in records, from the present to the oldest.
+    pub(crate) fields: Vec<String>,
+    pub(crate) encoding: ValueEncoding,
+}
+
+/// The table of a topic, and the form of its records.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct TopicContent {
+    /// The table's qualified name in the source.
+    pub(crate) table: String,
+    pub(crate) table_id: Option<String>,
+    pub(crate) revision: u32,
+    pub(crate) is_dropped: bool,
+    pub(crate) is_envelope: bool,
+    pub(crate) is_avro: bool,
+    pub(crate) has_value_schema: bool,
+    pub(crate) columns: Vec<TopicColumn>,
+    /// The names of the key's columns, in the key's order.
+    pub(crate) key: Vec<String>,
+    /// The types and defaults of the key's columns, if a key's bytes depend on them.
+    pub(crate) key_schema: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct TopicState {
+    pub(crate) content: TopicContent,
+    pub(crate) topic_id: String,
+    /// The number of partitions among which keys are divided.
+    pub(crate) partitions: i32,
+    /// The offset in each partition before which the sink may remove any producer's keys. `None` if
+    /// it must not search the topic for vanished keys.
+    pub(crate) owned_until: Option<Vec<i64>>,
+    /// The offset in each partition at which the running snapshot began.
+    pub(crate) snapshot_from: Option<Vec<i64>>,
+    pub(crate) defect: Option<TopicDefect>,
+    pub(crate) kept_rows: Option<KeptRows>,
+    /// Whether a row can have two keys that differ only in their schema.
+    pub(crate) has_old_keys: bool,
+}
+
+impl TopicState {
+    pub(crate) fn note_defect(&mut self, defect: TopicDefect) {
+        self.defect = self.defect.max(Some(defect));
+    }
+
+    /// Continues with another version of the table, or with another table of the same name.
+    pub(crate) fn follow(&mut self, mut next: TopicContent) {
+        let old = &self.content;
+        let mut is_replaced = old.table_id != next.table_id
+            || old.key != next.key
+            || old.is_envelope != next.is_envelope
+            || old.is_avro != next.is_avro
+            || old.has_value_schema != next.has_value_schema;
+
+        for column in &mut next.columns {
+            let is_same = |it: &&TopicColumn| {
+                it.id == column.id && (it.id.is_some() || it.name == column.name)
+            };
+            let Some(earlier) = old.columns.iter().find(is_same) else { continue };
+            is_replaced |= earlier.encoding != column.encoding;
+            for field in &earlier.fields {
+                if !column.fields.contains(field) {
+                    column.fields.push(field.clone());
+                }
+            }
+        }
+
+        // Avro's bytes do not have the names, so a renamed key changes only its schema id.
+        self.has_old_keys |= match old.key == next.key {
+            true => old.key_schema != next.key_schema,
+            false => next.is_avro && old.key_schema == next.key_schema,
+        };
+        // Without a key, a second read would only repeat the rows.
+        if is_replaced && !next.key.is_empty() {
+            self.note_defect(TopicDefect::Replaced);
+        }
+        self.content = next;
+    }
+}
+
+/// The latest value of each key of the state topic.
+#[derive(Default)]
+pub(crate) struct SinkState {
+    pub(crate) checkpoint: Option<OwnedCheckpoint>,
+    pub(crate) topics: BTreeMap<String, TopicState>,
+    pub(crate) omissions: BTreeMap<String, String>,
+    has_other_records: bool,
+    next_offset: i64,
+}
+
+impl SinkState {
+    /// Reads the state without disturbing a running task. Fails if it is not `owner`'s.
+    pub(crate) async fn read(
+        cluster: &TargetCluster,
+        topic: &RemoteTopic,
+        owner: &StateOwner,
+    ) -> Result<Self> {
+        if topic.expires {
+            let what = format!("retention would delete the checkpoint in topic {}", topic.name);
+            return Err(unusable_topic(what, "set the topic's cleanup.policy to compact"));
+        }
+
+        let mut state = Self::default();
+        let next_offset =
+            cluster.read_stable(&topic.name, &mut |record| state.add(&record)).await?;
+        state.next_offset = next_offset;
+        state.confirm(topic, owner)
+    }
+
+    /// Adds the commits that were not yet readable during [`Self::read`].
+    pub(crate) async fn catch_up(
+        mut self,
+        cluster: &TargetCluster,
+        topic: &RemoteTopic,
+        owner: &StateOwner,
+    ) -> Result<Self> {
+        let end = cluster.extents(topic).await?.first().map_or(0, |extent| extent.end);
+        let unread = self.next_offset..end;
+        let add = |record| {
+            self.add(&record);
+            ControlFlow::Continue(())
+        };
+        let _ = cluster.read(&topic.name, 0, unread, add).await?;
+        self.confirm(topic, owner)
+    }
+
+    pub(crate) fn applied(&self) -> Applied {
+        self.checkpoint.as_ref().map(|it| it.position.restore()).unwrap_or_default()
+    }
+
+    fn confirm(self, topic: &RemoteTopic, own: &StateOwner) -> Result<Self> {
+        let cause = match self.checkpoint.as_ref().map(|it| &it.owner) {
+            _ if self.has_other_records => "has records that this release cannot read".to_owned(),
+            Some(owner) if owner.connector != own.connector => {
+                format!("belongs to connector {}", owner.connector)
+            }
+            Some(owner) if own.server.is_some() && owner.server != own.server => {
+                "belongs to another Highwater server, or to an earlier data folder".to_owned()
+            }
+            _ => return Ok(self),
+        };
+        let what = format!("the state topic {} {cause}", topic.name);
+        Err(unusable_topic(what, &format!("set {STATE_TOPIC} to an unused name")))
+    }
+
+    fn add(&mut self, record: &ReadRecord) {
+        let key = record.key.as_deref().unwrap_or_default();
+        self.has_other_records |= self.store(key, record.value.as_deref()).is_err();
+    }
+
+    fn store(&mut self, key: &[u8], value: Option<&[u8]>) -> serde_json::Result<()> {
+        use serde_json::from_slice;
+
+        match (from_slice(key)?, value) {
+            (StateKey::Checkpoint, value) => self.checkpoint = value.map(from_slice).transpose()?,
+            (StateKey::Topic(name), Some(value)) => {
+                drop(self.topics.insert(name, from_slice(value)?))
+            }
+            (StateKey::Topic(name), None) => drop(self.topics.remove(&name)),
+            (StateKey::Omission(id), Some(value)) => {
+                drop(self.omissions.insert(id, from_slice(value)?))
+            }
+            (StateKey::Omission(id), None) => drop(self.omissions.remove(&id)),
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stored() -> SinkState {
+        let mut state = SinkState::default();
+        for line in include_str!("state.fixture").lines() {
+            let (key, value) = line.split_once(' ').unwrap();
+            state.store(key.as_bytes(), Some(value.as_bytes())).unwrap();
+        }
+        state
+    }
+
+    fn after(edit: impl FnOnce(&mut TopicContent)) -> TopicState {
+        let mut state = stored().topics.remove("bus.orders").unwrap();
+        let mut content = state.content.clone();
+        edit(&mut content);
+        state.follow(content);
+        state
+    }
+
+    #[test]
+    fn the_first_format_is_read() {
+        assert!(stored().applied().next_offset.is_some());
+        assert_eq!(after(|_| {}).owned_until, Some(vec![0]));
+    }
+
+    #[test]
+    fn only_records_that_cannot_be_continued_need_a_read() {
+        let renamed = after(|it| it.columns[1].fields = vec!["remark".to_owned()]);
+        assert_eq!(renamed.defect, None);
+        assert_eq!(renamed.content.columns[1].fields, ["remark", "note"]);
+        assert!(after(|it| it.key_schema.push("bigint".to_owned())).has_old_keys);
+
+        for replaced in [
+            after(|it| it.key.push("note".to_owned())),
+            after(|it| it.table_id = Some("another".to_owned())),
+            after(|it| it.columns[1].encoding = ValueEncoding::Days),
+            after(|it| it.is_envelope = false),
+        ] {
+            assert_eq!(replaced.defect, Some(TopicDefect::Replaced));
+        }
+    }
+}
