@@ -17,7 +17,7 @@ pub const KEY: &str = "consumers.apply.defaults";
 
 /// The name of the `ddl` record's header that has the values of the new columns in the existing
 /// rows, as the `after` member of a JSON object.
-pub const HEADER: &str = "hw.defaults";
+pub const HEADER: &str = crate::header_names::DEFAULTS;
 
 /// The code of the gap record that replaces the snapshot.
 pub const CODE: &str = "DEFAULT_NOT_DELIVERED";

@@ -1,5 +1,6 @@
 //! Include and exclude lists for schemas, tables and columns.
 
+mod column_list;
 mod optional_columns;
 pub(crate) mod renames;
 mod work_tables;
@@ -12,12 +13,30 @@ pub use work_tables::{WorkTable, work_table_notice};
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::column_list::ColumnList;
     pub use super::optional_columns::{as_required, is_optional_column, optional_column};
 }
 
 /// Regular expressions, each of which must match a whole name.
 #[derive(Clone, Debug, Default)]
-pub struct Patterns(Vec<(String, Regex)>);
+pub struct Patterns(Vec<(String, NameExpression)>);
+
+#[derive(Clone, Debug)]
+struct NameExpression {
+    all: Regex,
+    /// The listed columns, if the pattern is a [`ColumnList`](internal::ColumnList).
+    except: Option<Regex>,
+}
+
+impl NameExpression {
+    fn is_match(&self, name: &str) -> bool {
+        self.all.is_match(name) && !self.spares(name)
+    }
+
+    fn spares(&self, name: &str) -> bool {
+        self.except.as_ref().is_some_and(|listed| listed.is_match(name))
+    }
+}
 
 impl Patterns {
     /// Compiles the patterns.
@@ -25,9 +44,18 @@ impl Patterns {
     /// # Errors
     /// When a pattern is not a regular expression.
     pub fn new(patterns: &[String], is_case_sensitive: bool) -> Result<Self, regex::Error> {
-        let compile = |pattern: &String| {
+        let build = |pattern: &str| {
             let mut builder = RegexBuilder::new(&format!(r"\A(?:{pattern})\z"));
-            Ok((pattern.clone(), builder.case_insensitive(!is_case_sensitive).build()?))
+            builder.case_insensitive(!is_case_sensitive).build()
+        };
+        let compile = |pattern: &String| {
+            let expression = match internal::ColumnList::parse(pattern).map(|it| it.expressions()) {
+                Some((all, listed)) => {
+                    NameExpression { all: build(&all)?, except: Some(build(&listed)?) }
+                }
+                None => NameExpression { all: build(pattern)?, except: None },
+            };
+            Ok((pattern.clone(), expression))
         };
         patterns.iter().map(compile).collect::<Result<_, _>>().map(Self)
     }
@@ -42,9 +70,17 @@ impl Patterns {
         self.0.iter().any(|(_, regex)| regex.is_match(name))
     }
 
+    /// Returns true if a list of the columns that may be delivered has this qualified name.
+    pub(crate) fn spares(&self, name: &str) -> bool {
+        self.0.iter().any(|(_, regex)| regex.spares(name))
+    }
+
     /// Returns the patterns of the columns that need not exist yet.
     pub(crate) fn optional_columns(&self) -> Self {
-        let optional = self.0.iter().filter(|(text, _)| internal::is_optional_column(text));
+        let optional = self
+            .0
+            .iter()
+            .filter(|(text, regex)| internal::is_optional_column(text) || regex.except.is_some());
         Self(optional.cloned().collect())
     }
 
@@ -71,7 +107,7 @@ impl Patterns {
             let mut tables = names.iter().filter_map(|name| Some(&name[..=name.rfind('.')?]));
             let has_table =
                 internal::is_optional_column(text) && tables.any(|table| regex.is_match(table));
-            !has_table && !names.iter().any(|name| regex.is_match(name))
+            !has_table && !names.iter().any(|name| regex.all.is_match(name))
         });
         unused.map(|(text, _)| text.as_str()).collect()
     }

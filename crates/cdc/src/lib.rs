@@ -48,6 +48,7 @@ pub mod encode;
 mod extra_rows;
 pub mod filter;
 pub mod generated;
+mod header_names;
 mod read_reason;
 pub mod repair;
 pub mod route;
@@ -58,6 +59,7 @@ pub mod skip;
 pub mod snapshot;
 pub mod source;
 pub mod task;
+mod types;
 
 pub use change::{
     Cell, Change, FieldWriter, Op, Origin, Row, Scratch, SnapshotMark, SourceFields, ValueError,

@@ -18,11 +18,11 @@ use crate::schema::TableSchema;
 use crate::source::Job;
 
 /// The name of the header that has the sink for which a record was written.
-pub const HEADER: &str = "hw.repair";
+pub const HEADER: &str = crate::header_names::REPAIR;
 
 /// The name of the header that has the envelope of a removal. The record's own value is no change
 /// of a row, because a Kafka client that ignores headers would take a delete for the application's.
-pub const REMOVAL_HEADER: &str = "hw.repair.delete";
+pub const REMOVAL_HEADER: &str = crate::header_names::REPAIR_REMOVAL;
 
 /// The statement of the `ddl` record that carries a removal.
 pub(crate) const REMOVAL_STATEMENT: &str = "-- repair of one destination";

@@ -6,20 +6,18 @@
 
 mod cascade;
 mod checkpoint;
-mod column_type;
 mod history;
 mod number;
 mod partition;
 mod record;
 mod row;
-mod sql_type;
 
 pub use cascade::{reached_keys, runs_action};
 pub use checkpoint::{Applied, LastRecord, StoredMarks};
-pub use column_type::{ColumnType, dialect_of, split_type};
 pub use history::{HISTORY_COLUMNS, HistoryEntry};
 pub use number::significant;
 pub use partition::{PartitionState, PositionLost};
 pub use record::{Descriptions, ROW_ID, has_source_text, is_source_envelope, row_id};
 pub use row::{Cell, Images, InvalidImage, Members, decode_binary, join_keys, key_text};
-pub use sql_type::SqlType;
+
+pub use crate::types::{ColumnType, SqlType, dialect_of, split_type};

@@ -177,7 +177,10 @@ impl ColumnRules {
         let name = remembered.and_then(|old| old.listed_as.clone()).or(delivered)?;
         let is_unlisted =
             column.is_excluded && column.matched.is_empty() && column.suspected.is_empty();
-        (is_unlisted && self.filter.include.matches(&name.to_string())).then_some(name)
+        let has_left_list =
+            name.column != column.name && self.filter.exclude.spares(&name.to_string());
+        (has_left_list || is_unlisted && self.filter.include.matches(&name.to_string()))
+            .then_some(name)
     }
 
     fn warning(&self, table: &SourceTable<'_>, column: &HiddenColumn) -> Option<String> {
@@ -187,9 +190,13 @@ impl ColumnRules {
             && is_hidden(&present)
         {
             let name = format!("{}.{}", table.table, column.name);
+            let list = match self.filter.include.is_empty() {
+                true => "the source's `columns`",
+                false => "column.include.list",
+            };
             return Some(format!(
-                "column {name} is no longer delivered, because column.include.list has only its former \
-                 name {former}; add {name} to column.include.list"
+                "column {name} is no longer delivered, because {list} has only its former name \
+                 {former}; add {name} to {list}"
             ));
         }
 

@@ -23,6 +23,9 @@ pub struct SourceCatalog {
     pub tables: BTreeMap<String, Vec<SourceColumn>>,
     /// The tables whose old rows are not logged.
     pub old_values: Vec<OldValues>,
+    /// The partitioned tables that contain each partition, nearest first.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub parents: BTreeMap<String, Vec<String>>,
 }
 
 /// A column of a [`SourceCatalog`].

@@ -37,6 +37,11 @@ impl FollowedNames {
         names
     }
 
+    /// Returns the id of a name's latest holder.
+    pub(super) fn holder(&self, name: &str) -> Option<&str> {
+        self.holders.get(name).map(String::as_str)
+    }
+
     pub(super) fn of(&self, id: Option<&str>) -> Option<&Names> {
         self.by_id.get(id?)
     }

@@ -8,6 +8,8 @@
 //! server derives the same names. Column masks also match the names from later descriptions. Filter
 //! rules use them only for a column that a version lacks, because their result affects resume tokens.
 
+pub(super) mod ancestry;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 

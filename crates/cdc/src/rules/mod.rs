@@ -3,6 +3,8 @@
 //! [`Rules`] select records, [`Masks`] hide values, and [`typed_value`] converts them. Each takes
 //! the [`Aliases`] of the record's table version, which a [`Lineage`] derives from the schema topic,
 //! so that renames and partitions are followed. A [`Review`] checks a configuration.
+//!
+//! `shape` has the `where`, `columns`, `mask` and `rename` of every kind of destination.
 
 mod agreement;
 mod catalog;
@@ -19,6 +21,8 @@ mod pattern;
 mod review;
 mod row_format;
 mod row_versions;
+#[doc(hidden)]
+pub mod shape;
 mod tested_columns;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,8 @@
 //! Classifies the column types of all source databases for comparisons and typed values.
 
-use highwater_connector::Column;
+use highwater_connector::{Column, Dialect};
+
+use crate::schema::described_types::dialect_of_type_id;
 
 /// A group of databases that compare values alike.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,13 +16,12 @@ pub(super) enum Family {
 }
 
 impl Family {
-    /// Recognises the database by the way in which its source identifies types.
     pub(super) fn of(column: &Column) -> Self {
-        match column.type_id.chars().next() {
-            Some('0'..='9') => Self::Postgres,
-            Some('A'..='Z') => Self::Oracle,
-            Some(_) => Self::Collated,
-            None => Self::Unknown,
+        match dialect_of_type_id(column) {
+            Some(Dialect::Postgres) => Self::Postgres,
+            Some(Dialect::Oracle) => Self::Oracle,
+            _ if column.type_id.is_empty() => Self::Unknown,
+            _ => Self::Collated,
         }
     }
 }

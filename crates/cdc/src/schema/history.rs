@@ -10,6 +10,7 @@ use std::sync::Arc;
 use highwater_connector::{Column, TableDescription, TableIdentity};
 use sha2::{Digest, Sha256};
 
+use super::described_types::DescribedTypes;
 use super::difference::{SchemaAction, SchemaChange, is_same_column};
 use crate::generated::Inputs;
 
@@ -135,8 +136,21 @@ impl SchemaHistory {
     pub fn resolve_generated(
         &mut self,
         table: &str,
+        seen: ObservedColumns,
+        inputs: Inputs,
+        at: At<'_>,
+    ) -> Resolved {
+        self.resolve_typed(table, seen, inputs, DescribedTypes::default(), at)
+    }
+
+    /// Does what [`Self::resolve_generated`] does, and stores `types` if a version begins.
+    #[doc(hidden)]
+    pub fn resolve_typed(
+        &mut self,
+        table: &str,
         mut seen: ObservedColumns,
         inputs: Inputs,
+        types: DescribedTypes,
         at: At<'_>,
     ) -> Resolved {
         conceal_bounds(&mut seen.identity);
@@ -155,7 +169,7 @@ impl SchemaHistory {
         let stored = self.beginning(table, at).rfind(|known| fits(known, table, &seen)).cloned();
         let fresh = stored.is_none();
         let description =
-            stored.unwrap_or_else(|| self.add(table, seen, inputs, at, own.as_deref()));
+            stored.unwrap_or_else(|| self.add(table, seen, inputs, types, at, own.as_deref()));
         let returns =
             own.as_ref().is_some_and(|own| own.table == table && self.has_lost_name(own, at));
         let replaced = if returns {
@@ -211,8 +225,16 @@ impl SchemaHistory {
         let fresh = stored.is_none();
         let columns = before.columns.clone();
         let seen = ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
-        let description = stored
-            .unwrap_or_else(|| self.add(&before.table, seen, Inputs::default(), at, Some(&before)));
+        let description = stored.unwrap_or_else(|| {
+            self.add(
+                &before.table,
+                seen,
+                Inputs::default(),
+                DescribedTypes::default(),
+                at,
+                Some(&before),
+            )
+        });
         let change = SchemaChange::between(Some(&before), &description);
         Some(Resolved { description, fresh, before: Some(before), change })
     }
@@ -328,6 +350,7 @@ impl SchemaHistory {
         table: &str,
         seen: ObservedColumns,
         inputs: Inputs,
+        types: DescribedTypes,
         (position, index): At<'_>,
         before: Option<&TableDescription>,
     ) -> Arc<TableDescription> {
@@ -337,7 +360,7 @@ impl SchemaHistory {
             newest.map_or(1, |known| known.identity.revision.saturating_add(1))
         });
         let last_version = self.named(table).iter().map(|known| known.version).max();
-        let description = Arc::new(TableDescription {
+        let mut description = TableDescription {
             table: table.to_owned(),
             version: last_version.unwrap_or(0).saturating_add(1),
             from_position: position.to_owned(),
@@ -345,7 +368,10 @@ impl SchemaHistory {
             columns: seen.columns,
             identity: TableIdentity { revision, ..seen.identity },
             notes: before.into_iter().fold(inputs, Inputs::with).notes(),
-        });
+        };
+        before.into_iter().fold(types, DescribedTypes::with).store_in(&mut description);
+
+        let description = Arc::new(description);
         self.insert(Arc::clone(&description));
         description
     }

@@ -3,12 +3,14 @@
 use std::sync::{Arc, OnceLock};
 
 use highwater_data::Schema;
+use serde::{Deserialize, Serialize};
 
 use super::{Conversion, DeclaredType, Mask};
 
 /// A column's type, independent of the database. Each variant's documentation shows the text format
 /// in which a source must supply its values.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "precision and scale have their SQL meanings")]
 pub enum LogicalType {
     /// A boolean, written as `t` or `f`.
@@ -57,7 +59,7 @@ pub enum LogicalType {
     ZonedTimestamp { precision: usize },
     /// An ISO 8601 string that is delivered unchanged. The field names its Debezium schema type,
     /// without the prefix `io.debezium.time.`.
-    TimeText(&'static str),
+    TimeText(#[serde(skip)] &'static str),
     /// An SQL interval, such as `1 year 2 mons 3 days 04:05:06.789`.
     Interval,
     /// Binary data, given as [`Cell::Bytes`](crate::Cell::Bytes) or as hexadecimal text such as
@@ -77,7 +79,7 @@ pub enum LogicalType {
     EnumSet(Vec<String>),
     /// A string with a Debezium schema type, such as `Ltree`. The field is the type's name without
     /// the prefix `io.debezium.data.`.
-    NamedText(&'static str),
+    NamedText(#[serde(skip)] &'static str),
     /// A type that Debezium does not know. As in Debezium, the value's text is delivered as bytes.
     Opaque,
     /// A one-dimensional array whose first index is 1, such as `{1,NULL,"a b"}`.

@@ -8,6 +8,7 @@ use highwater_cdc::columns::{ColumnName, Followed, SourceTable};
 use highwater_cdc::encode::json_type;
 use highwater_cdc::filter::{Engine, WorkTable};
 use highwater_cdc::generated::Inputs;
+use highwater_cdc::schema::described_types::DescribedTypes;
 use highwater_cdc::schema::{
     At, ColumnSchema, Key, ObservedColumns, SchemaChange, SchemaHistory, TableSchema,
 };
@@ -222,7 +223,10 @@ impl<'a> Shape<'a> {
             nulls_certain: true,
             identity: TableIdentity { hidden: followed.hidden, cascades, ..identity(definition) },
         };
-        let resolved = output.history.resolve_generated(&name.to_string(), observed, inputs, at);
+
+        let mut types = DescribedTypes::new(Engine::MySql);
+        types.add_schemas(&observed.columns, &columns, &key);
+        let resolved = output.history.resolve_typed(&name.to_string(), observed, inputs, types, at);
         if resolved.fresh {
             output.description(&resolved.description, position);
         }

@@ -5,8 +5,9 @@
 
 use std::borrow::Cow;
 
+use highwater_cdc::schema::described_types::DescribedTypes;
 use highwater_connector::{
-    Column, HiddenColumn, TableDescription, TableIdentity, contained_name, qualified_name,
+    Column, Dialect, HiddenColumn, TableDescription, TableIdentity, contained_name, qualified_name,
 };
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +95,7 @@ impl LayoutVersion {
             is_excluded: true,
             ..HiddenColumn::default()
         });
-        TableDescription {
+        let mut description = TableDescription {
             table: self.table.described(),
             version: self.number,
             from_position: from_position.to_owned(),
@@ -110,7 +111,10 @@ impl LayoutVersion {
                 hidden: hidden.collect(),
                 ..TableIdentity::default()
             },
-        }
+        };
+
+        DescribedTypes::new(Dialect::Oracle).store_in(&mut description);
+        description
     }
 
     /// Parses a stored description.

@@ -46,8 +46,6 @@ impl Catalog {
     }
 
     /// Queries the catalog for the details needed to build a table's records.
-    ///
-    /// The column types and `key` are needed only for Debezium's value formats.
     pub(super) async fn table_facts(
         &self,
         oid: u32,
@@ -58,7 +56,7 @@ impl Catalog {
         let mut lineage = Lineage { oids: vec![oid], ..Lineage::default() };
         let mut places = Vec::new();
         let sql = PARENTS.replace("{partition key}", PARTITION_KEY);
-        let formed_columns = self.rows_if(has_modes, doing, FORMED_COLUMNS, oid);
+        let formed_columns = self.rows_if(true, doing, FORMED_COLUMNS, oid);
         let (parents, attributes, formed_columns) =
             try_join3(self.rows_if(true, doing, &sql, oid), self.attributes(oid), formed_columns)
                 .await?;
@@ -81,8 +79,10 @@ impl Catalog {
             false => facts.number_in_root(&self.attributes(root).await?),
         }
 
+        facts.noted_columns = formed_columns.iter().map(formed).collect();
+        facts.noted_key = key.to_vec();
         if has_modes {
-            facts.columns = formed_columns.iter().map(formed).collect();
+            facts.columns = facts.noted_columns.clone();
             facts.key = key.to_vec();
         }
         Ok(facts)
@@ -179,6 +179,7 @@ impl Catalog {
         let type_names = types.iter().map(|row| ((row.get(0), row.get(1)), row.get(2))).collect();
         let index = index.pop();
         let key: Vec<String> = index.as_ref().map(|row| row.get(2)).unwrap_or_default();
+        table.noted_key.clone_from(&key);
         if has_modes {
             table.key.clone_from(&key);
         }

@@ -35,6 +35,12 @@ pub(crate) async fn rule_catalog(settings: &Settings) -> Result<Value, Connector
         column.apply(&settings.options.columns, &names);
         found.tables.entry(table.name.to_string()).or_default().push(column);
     }
+
+    for table in inventory.captured() {
+        for parent in inventory.lineage(table).filter(|above| above.oid != table.oid) {
+            found.parents.entry(table.name.to_string()).or_default().push(parent.name.to_string());
+        }
+    }
     Ok(json!(found))
 }
 

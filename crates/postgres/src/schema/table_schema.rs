@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use highwater_cdc::columns::ColumnRules;
-use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
+use highwater_cdc::schema::described_types::DescribedTypes;
+use highwater_cdc::schema::{ColumnSchema, Dialect, Key, LogicalType, TableSchema};
 use highwater_connector::{Column, ConnectorError, ErrorKind, TableDescription};
 
 use super::column_default::default_text;
@@ -27,6 +28,9 @@ pub(crate) struct TableFacts {
     /// The names of the primary key columns, in index order. Without a primary key, the columns of
     /// the unique index whose name sorts first.
     pub(crate) key: Vec<String>,
+    /// The same columns and key for the table's description, in every value format.
+    pub(crate) noted_columns: HashMap<String, ColumnFacts>,
+    pub(crate) noted_key: Vec<String>,
     /// Whether a key column is missing from the publication. If so, records have no key, because
     /// the remaining key columns do not identify a row.
     pub(crate) lacks_key: bool,
@@ -64,6 +68,35 @@ impl TableFacts {
     /// Returns the OID of the topmost partitioned table above the table `oid`, or `oid` itself.
     pub(crate) fn root(&self, oid: u32) -> u32 {
         self.places.last().map_or(oid, |place| place.parent)
+    }
+
+    /// Returns the types that the description of these columns carries.
+    pub(crate) fn described_types(&self, columns: &[Column]) -> DescribedTypes {
+        const MODES: TypeModes =
+            TypeModes { has_hstore_maps: false, includes_unknown: false, has_text_arrays: false };
+
+        let mut types = DescribedTypes::new(Dialect::Postgres);
+        types.lacks_defaults = self.attributes.is_empty();
+        let mut schemas = Vec::new();
+        for column in columns {
+            let known =
+                self.noted_columns.get(&column.name).filter(|it| it.type_id == column.type_id);
+            let facts = known.cloned().unwrap_or_else(|| ColumnFacts::described(column, None));
+            if let Some(base) = domain_base(&facts) {
+                types.add_domain(&column.source_type, base);
+            } else if !facts.labels.is_empty() && facts.element.is_none() {
+                types.add(&column.source_type, LogicalType::Enum(Vec::new()));
+            }
+
+            let logical = facts.extended_type(MODES).unwrap_or(LogicalType::Other);
+            let schema = ColumnSchema::new(&column.name, logical, facts.optional);
+            schemas.push(ColumnSchema { default: default_text(&facts), ..schema });
+        }
+
+        let key =
+            self.noted_key.iter().filter_map(|name| columns.iter().position(|it| it.name == *name));
+        types.add_schemas(columns, &schemas, &key.collect::<Vec<_>>());
+        types
     }
 
     /// Returns the names of the generated columns, published or not.
@@ -257,6 +290,36 @@ fn chosen_key(
     let left_out = facts.generated().filter(|name| !published().any(|it| it == *name));
     let key = names.iter().find_map(|name| rules.key(name, published().chain(left_out.clone())))?;
     key.iter().all(|at| *at < columns.len()).then_some(key)
+}
+
+/// Returns the SQL name of the type that underlies a domain, or `None` for any other column.
+fn domain_base(facts: &ColumnFacts) -> Option<String> {
+    if facts.type_id.split_once(':')?.0.parse() == Ok(facts.oid) {
+        return None;
+    }
+
+    let name = match facts.oid {
+        16 => "boolean",
+        17 => "bytea",
+        20 => "bigint",
+        21 => "smallint",
+        23 => "integer",
+        25 => "text",
+        700 => "real",
+        701 => "double precision",
+        1042 => "character",
+        1043 => "character varying",
+        1184 => "timestamp with time zone",
+        1700 => "numeric",
+        2950 => "uuid",
+        _ if facts.type_name.is_empty() => return None,
+        _ => facts.type_name.as_str(),
+    };
+    Some(match (facts.length(), facts.logical_type()) {
+        (Some(length), _) => format!("{name}({length})"),
+        (_, LogicalType::Decimal { precision, scale }) => format!("{name}({precision},{scale})"),
+        _ => name.to_owned(),
+    })
 }
 
 fn column_facts(column: &Column, facts: &TableFacts) -> ColumnFacts {

@@ -93,7 +93,15 @@ impl CheckedColumns {
             };
             (column.name.clone(), facts)
         };
+        let noted = |attribute: &Attribute| {
+            let (name, facts) = column(attribute);
+            let type_id = self.columns.iter().find(|it| it.name == name)?.type_id.clone();
+            Some((name, ColumnFacts { type_id, ..facts }))
+        };
+
         TableFacts {
+            noted_columns: table.columns.iter().filter_map(noted).collect(),
+            noted_key: table.key.clone(),
             columns: table.columns.iter().filter(|_| has_modes).map(column).collect(),
             key: table.key.clone(),
             lacks_key: self.columns.iter().all(|column| !column.key),

@@ -3,7 +3,9 @@
 //! Both sides are reduced to a normal form of the column's type, so `1.5` finds `1.50`. Numbers stay
 //! text, so no digit is lost.
 
-use highwater_connector::Column;
+use highwater_cdc::schema::LogicalType;
+use highwater_cdc::schema::described_types::DescribedTypes;
+use highwater_connector::{Column, Dialect, TableDescription};
 use highwater_control::error::{CommandError, Exit};
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
@@ -27,23 +29,27 @@ pub(super) enum KeyType {
 }
 
 impl KeyType {
-    pub(super) fn of(column: &Column) -> Self {
-        let source_type = column.source_type.to_ascii_lowercase();
-        match source_type.split(['(', ' ']).next().unwrap_or_default() {
-            _ if source_type.ends_with("[]") => Self::Text,
+    pub(super) fn of(table: &TableDescription, column: &Column) -> Self {
+        use LogicalType as T;
+
+        let described = DescribedTypes::of(table).column(column);
+        let is_oracle = described.dialect == Dialect::Oracle;
+        match described.logical {
             _ if column.json_type == "number" => Self::Number,
             _ if column.json_type == "boolean" => Self::Boolean,
-            "numeric" | "decimal" | "number" | "money" | "smallmoney" | "bigint" | "float" => {
+            T::Int16 | T::Int32 | T::Int64 | T::Decimal { .. } | T::VariableDecimal | T::Money => {
                 Self::Number
             }
-            "uuid" | "uniqueidentifier" => Self::Uuid,
-            "bytea" | "binary" | "varbinary" => Self::Binary,
-            "timestamp" if source_type.contains("without") => Self::Timestamp,
-            "timestamp" | "timestamptz" | "datetimeoffset" => Self::ZonedTimestamp,
-            "date" | "datetime" | "datetime2" | "smalldatetime" => Self::Timestamp,
-            "time" if !source_type.contains("with time") => Self::Time,
-            "character" if source_type.contains("varying") => Self::Text,
-            "character" | "char" | "nchar" | "bpchar" => Self::PaddedText,
+            T::Uuid => Self::Uuid,
+            // Oracle's records have bytes in base64.
+            T::Binary if !is_oracle => Self::Binary,
+            T::Date | T::Timestamp { .. } => Self::Timestamp,
+            T::ZonedTimestamp { .. } => Self::ZonedTimestamp,
+            T::Time { .. } | T::SignedTime { .. } => Self::Time,
+            // MySQL removes the padding from its records, but a search may have it.
+            T::Text if described.is_padded || described.base.starts_with("char(") => {
+                Self::PaddedText
+            }
             _ => Self::Text,
         }
     }

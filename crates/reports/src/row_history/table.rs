@@ -138,7 +138,7 @@ impl Table {
             name: name.to_owned(),
             id: newest.identity.id.clone(),
             key: KeyDefinition {
-                columns: key_columns.into_iter().map(key_column).collect(),
+                columns: key_columns.into_iter().map(|it| key_column(newest, it)).collect(),
                 names: key_names,
             },
             other_names: versions.keys().filter(|other| *other != name).cloned().collect(),
@@ -161,8 +161,8 @@ impl Table {
     }
 }
 
-fn key_column(column: &Column) -> KeyColumn {
-    KeyColumn { name: column.name.clone(), key_type: KeyType::of(column) }
+fn key_column(table: &TableDescription, column: &Column) -> KeyColumn {
+    KeyColumn { name: column.name.clone(), key_type: KeyType::of(table, column) }
 }
 
 /// Rejects a table without a key, and one whose key a rule hides: a search would confirm a guess
@@ -332,7 +332,7 @@ impl<'a> Family<'a> {
         for column in &description.columns {
             let identity = self.identity(description, column);
             if column.key {
-                keys.insert(identity.clone(), key_column(column));
+                keys.insert(identity.clone(), key_column(description, column));
             }
             // A masked value would look like a change when the mask is added or removed.
             let was_masked = description.identity.hidden.iter().any(|it| it.name == column.name);

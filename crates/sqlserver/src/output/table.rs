@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use highwater_cdc::columns::{ColumnName, ColumnRules, SourceTable};
 use highwater_cdc::encode::{TimeMode, json_type};
+use highwater_cdc::generated::Inputs;
+use highwater_cdc::schema::described_types::DescribedTypes;
 use highwater_cdc::schema::{
     ColumnSchema, Key, ObservedColumns, Resolved, SchemaHistory, TableSchema,
 };
@@ -124,7 +126,10 @@ impl Table {
             nulls_certain: true,
             identity,
         };
-        let resolved = history.resolve(&qualified, observed, at);
+
+        let mut types = DescribedTypes::new(highwater_connector::Dialect::SqlServer);
+        types.add_schemas(&observed.columns, &columns, &key);
+        let resolved = history.resolve_typed(&qualified, observed, Inputs::default(), types, at);
         let is_signal_table = settings.is_signal_table(name);
         let [change_list, source_list] = sql::select_lists(layout, |index| {
             is_listed(index) || layout.key.contains(&index) || is_signal_table

@@ -5,6 +5,8 @@ use highwater_connector::{Column, TableIdentity};
 use super::{Context, DatabaseSource};
 use crate::columns::{ColumnName, Followed, SourceTable};
 use crate::encode::json_type;
+use crate::generated::Inputs;
+use crate::schema::described_types::DescribedTypes;
 use crate::schema::{ColumnSchema, Key, LogicalType, ObservedColumns, SchemaChange, TableSchema};
 use crate::settings::ChangeHandling;
 use crate::source::{Job, Name as _, Result};
@@ -68,11 +70,13 @@ impl<S: DatabaseSource> Context<S> {
             .unwrap_or_else(primary_key);
         let mut schemas = Vec::new();
         let mut listed = Vec::new();
+        let mut types = DescribedTypes::default();
         for (index, column) in columns.into_iter().enumerate() {
             let mut schema =
                 ColumnSchema::new(&column.name, column.logical_type, column.is_nullable);
             rules.apply(&plain, &mut schema, None);
             if !schema.is_excluded || key.contains(&index) {
+                types.add(&column.source_type, schema.logical_type.clone());
                 listed.push(Column {
                     id: Some(column.id),
                     name: column.name,
@@ -89,7 +93,13 @@ impl<S: DatabaseSource> Context<S> {
         let identity = TableIdentity { hidden, ..identity };
         let observed =
             ObservedColumns { columns: listed, keys_certain: true, nulls_certain: true, identity };
-        let resolved = self.output.history.resolve(&qualified, observed, (since, 0));
+        let resolved = self.output.history.resolve_typed(
+            &qualified,
+            observed,
+            Inputs::default(),
+            types,
+            (since, 0),
+        );
         if warnings.is_empty() {
             self.warnings.clear(HIDDEN_COLUMN, name);
         } else {

@@ -1,0 +1,151 @@
+//! Tells a table version's proved names from its possible ones, which [`Aliases`](super::Aliases) merge.
+
+use std::sync::Arc;
+
+use highwater_connector::{Column, TableDescription};
+
+use super::{Lineage, Names, Relation, Version};
+use crate::generated::Inputs;
+
+/// The names of one table version and its columns, at all times.
+pub(crate) struct TableAncestry {
+    /// All names of the partitioned tables that contain this version.
+    pub(crate) parent_names: Names,
+    /// Those names, with all earlier and later ones of the table.
+    pub(crate) all_names: Names,
+    /// One item for each column of the description.
+    pub(crate) columns: Vec<ColumnAncestry>,
+    /// The names of the columns that the table is proved to get only later.
+    pub(crate) added_later: Names,
+    /// The table's latest description, if this version is not in the schema topic yet.
+    pub(crate) earlier: Option<Arc<TableDescription>>,
+}
+
+/// The other names of one column.
+#[derive(Default)]
+pub(crate) struct ColumnAncestry {
+    pub(crate) former: Names,
+    pub(crate) later: Names,
+    /// The names of the columns that it may have been, or is generated from.
+    pub(crate) possible: Names,
+}
+
+impl Lineage {
+    /// Returns the names of a table version, which need not have been added.
+    pub(crate) fn ancestry(&self, table: &TableDescription) -> TableAncestry {
+        let id = table.identity.id.as_ref();
+        let latest = id.and_then(|id| self.newest_by_id.get(id));
+        let known = self.versions.get(&table.key()).filter(|known| {
+            known.description.identity.id.as_ref() == id
+                && known.description.columns == table.columns
+        });
+        let (version, newest, earlier) = match known {
+            Some(known) => (Arc::clone(known), latest, None),
+            None => (Arc::new(self.announced(table)), None, latest),
+        };
+        let newest = newest.unwrap_or(&version);
+
+        let mut added_later = Names::new();
+        for (later, former) in newest.each_column() {
+            // A name that was dropped and returns must not let the rows in between pass as NULL.
+            if version.name_of(later, former) == Some(&later.name)
+                && !self.had_column(table, &later.name)
+            {
+                added_later.extend(former.proved.iter().chain([&later.name]).cloned());
+            }
+        }
+
+        let other_names = version.tables.union(&newest.tables).cloned();
+        let inputs = Inputs::of(&newest.description);
+        TableAncestry {
+            parent_names: self.parent_aliases(table).collect(),
+            all_names: self.parent_aliases(table).chain(other_names).collect(),
+            columns: table.columns.iter().map(|it| version.ancestry(it, newest, &inputs)).collect(),
+            added_later,
+            earlier: earlier.map(|version| Arc::clone(&version.description)),
+        }
+    }
+
+    fn had_column(&self, table: &TableDescription, name: &str) -> bool {
+        self.versions.values().map(|version| &version.description).any(|other| {
+            other.identity.id == table.identity.id
+                && other.identity.revision < table.identity.revision
+                && other.columns.iter().any(|column| column.name == name)
+        })
+    }
+
+    /// Derives the former names of a version that follows all known ones.
+    fn announced(&self, table: &TableDescription) -> Version {
+        let mut version = Version::new(Arc::new(table.clone()), [table.table.clone()].into());
+        let own = table.identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
+        let root = table.identity.parents.last().and_then(|root| root.id.as_ref());
+
+        if let Some(own) = own {
+            version.inherit(own, Relation::SameTable);
+        } else if let Some(sibling) = root.and_then(|root| self.newest_by_tree.get(root)) {
+            version.inherit(sibling, Relation::SameTree);
+        }
+        if own.is_none_or(|own| own.description.table != table.table)
+            && let Some(named) = self.newest_by_name.get(&table.table)
+        {
+            version.inherit(named, Relation::Replaced);
+        }
+
+        version.inherit_inputs();
+        version
+    }
+
+    /// Returns the names to which a table or partitioned table answers, starting with its newest
+    /// one. Without an `id`, the table is the latest holder of `name`.
+    pub(crate) fn own_names(&self, name: &str, id: Option<&str>) -> Vec<String> {
+        let id = id.or_else(|| self.followed.holder(name));
+        let newest = id.and_then(|id| self.newest(id)).map(|table| table.table.clone());
+        let former = self.followed.of(id).into_iter().flatten().cloned();
+        newest.into_iter().chain([name.to_owned()]).chain(former).collect()
+    }
+
+    /// Returns the id of the latest table with this name.
+    pub(crate) fn holder(&self, name: &str) -> Option<&str> {
+        self.followed.holder(name)
+    }
+
+    /// Returns the newest description of the table with this id.
+    pub(crate) fn newest(&self, id: &str) -> Option<&TableDescription> {
+        self.newest_by_id.get(id).map(|version| &*version.description)
+    }
+
+    /// Returns the newest description of each table that has neither been dropped nor replaced.
+    pub(crate) fn existing(&self) -> impl Iterator<Item = &TableDescription> {
+        self.newest_by_name.values().map(|version| &*version.description).filter(|table| {
+            let newest = table.identity.id.as_ref().and_then(|id| self.newest(id));
+            !table.identity.is_dropped && newest.is_none_or(|newest| newest.table == table.table)
+        })
+    }
+
+    /// Returns every name that a table or partitioned table has had.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.newest_by_name.keys().chain(self.parent_names.values().flatten())
+    }
+}
+
+impl Version {
+    fn ancestry(&self, column: &Column, newest: &Self, inputs: &Inputs) -> ColumnAncestry {
+        let mut names = ColumnAncestry::default();
+        for (_, former) in self.each_column().filter(|(own, _)| own.name == column.name) {
+            names.former.extend(former.proved.iter().cloned());
+            names.possible.extend(former.possible.iter().cloned());
+        }
+
+        let Some(id) = &column.id else { return names };
+        let read = inputs.read_by(id);
+        for (later, former) in newest.each_column() {
+            if later.id == column.id {
+                names.later.extend(former.proved.iter().chain([&later.name]).cloned());
+            } else if later.id.as_ref().is_some_and(|id| read.contains(id)) {
+                // Earlier releases stored no inputs, so only a later version may show them.
+                names.possible.extend(former.all().chain([later.name.clone()]));
+            }
+        }
+        names
+    }
+}

@@ -1,0 +1,251 @@
+//! Checks rules against a source's catalog, before any table is described.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use highwater_connector::{Dialect, HiddenColumn, Parent, TableDescription, nearest};
+
+use super::binding::unknown_column;
+use super::error::{ShapeError, ShapeRule};
+use super::parser::{CompareOperator, RowCondition, SqlLiteral};
+use super::spec::{DestinationShape, ShapeEntry, is_same_name};
+use super::table::TableShape;
+use crate::rules::comparison::Comparison;
+use crate::rules::{Lineage, SourceCatalog, SourceColumn};
+use crate::schema::LogicalType;
+use crate::schema::described_types::DescribedTypes;
+
+/// A mistake in a rule, or something that its author should know.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ShapeFinding {
+    /// The rule, the cause and the remedy.
+    pub error: ShapeError,
+    /// Whether the rule works nevertheless.
+    pub is_warning: bool,
+    /// The statements that fix the problem in the source database.
+    pub sql: Option<String>,
+}
+
+impl From<ShapeError> for ShapeFinding {
+    fn from(error: ShapeError) -> Self {
+        Self { error, is_warning: false, sql: None }
+    }
+}
+
+impl DestinationShape {
+    /// Returns a warning for each table name that matches no described table.
+    pub fn unmatched(&self, lineage: &Lineage) -> Vec<String> {
+        let unmatched =
+            self.entries.iter().filter(|it| !lineage.names().any(|name| it.names(name)));
+        let what = "the source has delivered no such table so far";
+        unmatched.map(|entry| entry.first_rule().error(&entry.table, what, "").what).collect()
+    }
+
+    /// Returns the result of [`Self::unmatched`], and the problems of each existing table.
+    pub fn warnings(&self, lineage: &Lineage) -> Vec<String> {
+        let mut warnings = BTreeSet::from_iter(self.unmatched(lineage));
+        for table in lineage.existing() {
+            match self.bind(lineage, table, &[]) {
+                Ok(shape) => warnings.extend(shape.into_iter().flat_map(|shape| shape.warnings)),
+                Err(error) => warnings.extend([error.to_string()]),
+            }
+        }
+        Vec::from_iter(warnings)
+    }
+
+    /// Does what [`Self::bind`] does, for a table of a catalog.
+    ///
+    /// # Errors
+    /// If a rule does not fit the table.
+    pub fn bind_catalog(
+        &self,
+        catalog: &SourceCatalog,
+        table: &str,
+    ) -> Result<Option<TableShape>, ShapeError> {
+        let Some(columns) = catalog.tables.get(table) else { return Ok(None) };
+        let shape =
+            self.bind_alone(&Lineage::default(), &describe(catalog, table, columns), &[], columns)?;
+        Ok((!shape.entries.is_empty()).then_some(shape))
+    }
+
+    /// Checks the rules' names, types, keys and collations, and that the source logs old rows.
+    pub fn check(&self, catalog: &SourceCatalog) -> Vec<ShapeFinding> {
+        let mut lineage = Lineage::default();
+        for (table, columns) in &catalog.tables {
+            lineage.add(Arc::new(describe(catalog, table, columns)));
+        }
+
+        let mut findings = Vec::new();
+        for entry in &self.entries {
+            let named = match only_table(entry, catalog) {
+                Ok(named) => named,
+                Err(error) => {
+                    findings.push(error.into());
+                    continue;
+                }
+            };
+
+            for (name, facts) in &catalog.tables {
+                if name == named || catalog.parents.get(name).is_some_and(|it| it.contains(named)) {
+                    let checked = self.check_entry(entry, catalog, &lineage, name, facts);
+                    findings.extend(checked.unwrap_or_else(|error| vec![error.into()]));
+                }
+            }
+        }
+        findings.dedup();
+        findings
+    }
+
+    fn check_entry(
+        &self,
+        entry: &ShapeEntry,
+        catalog: &SourceCatalog,
+        lineage: &Lineage,
+        name: &str,
+        facts: &[SourceColumn],
+    ) -> Result<Vec<ShapeFinding>, ShapeError> {
+        let table = describe(catalog, name, facts);
+
+        let listed = entry.spec.columns.iter().flatten().map(|name| (ShapeRule::Columns, name));
+        let masked = entry.spec.mask.keys().map(|name| (ShapeRule::Mask, name));
+        let renamed = entry.spec.rename.keys().map(|name| (ShapeRule::Rename, name));
+        for (rule, name) in listed.chain(masked).chain(renamed) {
+            if !table.columns.iter().any(|column| is_same_name(&column.name, name)) {
+                return Err(unknown_column(rule, entry, &table, name));
+            }
+        }
+
+        let shape = self.bind_alone(lineage, &table, &[], facts)?;
+        self.check_target_name(lineage, &table)?;
+        let mut findings = Vec::from_iter(shape.check_old_rows(catalog, facts));
+        if let Some(condition) = shape.condition() {
+            shape.warn_of_differences(condition, facts, &mut findings);
+        }
+        Ok(findings)
+    }
+}
+
+fn only_table<'a>(
+    entry: &ShapeEntry,
+    catalog: &'a SourceCatalog,
+) -> Result<&'a String, ShapeError> {
+    let error = |what: String, remedy| entry.first_rule().error(&entry.table, what, remedy);
+    let all: BTreeSet<_> =
+        catalog.tables.keys().chain(catalog.parents.values().flatten()).collect();
+    let mut named = all.into_iter().filter(|table| entry.names(table));
+
+    match (named.next(), named.next()) {
+        (Some(only), None) => Ok(only),
+        (Some(one), Some(other)) => Err(error(
+            format!("the name matches {one} and {other}"),
+            "add the schema, or leave one out",
+        )),
+        (None, _) => {
+            let near = nearest(&entry.table, catalog.tables.keys().map(String::as_str));
+            let hint = near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
+            Err(error(
+                format!("the source sends no such table{hint}"),
+                "correct or remove the rule",
+            ))
+        }
+    }
+}
+
+/// Returns a table as its source would describe it.
+fn describe(catalog: &SourceCatalog, name: &str, columns: &[SourceColumn]) -> TableDescription {
+    let mut table = TableDescription { table: name.to_owned(), ..TableDescription::default() };
+    for parent in catalog.parents.get(name).into_iter().flatten() {
+        table.identity.parents.push(Parent { table: parent.clone(), ..Parent::default() });
+    }
+
+    let mut types = DescribedTypes::default();
+    for (at, column) in columns.iter().enumerate() {
+        table.columns.push(column.described.clone());
+        if let Some(base) = &column.base_type {
+            types.add_domain(&column.described.source_type, base.clone());
+        }
+        if column.is_excluded || column.is_masked {
+            table.identity.hidden.push(HiddenColumn {
+                name: column.described.name.clone(),
+                position: Some(at),
+                is_excluded: column.is_excluded,
+                ..HiddenColumn::default()
+            });
+        }
+    }
+
+    types.store_in(&mut table);
+    table
+}
+
+impl TableShape {
+    fn check_old_rows(
+        &self,
+        catalog: &SourceCatalog,
+        facts: &[SourceColumn],
+    ) -> Option<ShapeFinding> {
+        let filter = self.filter.as_ref()?;
+        let partial = catalog.old_values.iter().find(|it| it.table == self.source.table)?;
+        let remedy = match &partial.sql {
+            Some(sql) => format!("run in the source database: {sql}"),
+            None => "test only key columns, or publish all columns".to_owned(),
+        };
+
+        let tests_only_keys = filter.tested.iter().all(|at| self.source.columns[*at].key);
+        let what = if !tests_only_keys {
+            "the source does not log the old rows, which show whether a row matched before"
+        } else if facts.iter().any(|column| column.may_be_omitted && !column.described.key) {
+            "the source does not log the old rows, so the table stops if a new key makes a row with \
+             a large value match"
+        } else {
+            return None;
+        };
+        let error = self.error(what, &remedy);
+        Some(ShapeFinding { error, is_warning: tests_only_keys, sql: partial.sql.clone() })
+    }
+
+    /// Warns where a session of the source could read a test differently.
+    fn warn_of_differences(
+        &self,
+        condition: &RowCondition,
+        facts: &[SourceColumn],
+        findings: &mut Vec<ShapeFinding>,
+    ) {
+        let (name, operator, values) = match condition {
+            RowCondition::And(terms) | RowCondition::Or(terms) => {
+                return terms.iter().for_each(|it| self.warn_of_differences(it, facts, findings));
+            }
+            RowCondition::Not(term) => return self.warn_of_differences(term, facts, findings),
+            RowCondition::IsNull(_) => return,
+            RowCondition::Compare(name, operator, value) => {
+                (name, *operator, std::slice::from_ref(value))
+            }
+            RowCondition::In(name, values) => (name, CompareOperator::Eq, values.as_slice()),
+        };
+        let Some(column) = self.position(name).and_then(|at| facts.get(at)) else { return };
+
+        let described = DescribedTypes::of(&self.source).column(&column.described);
+        let is_collated = matches!(described.dialect, Dialect::MySql | Dialect::SqlServer)
+            || Comparison::of(&column.described) == Comparison::CaselessText
+            || column.has_own_equality
+            || column.has_own_order
+                && !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);
+        let error = match described.logical {
+            LogicalType::Text if is_collated => self.error(
+                format!("column {name} is compared by code points, which its collation may not do"),
+                "mind case, accents and trailing spaces",
+            ),
+            LogicalType::ZonedTimestamp { .. } if values.iter().any(lacks_offset) => self.error(
+                format!("the time that is compared with column {name} is read as UTC"),
+                "add an offset, as in '2026-07-13 06:00:00+00'",
+            ),
+            _ => return,
+        };
+        findings.push(ShapeFinding { error: error.at(name), is_warning: true, sql: None });
+    }
+}
+
+fn lacks_offset(time: &SqlLiteral) -> bool {
+    let SqlLiteral::Text(text) = time else { return false };
+    !text.split_once(':').is_some_and(|(_, rest)| rest.contains(['+', '-', 'Z']))
+}

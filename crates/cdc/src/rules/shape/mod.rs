@@ -1,0 +1,35 @@
+//! The `where`, `columns`, `mask` and `rename` of a destination. These items can change in any release.
+//!
+//! `spec` is the stored form, and `parser` reads a condition. `binding` resolves the rules against
+//! one table version, with `predicate` and `mask` for its types. The resulting [`TableShape`]
+//! rewrites records (`record`, `rows`) and table definitions (`definition`). `check` serves plans,
+//! and `shaper` webhooks and streams.
+//!
+//! Unlike [`Rules`](super::Rules), a shape fails closed: whatever it cannot decide is an error.
+
+mod binding;
+mod check;
+mod definition;
+mod error;
+mod mask;
+mod parser;
+mod predicate;
+mod record;
+mod rows;
+mod shaper;
+mod spec;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use check::ShapeFinding;
+pub use error::{STOPPED, ShapeError, ShapeRule};
+pub use mask::ColumnMask;
+pub use parser::{CompareOperator, RowCondition, SqlLiteral};
+pub use record::without_statements;
+pub use shaper::{ShapedRecord, TrailShaper};
+pub use spec::{
+    DestinationShape, KEYS, MASK_KEY, MASK_KEY_ID, MaskSpec, SETTING, ShapeSpec, TableShapeSpec,
+    mask_key_id,
+};
+pub use table::{ShapedColumn, TableShape};

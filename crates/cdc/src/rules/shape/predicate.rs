@@ -1,0 +1,155 @@
+//! Evaluates a condition in SQL's three-valued logic, with the types of one table version.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+use highwater_connector::{Column, Dialect};
+use serde_json::Value;
+
+use super::parser::{CompareOperator, SqlLiteral};
+use crate::rules::SourceColumn;
+use crate::rules::agreement::{Doubt, Test};
+use crate::rules::comparison::{Comparison, text};
+use crate::rules::condition::{Match, Operand};
+use crate::schema::described_types::DescribedType;
+
+/// A condition whose columns are indexes. [`Match::Perhaps`] is SQL's UNKNOWN.
+#[derive(Debug)]
+pub(super) enum RowPredicate {
+    And(Vec<Self>),
+    Or(Vec<Self>),
+    Not(Box<Self>),
+    IsNull(usize),
+    /// One of the tests holds for the column.
+    Any(usize, Vec<ValueTest>),
+    /// The result for a column that the table gets only later, and that counts as NULL until then.
+    Fixed(Match),
+}
+
+impl RowPredicate {
+    /// Tests a row. The error is the index of a column whose value is not of its type.
+    pub(super) fn test<'a>(
+        &self,
+        value: &impl Fn(usize) -> Option<Cow<'a, str>>,
+    ) -> Result<Match, usize> {
+        match self {
+            Self::And(terms) => {
+                terms.iter().try_fold(Match::Yes, |all, term| Ok(all.min(term.test(value)?)))
+            }
+            Self::Or(terms) => {
+                terms.iter().try_fold(Match::No, |any, term| Ok(any.max(term.test(value)?)))
+            }
+            Self::Not(term) => Ok(match term.test(value)? {
+                Match::Yes => Match::No,
+                Match::No => Match::Yes,
+                Match::Perhaps => Match::Perhaps,
+            }),
+            Self::IsNull(column) => Ok(value(*column).is_none().into()),
+            Self::Any(column, tests) => {
+                let Some(text) = value(*column) else { return Ok(Match::Perhaps) };
+                for test in tests {
+                    if test.holds(&text).ok_or(*column)? {
+                        return Ok(Match::Yes);
+                    }
+                }
+                Ok(Match::No)
+            }
+            Self::Fixed(result) => Ok(*result),
+        }
+    }
+}
+
+/// The comparison of a column with one value.
+#[derive(Debug)]
+pub(super) struct ValueTest {
+    kind: Comparison,
+    operator: CompareOperator,
+    operand: Value,
+    /// The nearest double, if numbers are compared.
+    rounded: Option<f64>,
+}
+
+impl ValueTest {
+    /// Fails with a remedy unless the test gives the database's answer, apart from collations.
+    pub(super) fn new(
+        column: &Column,
+        described: &DescribedType,
+        facts: Option<&SourceColumn>,
+        operator: CompareOperator,
+        literal: &SqlLiteral,
+    ) -> Result<Self, String> {
+        let operand = match literal {
+            SqlLiteral::Number(digits) => digits.parse().map_or(Value::Null, Value::Number),
+            SqlLiteral::Text(text) => Value::from(text.as_str()),
+            SqlLiteral::Boolean(flag) => Value::from(*flag),
+        };
+        if described.dialect == Dialect::Oracle && operand == "" {
+            return Err("write IS NULL, because Oracle has no empty string".to_owned());
+        }
+
+        let base = Column { source_type: described.base.clone(), ..column.clone() };
+        let kind = match Comparison::of(&base) {
+            Comparison::CaselessText => Comparison::Text,
+            kind => kind,
+        };
+        let is_domain = base.source_type != column.source_type;
+        if matches!(kind, Comparison::Text | Comparison::PaddedText) && !operand.is_string() {
+            return Err("write a string in single quotes".to_owned());
+        }
+
+        let is_text = kind == Comparison::Text || kind == Comparison::PaddedText && !is_domain;
+        let is_bound = !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);
+        // A comparison gets its descriptions over REST, which withholds MySQL's labels.
+        let is_label =
+            matches!(&*base.source_type, "enum" | "set") && operand.is_string() && !is_bound;
+        if !is_text && !is_label {
+            // A plan accepts only what also works where an older description names just the domain.
+            let column = if facts.is_some() { column } else { &base };
+            let operand = Operand { value: &operand, is_bound };
+            Test { column, facts, operand }.check().map_err(remedy)?;
+        }
+
+        let rounded = match kind {
+            Comparison::Exact | Comparison::Float => text(&operand).and_then(|it| it.parse().ok()),
+            _ => None,
+        };
+        Ok(Self { kind, operator, operand, rounded })
+    }
+
+    fn holds(&self, value: &str) -> Option<bool> {
+        let order = self.order(value)?;
+        Some(match self.operator {
+            CompareOperator::Eq => order.is_eq(),
+            CompareOperator::Ne => order.is_ne(),
+            CompareOperator::Lt => order.is_lt(),
+            CompareOperator::Le => order.is_le(),
+            CompareOperator::Gt => order.is_gt(),
+            CompareOperator::Ge => order.is_ge(),
+        })
+    }
+
+    fn order(&self, value: &str) -> Option<Ordering> {
+        // Rounding keeps the order, so only numbers that round alike need their digits compared.
+        let rough =
+            self.rounded.and_then(|operand| value.parse::<f64>().ok()?.partial_cmp(&operand));
+        if rough.is_some_and(Ordering::is_ne) {
+            return rough;
+        }
+
+        match (self.kind, self.operand.as_str()) {
+            // UTF-8 sorts by code point. Labels are tested only for equality.
+            (Comparison::Text | Comparison::Opaque, Some(operand)) => Some(value.cmp(operand)),
+            (kind, _) => kind.order(&Value::from(value), &self.operand),
+        }
+    }
+}
+
+fn remedy(doubt: Doubt) -> String {
+    match doubt {
+        Doubt::Operand(valid) => format!("write {valid}"),
+        Doubt::Order | Doubt::Rounding => doubt.explanation(),
+        Doubt::Equality | Doubt::Collation => {
+            "test another column, or test this one only with IS NULL".to_owned()
+        }
+    }
+}

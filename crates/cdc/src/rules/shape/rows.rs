@@ -1,0 +1,270 @@
+//! Reads a record's rows, decides what a destination gets of them, and writes them again.
+
+use std::borrow::Cow;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use highwater_connector::{JsonScanner, KeyAction};
+
+use super::definition::REREAD;
+use super::error::ShapeError;
+use super::table::TableShape;
+use crate::decode::{ChangeEvent, Image, Operation};
+
+/// The default texts that sources send in place of a value.
+const PLACEHOLDERS: [&str; 2] = ["__debezium_unavailable_value", "__cdc_unavailable_value"];
+
+const LOG_WHOLE_ROWS: &str = "make the source log whole rows (on PostgreSQL, with REPLICA IDENTITY \
+                              FULL), then rebuild the table in this destination";
+
+/// The JSON of each column of a table version, or `None` where a record lacks the value.
+pub(super) type JsonCells<'a> = Vec<Option<&'a str>>;
+
+/// A change of one row.
+pub(super) struct RowImages<'a> {
+    pub(super) operation: Operation,
+    pub(super) old: Option<JsonCells<'a>>,
+    pub(super) new: Option<JsonCells<'a>>,
+}
+
+/// Returns the text of a JSON value, or `None` for null.
+pub(super) fn text_of(json: &str) -> Option<Cow<'_, str>> {
+    match json.as_bytes().first()? {
+        b'n' => None,
+        b'"' => JsonScanner(json).string::<Cow<'_, str>, String>(),
+        _ => Some(Cow::Borrowed(json)),
+    }
+}
+
+fn is_placeholder(json: &str) -> bool {
+    let Some(text) = text_of(json) else { return false };
+    PLACEHOLDERS.into_iter().any(|known| {
+        let hex = base16ct::lower::encode_string(known.as_bytes());
+        text == known || text == STANDARD.encode(known) || text.strip_prefix("\\x") == Some(&hex)
+    })
+}
+
+impl TableShape {
+    /// Splits a row. A member that the description lacks is dropped, because no rule has seen it.
+    pub(super) fn cells<'a>(&self, row: &'a str) -> Option<JsonCells<'a>> {
+        // Sources write compact JSON in the order of the columns.
+        let mut input = JsonScanner(row.strip_prefix('{')?);
+        let mut cells = Vec::with_capacity(self.members.len());
+        for member in &self.members {
+            cells.push(input.after(&member.source, |input| {
+                let start = input.0;
+                input.text().or_else(|| input.literal())?;
+                let json = &start[..start.len() - input.0.len()];
+                input.expect(",");
+                Some(json.trim_ascii_start())
+            }));
+        }
+        if input.0 == "}" {
+            return Some(cells);
+        }
+
+        let image: Image<'a> = serde_json::from_str(row).ok()?;
+        Some(self.columns.iter().map(|column| image.value(&column.source)).collect())
+    }
+
+    /// Reads the rows of an event, without placeholders and with the values that did not change.
+    pub(super) fn images<'a>(&self, event: &ChangeEvent<'a>) -> Result<RowImages<'a>, ShapeError> {
+        let [old, new] = [event.envelope.before, event.envelope.after].map(|row| {
+            row.map(|row| self.cells(row.get()).ok_or_else(|| self.unreadable())).transpose()
+        });
+        let mut images = RowImages { operation: event.operation, old: old?, new: new? };
+        if !event.states.is_empty() {
+            self.remove_placeholders(event, &mut images)?;
+        }
+
+        if let (Some(old), Some(new)) = (&images.old, &mut images.new) {
+            for (at, cell) in new.iter_mut().enumerate().filter(|(_, cell)| cell.is_none()) {
+                // An old row that has only its key can have NULL in place of a large value.
+                let name = &self.columns[at].source;
+                let is_filler = old[at] == Some("null") && event.lacks(name);
+                if !is_filler && !event.states.unavailable.contains(name) {
+                    *cell = old[at];
+                }
+            }
+        }
+        Ok(images)
+    }
+
+    /// The header `hw.states` lists a column once for each row that lacks it, but names no row.
+    fn remove_placeholders(
+        &self,
+        event: &ChangeEvent<'_>,
+        images: &mut RowImages<'_>,
+    ) -> Result<(), ShapeError> {
+        let listed = || event.states.unchanged.iter().chain(&event.states.unavailable);
+        for name in listed() {
+            let Some(at) = self.position(name) else { continue };
+            let is_once = listed().filter(|other| *other == name).count() == 1;
+            let is_unchanged = event.states.unchanged.contains(name);
+            let old = images.old.as_mut().map(|row| &mut row[at]);
+            let new = images.new.as_mut().map(|row| &mut row[at]);
+
+            match (old, new) {
+                (Some(old), Some(new)) if is_once => {
+                    if old.is_some_and(is_placeholder) {
+                        *old = None;
+                    } else if is_unchanged || new.is_none_or(is_placeholder) {
+                        *new = None;
+                    } else if old.is_some() {
+                        let what = format!("it is unknown which row of an update lacks {name}");
+                        return Err(self.error(what, "use the source's default placeholder"));
+                    }
+                }
+                (old, new) => old.into_iter().chain(new).for_each(|cell| *cell = None),
+            }
+        }
+        Ok(())
+    }
+
+    /// Turns a change of the table into the change of its matching rows, if there is one.
+    pub(super) fn select<'a>(
+        &self,
+        images: RowImages<'a>,
+        has_key: bool,
+    ) -> Result<Option<RowImages<'a>>, ShapeError> {
+        if self.filter.is_none() {
+            return Ok(Some(images));
+        }
+
+        let RowImages { operation, old, new } = images;
+        let is_in = match &new {
+            Some(new) => self.verdict(new)?.ok_or_else(|| self.lacks("a tested value"))?,
+            None => false,
+        };
+        if !matches!(operation, Operation::Update | Operation::Delete) {
+            return Ok(is_in.then_some(RowImages { operation, old: None, new }));
+        }
+
+        // An update without an old row has kept its key.
+        let has_old = old.is_some();
+        let old = old.or_else(|| new.clone().map(|new| self.key_only(new)));
+        let old = old.ok_or_else(|| self.lacks("its old row"))?;
+        let was_in = self.verdict(&old)?;
+        if was_in.is_none() && !has_key {
+            return Err(self.lacks("its old row"));
+        }
+        if let Some(new) = &new
+            && !(is_in && was_in == Some(true))
+        {
+            self.check_references(&old, new)?;
+            if is_in && !self.is_whole(new) {
+                return Err(self.lacks("values of a row that may have started to match"));
+            }
+        }
+
+        let old = if was_in == Some(true) { old } else { self.key_only(old) };
+        // The children of a row that never matched can still be in the destination.
+        let cascades = has_key && new.is_none() && !self.source.identity.cascades.is_empty();
+        Ok(match (was_in, is_in) {
+            (Some(false), true) => Some(RowImages { operation: Operation::Insert, old: None, new }),
+            (_, true) => Some(RowImages { operation, old: has_old.then_some(old), new }),
+            (Some(false), false) if !cascades => None,
+            (_, false) => {
+                Some(RowImages { operation: Operation::Delete, old: Some(old), new: None })
+            }
+        })
+    }
+
+    /// Tests a row. Returns `None` if it lacks a tested value.
+    fn verdict(&self, row: &[Option<&str>]) -> Result<Option<bool>, ShapeError> {
+        if self.filter.iter().flat_map(|filter| &filter.tested).any(|at| row[*at].is_none()) {
+            return Ok(None);
+        }
+        self.test(&|at| row[at].and_then(text_of)).map(Some)
+    }
+
+    fn lacks(&self, what: &str) -> ShapeError {
+        self.error(format!("a change lacks {what}"), LOG_WHOLE_ROWS)
+    }
+
+    fn is_whole(&self, row: &[Option<&str>]) -> bool {
+        let excluded = || self.source.identity.hidden.iter().filter(|it| it.is_excluded);
+        self.columns.iter().zip(row).all(|(column, cell)| {
+            cell.is_some()
+                || column.target.is_none()
+                || excluded().any(|it| it.name == column.source)
+        })
+    }
+
+    /// Fails if an update that is not sent as one has run an unlogged foreign key action.
+    fn check_references(
+        &self,
+        old: &[Option<&str>],
+        new: &[Option<&str>],
+    ) -> Result<(), ShapeError> {
+        let identity = &self.source.identity;
+        for key in identity.cascades.iter().filter(|key| key.on_update != KeyAction::None) {
+            let mut referenced = key.parent_columns.iter().filter_map(|it| self.referenced(it));
+            if identity.id.as_ref() == Some(&key.parent_id)
+                && referenced.any(|at| old[at] != new[at])
+            {
+                let what = format!(
+                    "an update of a row outside the condition may have changed {} through a \
+                     foreign key, which the source does not log",
+                    key.table
+                );
+                return Err(self.error(what, "rebuild both tables in this destination"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the default of a new column may change which of the existing rows match.
+    pub(super) fn check_defaults(&self, defaults: &[Option<&str>]) -> Result<(), ShapeError> {
+        if self.filter.iter().flat_map(|filter| &filter.tested).any(|at| defaults[*at].is_some()) {
+            return Err(self.error("a tested column was added with a default", REREAD));
+        }
+        Ok(())
+    }
+
+    pub(super) fn key_only<'a>(&self, mut row: JsonCells<'a>) -> JsonCells<'a> {
+        for (cell, column) in row.iter_mut().zip(&self.source.columns) {
+            if !column.key {
+                *cell = None;
+            }
+        }
+        row
+    }
+
+    /// Appends the JSON object of these values, each with its column's index.
+    pub(super) fn write_row<'a>(
+        &self,
+        row: impl Iterator<Item = (usize, &'a str)>,
+        out: &mut Vec<u8>,
+    ) {
+        out.push(b'{');
+        let first = out.len();
+        for (at, json) in row {
+            let Some(member) = &self.members[at].target else { continue };
+            if out.len() > first {
+                out.push(b',');
+            }
+
+            out.extend_from_slice(member.as_bytes());
+            match &self.columns[at].mask {
+                Some(mask) => mask.write(json, out),
+                None => out.extend_from_slice(json.as_bytes()),
+            }
+        }
+        out.push(b'}');
+    }
+
+    /// Appends the start of an envelope, up to the end of its `after` member.
+    pub(super) fn write_images(&self, images: &RowImages<'_>, out: &mut Vec<u8>) {
+        for (member, row) in [(r#"{"before":"#, &images.old), (r#","after":"#, &images.new)] {
+            out.extend_from_slice(member.as_bytes());
+            match row {
+                Some(row) => {
+                    let present = row.iter().enumerate().filter_map(|(at, it)| Some((at, (*it)?)));
+                    self.write_row(present, out);
+                }
+                None => out.extend_from_slice(b"null"),
+            }
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Shapes the records of a trail for a reader that keeps no state of its own about tables.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use highwater_connector::{Generation, LogRecord, TableDescription, TableKey};
+
+use super::error::{ShapeError, ShapeRule};
+use super::record::without_statements;
+use super::spec::DestinationShape;
+use super::table::TableShape;
+use crate::decode::ChangeEvent;
+use crate::decode::internal::JournalField;
+use crate::rules::{Aliases, Lineage};
+
+/// What a destination gets for one record.
+#[derive(Debug)]
+pub struct ShapedRecord {
+    /// The shape of the record's table, if a rule concerns it.
+    pub table: Option<Arc<TableShape>>,
+    /// The record under the source's table name, or `None` if it is left out.
+    pub record: Option<LogRecord>,
+}
+
+/// In a new generation, table versions can start again.
+type BoundVersions = HashMap<(Generation, TableKey), Option<Arc<TableShape>>>;
+
+/// A shape, with the table versions of one trail that it was bound to.
+#[derive(Debug)]
+pub struct TrailShaper {
+    shape: DestinationShape,
+    bound: Mutex<BoundVersions>,
+}
+
+impl TrailShaper {
+    /// Creates a shaper that has seen no table.
+    pub fn new(shape: DestinationShape) -> Self {
+        Self { shape, bound: Mutex::default() }
+    }
+
+    /// Returns the rules.
+    pub const fn shape(&self) -> &DestinationShape {
+        &self.shape
+    }
+
+    /// Shapes a record. `lineage` must have the description of its rows.
+    ///
+    /// # Errors
+    /// If the rules cannot be applied. The record must then be neither sent nor kept as a dead letter.
+    pub fn apply(
+        &self,
+        lineage: &Lineage,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+    ) -> Result<ShapedRecord, ShapeError> {
+        if JournalField::of(event).is_some_and(|field| self.shape.withholds(&field)) {
+            return Ok(ShapedRecord { table: None, record: None });
+        }
+
+        let table = self.table(lineage, event)?;
+        let record = match &table {
+            Some(table) => table.apply(record, event)?,
+            None => Some(without_statements(record).unwrap_or_else(|| record.clone())),
+        };
+        Ok(ShapedRecord { table, record })
+    }
+
+    /// Returns the shape of an event's table version, if a rule concerns it.
+    ///
+    /// # Errors
+    /// If the rules do not fit the version, or nothing describes the event's values.
+    pub fn table(
+        &self,
+        lineage: &Lineage,
+        event: &ChangeEvent<'_>,
+    ) -> Result<Option<Arc<TableShape>>, ShapeError> {
+        let bind = |table: &TableDescription| {
+            self.shape.bind(lineage, table, &[]).map(|shape| shape.map(Arc::new))
+        };
+        // A schema change and a snapshot's mark can precede their description.
+        if let Ok(Some(change)) = event.schema_change() {
+            let announced = change.description();
+            return bind(lineage.description(&announced.key()).as_deref().unwrap_or(&announced));
+        }
+
+        let table = event.qualified_table().unwrap_or_default().to_owned();
+        let key = TableKey { table, version: event.hw.table_version.unwrap_or_default() };
+        let Some(description) = lineage.description(&key) else {
+            if event.key.is_some() || event.envelope.before.or(event.envelope.after).is_some() {
+                let remedy =
+                    "check that the topic is a trail, and that its schema topic is complete";
+                return Err(ShapeRule::Columns.error(
+                    &key.table,
+                    "a row has no description",
+                    remedy,
+                ));
+            }
+            let mut bare = TableDescription::default();
+            bare.identity.id = lineage.holder(&key.table).map(str::to_owned);
+            return bind(&TableDescription { table: key.table, ..bare });
+        };
+
+        let version = (event.hw.generation, key);
+        let mut bound = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = bound.get(&version) {
+            return Ok(known.clone());
+        }
+        Ok(bound.entry(version).or_insert(bind(&description)?).clone())
+    }
+}
+
+impl TableShape {
+    /// Returns the aliases with which [`Masks`](crate::rules::Masks) still find the columns of a
+    /// shaped record by their names in the source.
+    pub fn aliases(&self, source: &Aliases) -> Arc<Aliases> {
+        let mut shaped = source.clone();
+        shaped.description = Some(Arc::new(self.description.clone()));
+        shaped.tables.insert(self.source.table.clone());
+
+        for column in &self.columns {
+            let Some(target) = column.target.as_ref().filter(|it| **it != column.source) else {
+                continue;
+            };
+            let mut names = source.columns.get(&column.source).cloned().unwrap_or_default();
+            names.insert(column.source.clone());
+            if source.is_generated(&column.source) {
+                names.insert(target.clone());
+            }
+            shaped.columns.insert(target.clone(), names);
+        }
+        Arc::new(shaped)
+    }
+}

@@ -1,0 +1,289 @@
+//! The settings of a shape, and the checks that need no table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem, keys, name_parts};
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+
+use super::error::{ShapeError, ShapeRule};
+use super::parser::RowCondition;
+use crate::decode::internal::JournalField;
+use crate::schema::new_id;
+
+/// The sink setting that has the JSON of a [`ShapeSpec`].
+pub const SETTING: &str = "shape";
+/// The sink setting that has the key of `hash` masks.
+pub const MASK_KEY: &str = "shape.mask.key";
+/// The sink setting that has the [`mask_key_id`] with which the destination's rows were hashed.
+pub const MASK_KEY_ID: &str = "shape.mask.key.id";
+
+const MIN_KEY_BYTES: usize = 16;
+
+/// The definitions of the settings.
+pub const KEYS: &[ConfigKey] = {
+    use Importance::{Low, Medium};
+    use KeyType::{Password, String};
+    &keys! {
+        /// The row filter, column list, masks and new names of each table, as a JSON object. A pipeline
+        /// file sets it from where, columns, mask and rename.
+        SETTING: String, Some(""), Medium;
+        /// The secret key of the hash masks in shape, of at least 16 bytes.
+        MASK_KEY: Password, Some(""), Medium;
+        /// A fingerprint of shape.mask.key, which a pipeline sets. The sink does not start with another key.
+        MASK_KEY_ID: String, Some(""), Low;
+    }
+};
+
+/// Returns a short text that tells keys apart and does not reveal them.
+pub fn mask_key_id(key: &str) -> String {
+    key_id(&hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()))
+}
+
+fn key_id(key: &hmac::Key) -> String {
+    base16ct::lower::encode_string(&hmac::sign(key, b"\0key id").as_ref()[..4])
+}
+
+/// The rules of a destination, by the source's table names. Its JSON is a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ShapeSpec(pub BTreeMap<String, TableShapeSpec>);
+
+/// The rules of one table, by the source's column names.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TableShapeSpec {
+    /// The condition of the rows that are sent.
+    #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
+    /// The only columns that may be sent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub columns: Option<Vec<String>>,
+    /// The mask of each masked column.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub mask: BTreeMap<String, MaskSpec>,
+    /// The table's name in the destination.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The new name of each renamed column.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub rename: BTreeMap<String, String>,
+}
+
+/// The replacement of a column's values.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MaskSpec {
+    /// NULL.
+    Null,
+    /// The value's HMAC-SHA-256.
+    Hash,
+    /// This text, as a value of the column's type.
+    Constant(String),
+}
+
+impl ShapeSpec {
+    /// Parses the value of [`SETTING`], which may be empty.
+    ///
+    /// # Errors
+    /// If the text is not the JSON of a shape.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        if text.trim().is_empty() {
+            return Ok(Self::default());
+        }
+        serde_json::from_str(text).map_err(|error| format!("is not a valid shape: {error}"))
+    }
+
+    /// Returns the value of [`SETTING`].
+    pub fn to_setting(&self) -> String {
+        // The worker would take `${` in a literal for a reference to a secret.
+        serde_json::to_string(self).unwrap_or_default().replace("${", r"\u0024{")
+    }
+
+    /// Returns true if there are no rules.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns true if a column is masked.
+    pub fn has_masks(&self) -> bool {
+        self.0.values().any(|table| !table.mask.is_empty())
+    }
+
+    /// Returns true if a mask needs the key.
+    pub fn has_hashes(&self) -> bool {
+        self.0.values().any(TableShapeSpec::has_hashes)
+    }
+
+    /// Returns true if a table has a condition.
+    pub fn has_filters(&self) -> bool {
+        self.0.values().any(|table| table.condition.is_some())
+    }
+
+    /// Returns true if a table has a list of columns.
+    pub fn has_column_lists(&self) -> bool {
+        self.0.values().any(|table| table.columns.is_some())
+    }
+
+    /// Returns true if a table or a column is renamed.
+    pub fn has_renames(&self) -> bool {
+        self.0.values().any(|table| table.name.is_some() || !table.rename.is_empty())
+    }
+}
+
+impl TableShapeSpec {
+    fn has_hashes(&self) -> bool {
+        self.mask.values().any(|mask| *mask == MaskSpec::Hash)
+    }
+
+    /// Returns true if the rules keep back the values of a column with this name.
+    pub(super) fn hides(&self, column: &str) -> bool {
+        let is_named = |name: &String| is_same_name(name, column);
+        self.mask.keys().any(is_named)
+            || self.columns.as_ref().is_some_and(|list| !list.iter().any(is_named))
+    }
+}
+
+pub(super) fn is_same_name(one: &str, other: &str) -> bool {
+    one.chars().flat_map(char::to_uppercase).eq(other.chars().flat_map(char::to_uppercase))
+}
+
+/// One member of a [`ShapeSpec`], with its condition parsed.
+#[derive(Clone, Debug)]
+pub(super) struct ShapeEntry {
+    pub(super) table: String,
+    pub(super) spec: TableShapeSpec,
+    pub(super) condition: Option<RowCondition>,
+}
+
+impl ShapeEntry {
+    fn new(table: &str, spec: &TableShapeSpec) -> Result<Self, ShapeError> {
+        let condition = spec.condition.as_deref().map(RowCondition::parse).transpose();
+        let condition =
+            condition.map_err(|why| ShapeRule::Where.error(table, why, "correct the condition"))?;
+        if spec.columns.as_ref().is_some_and(Vec::is_empty) {
+            let remedy = "list at least the key, or leave the table out";
+            return Err(ShapeRule::Columns.error(table, "the list is empty", remedy));
+        }
+
+        let is_invalid = |name: &String| name.is_empty() || name.contains(char::is_control);
+        let parts = spec.name.as_deref().map(name_parts).unwrap_or_default();
+        if parts.len() > 2 || parts.iter().any(is_invalid) {
+            let remedy = "write TABLE or SCHEMA.TABLE";
+            return Err(ShapeRule::Rename.error(table, "the new name is invalid", remedy));
+        }
+        if let Some((column, _)) = spec.rename.iter().find(|(_, new)| is_invalid(new)) {
+            let what = format!("the new name of {column} is empty or has a control character");
+            return Err(ShapeRule::Rename.error(table, what, "choose another name").at(column));
+        }
+        Ok(Self { table: table.to_owned(), spec: spec.clone(), condition })
+    }
+
+    /// Returns true if the entry's name is the end of this qualified name.
+    pub(super) fn names(&self, table: &str) -> bool {
+        let own = name_parts(&self.table);
+        let other = name_parts(table);
+        own.len() <= other.len()
+            && own.iter().rev().zip(other.iter().rev()).all(|(own, other)| is_same_name(own, other))
+    }
+
+    /// Returns the rule under which a problem of the whole table is reported.
+    pub(super) fn first_rule(&self) -> ShapeRule {
+        match &self.spec {
+            spec if spec.condition.is_some() => ShapeRule::Where,
+            spec if spec.columns.is_some() => ShapeRule::Columns,
+            spec if !spec.mask.is_empty() => ShapeRule::Mask,
+            _ => ShapeRule::Rename,
+        }
+    }
+}
+
+/// The valid rules of one destination. The default changes nothing.
+#[derive(Clone, Debug, Default)]
+pub struct DestinationShape {
+    spec: ShapeSpec,
+    digest: String,
+    pub(super) entries: Vec<ShapeEntry>,
+    pub(super) key: Option<hmac::Key>,
+}
+
+impl DestinationShape {
+    /// Reads the settings in [`KEYS`].
+    ///
+    /// # Errors
+    /// If a setting is invalid.
+    pub fn read(config: &Config) -> Result<Self, Problem> {
+        let spec = ShapeSpec::parse(config.text(SETTING));
+        let spec = spec.map_err(|why| Problem::new(SETTING, why))?;
+        let is_other = |id: &str| id != mask_key_id(config.text(MASK_KEY));
+        if spec.has_hashes() && config.given(MASK_KEY_ID).is_some_and(is_other) {
+            let why = "has changed, so new hashes would not match the earlier ones; restore the key, \
+                       or apply the pipeline file again, which hashes all rows with the new one";
+            return Err(Problem::new(MASK_KEY, why));
+        }
+
+        Self::new(spec, Some(config.text(MASK_KEY))).map_err(|error| {
+            let key = if error.rule == ShapeRule::MaskKey { MASK_KEY } else { SETTING };
+            Problem::new(key, format!("is invalid: {error}"))
+        })
+    }
+
+    /// Parses the conditions, and checks the new names and the key.
+    ///
+    /// # Errors
+    /// At the first invalid rule.
+    pub fn new(spec: ShapeSpec, mask_key: Option<&str>) -> Result<Self, ShapeError> {
+        let entries = spec.0.iter().map(|(table, spec)| ShapeEntry::new(table, spec));
+        let entries = entries.collect::<Result<Vec<_>, _>>()?;
+
+        let key = mask_key.filter(|key| key.len() >= MIN_KEY_BYTES);
+        if key.is_none()
+            && let Some(entry) = entries.iter().find(|entry| entry.spec.has_hashes())
+        {
+            let what = format!("a hash needs a secret key of at least {MIN_KEY_BYTES} bytes");
+            let remedy = "create one with: openssl rand -hex 32";
+            return Err(ShapeRule::MaskKey.error(&entry.table, what, remedy));
+        }
+
+        let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()));
+        let digest = new_id(&[&spec.to_setting(), &key.as_ref().map(key_id).unwrap_or_default()]);
+        Ok(Self { spec, digest, entries, key })
+    }
+
+    /// Returns true if there are no rules.
+    pub const fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Returns a digest of all rules and the key. Positions and dead letters store it.
+    pub fn digest(&self) -> &str {
+        &self.digest
+    }
+
+    /// Returns the rules as they were written.
+    pub const fn spec(&self) -> &ShapeSpec {
+        &self.spec
+    }
+
+    /// Returns a digest of these entries' conditions and masks. Sinks store it, so it must not change.
+    pub(super) fn fingerprint(&self, entries: &[&ShapeEntry]) -> String {
+        let mut parts = BTreeSet::new();
+        for ShapeEntry { spec, .. } in entries.iter().copied() {
+            parts.extend(spec.condition.clone());
+            parts.extend(spec.mask.iter().filter_map(|mask| serde_json::to_string(&mask).ok()));
+            if spec.has_hashes() {
+                parts.extend(self.key.as_ref().map(key_id));
+            }
+        }
+
+        let parts: Vec<_> = parts.iter().map(String::as_str).collect();
+        if parts.is_empty() { String::new() } else { new_id(&parts) }
+    }
+
+    /// Returns true if the entries of a ServiceNow journal field must be left out: the field is
+    /// hidden, or they may belong to a row that fails a condition.
+    pub fn withholds(&self, field: &JournalField) -> bool {
+        let tables = || field.tables.iter().filter(|table| *table != JournalField::TABLE);
+        let mut entries = self.entries.iter().filter(|it| tables().any(|table| it.names(table)));
+        entries.any(|entry| entry.condition.is_some() || entry.spec.hides(&field.name))
+    }
+}
