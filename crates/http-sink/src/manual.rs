@@ -70,8 +70,10 @@ impl Resender for ManualSender {
     ) -> Result<bool, ConnectorError> {
         let messages = self.encoder.encode(record, topic_id, Some(topics)).await;
         let messages = messages.map_err(|error| match error {
-            EncodeError::BadRecord(why) => error::bad_record(&record.original, &why),
-            EncodeError::Log(error) => error,
+            EncodeError::BadRecord(why) | EncodeError::BadShaped(_, why) => {
+                error::bad_record(&record.original, &why)
+            }
+            EncodeError::Stop(error) => error,
         })?;
         let is_sent = !messages.is_empty();
         for message in messages {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use highwater_cdc::rules::shape::{self, DestinationShape};
 use highwater_cdc::rules::{Masks, Rules};
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String as Text};
@@ -162,6 +163,7 @@ pub(crate) struct Settings {
     delete_method: Option<Method>,
     pub(crate) rules: Rules,
     pub(crate) masks: Masks,
+    pub(crate) shape: DestinationShape,
     pub(crate) typed_values: bool,
     pub(crate) max_attempts: Option<u64>,
     pub(crate) headers: HeaderMap,
@@ -230,6 +232,7 @@ impl Settings {
             delete_method: method(DELETE_METHOD),
             rules,
             masks: parsed_list(config, MASKS, Masks::from_json)?,
+            shape: DestinationShape::read(config)?,
             typed_values: config.flag(TYPED_VALUES),
             max_attempts,
             origin: url.origin().ascii_serialization(),
@@ -295,7 +298,7 @@ impl Settings {
     }
 
     pub(crate) fn needs_descriptions(&self) -> bool {
-        self.rewrites() || !self.rules.is_empty() || self.mode.is_some()
+        self.rewrites() || !self.rules.is_empty() || !self.shape.is_empty() || self.mode.is_some()
     }
 
     /// Returns true if a request depends on a change's table, operation or columns.
@@ -310,6 +313,7 @@ impl Settings {
     pub(crate) fn setting_that_needs_changes(&self) -> Option<&'static str> {
         let used = [
             (MASKS, !self.masks.is_empty()),
+            (shape::SETTING, !self.shape.is_empty()),
             (TYPED_VALUES, self.typed_values),
             (BODY, self.body == Body::Row),
             (MODE, self.mode.is_some()),

@@ -152,7 +152,10 @@ impl SinkTask for HttpTask {
                         Ok(())
                     }
                     Err(EncodeError::BadRecord(why)) => engine.report(record, &why).await,
-                    Err(EncodeError::Log(error)) => Err(error),
+                    Err(EncodeError::BadShaped(letter, why)) => {
+                        engine.report(&SinkRecord::raw(*letter), &why).await
+                    }
+                    Err(EncodeError::Stop(error)) => Err(error),
                 };
             if let Err(error) = queued {
                 // Unlike an error from `put`, this lets the requests in flight finish.

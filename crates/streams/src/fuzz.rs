@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use highwater_cdc::decode::DedupState;
+use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec, TableShapeSpec};
 use highwater_cdc::rules::{Lineage, Masks, Rules, typed_value, warnings};
 use highwater_connector::{Column, HW_HEADER, STATES_HEADER, TableDescription};
 use highwater_kafka::ReadRecord;
@@ -28,6 +29,7 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("stream-begin", begin),
     ("stream-resource", resource),
     ("stream-patch", patch),
+    ("row-condition", row_condition),
     ("stream-record", stored),
     ("trail-record", record),
     ("column-value", column_value),
@@ -126,6 +128,34 @@ fn column_value(input: &[u8]) {
     let rules = json!([{"action": "include", "filter": {"where": {"a": {"lt": text}}}}]);
     let _ =
         warnings(&Rules::from_json(&rules).unwrap_or_default(), &Masks::default(), &lineage.all());
+}
+
+/// Fuzzes a destination's `where`: its parser, its type checks and its evaluation.
+fn row_condition(input: &[u8]) {
+    const ROW: [(&str, &str, &str); 4] = [
+        ("a", "text", "x"),
+        ("b", "numeric", "-10.50"),
+        ("c", "timestamp with time zone", "2026-07-13 04:00:00+00"),
+        ("d", "boolean", "true"),
+    ];
+
+    let condition = Some(String::from_utf8_lossy(input).into_owned());
+    let rules = TableShapeSpec { condition, ..TableShapeSpec::default() };
+    let Ok(shape) = DestinationShape::new(ShapeSpec([("t".into(), rules)].into()), None) else {
+        return;
+    };
+
+    let columns = ROW.map(|(name, source_type, _)| Column {
+        name: name.into(),
+        source_type: source_type.into(),
+        ..Column::default()
+    });
+    let table =
+        TableDescription { table: "s.t".into(), columns: columns.into(), ..Default::default() };
+    if let Ok(Some(bound)) = shape.bind(&Lineage::default(), &table, &[]) {
+        let value = |name: &str| ROW.iter().find(|column| column.0 == name).map(|column| column.2);
+        assert!(bound.matches(value).is_ok(), "an accepted condition must decide a valid row");
+    }
 }
 
 fn read(value: Option<&[u8]>, headers: Vec<(String, Bytes)>) -> ReadRecord {

@@ -1,8 +1,9 @@
 //! The state that all requests and connections share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use highwater_cdc::rules::Warning;
+use highwater_cdc::rules::shape::DestinationShape;
 use highwater_kafka::KafkaError;
 use tokio::sync::{Mutex, MutexGuard, Semaphore};
 
@@ -11,6 +12,7 @@ use crate::config::StreamsConfig;
 use crate::registry::lease::Leases;
 use crate::registry::store;
 use crate::registry::{Checker, Registry, Stream};
+use crate::resource::Resource;
 use crate::source::log::{Log, TopicPartition};
 use crate::source::schema_cache::SchemaCache;
 use crate::source::stale_tables::StaleCache;
@@ -32,7 +34,11 @@ pub(crate) struct Service {
     pub(crate) stale_tables: StaleCache,
     pub(crate) leases: Leases,
     pub(crate) schemas: Arc<SchemaCache>,
+    pub(crate) secrets: OnceLock<SecretLookup>,
 }
+
+/// Returns the value of a reference such as `${env:NAME}`, or the reason why it has none.
+pub(crate) type SecretLookup = Box<dyn Fn(&str) -> Result<String, String> + Send + Sync>;
 
 /// The topic of the latest preview, and the checker of its rules.
 #[derive(Default)]
@@ -48,6 +54,25 @@ impl Service {
             drop(self.turn().await?);
         }
         self.registry.get(name)
+    }
+
+    /// Returns a stream's shape, with the present value of its key.
+    pub(crate) fn shape(&self, resource: &Resource) -> Result<DestinationShape, ApiError> {
+        let resolve = |reference| match self.secrets.get() {
+            Some(lookup) => lookup(reference),
+            None => Err("cannot be resolved by this server".to_owned()),
+        };
+        let key = resource.mask_key.as_deref().map(resolve).transpose().map_err(|why| {
+            ApiError::bad_request(
+                "configuration_invalid",
+                format!("maskKey {why}"),
+                "give the server the key",
+            )
+        })?;
+
+        DestinationShape::new(resource.shape.clone(), key.as_deref()).map_err(|error| {
+            ApiError::bad_request("configuration_invalid", error.what, error.remedy)
+        })
     }
 
     /// Returns the warnings about a stream's rules and masks.

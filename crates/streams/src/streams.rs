@@ -67,6 +67,15 @@ impl Streams {
         Self::start_over(log, config).await
     }
 
+    /// Sets the function that resolves a stream's `maskKey`. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn set_secret_lookup(
+        &self,
+        lookup: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static,
+    ) {
+        self.service.secrets.get_or_init(|| Box::new(lookup));
+    }
+
     pub(crate) async fn start_over(
         log: Arc<dyn Log>,
         config: StreamsConfig,
@@ -91,6 +100,7 @@ impl Streams {
             previews: Mutex::default(),
             leases,
             schemas,
+            secrets: Default::default(),
         });
         tokio::spawn(retention::watch(Arc::downgrade(&service)));
         if service.config.is_shared {

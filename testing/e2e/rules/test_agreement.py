@@ -99,6 +99,34 @@ class Agreement:
         self.assertFalse(differences, "\n".join(map(str, differences)))
         self.check_generated_copies()
 
+    def test_a_shape_agrees_or_stops(self):
+        differences, answered = [], 0
+        for kind, operator, operand in [*ANSWERED, *self.draw()]:
+            # Text is compared by code points, which only these collations do.
+            if self.samples[kind] is samples.WORDS and not kind.endswith('"C"'):
+                continue
+            condition = f"NOT ({self.columns[kind]} {OPERATORS[operator]} {literal(operand)})"
+            # The subset has no exponents, and only a plan knows PostgreSQL's labels.
+            if "e+" in condition or (kind == "mood" and "'OK'" in condition):
+                continue
+            rules = [{"action": "include", "filter": {"operationTypes": ["INSERT"]}}]
+            body = {"source": {"trail": "shop"}, "rules": rules, "shape": {"t": {"where": condition}}}
+            answer = self.server.rest("POST", "/highwater/v1/topics/shop/stream-preview", body)
+            found = sorted(it["record"]["after"]["id"] for it in answer["records"] if "after" in it["record"])
+            if answer.get("error"):
+                self.assertEqual((answer["error"]["code"], found), ("SHAPE_NOT_APPLICABLE", []), (kind, condition))
+                continue
+
+            answered += 1
+            try:
+                ids = self.sql(f"SELECT id FROM t WHERE {condition} ORDER BY id")
+            except RuntimeError:
+                ids = "rejected"
+            if list(map(str, found)) != ids.split():
+                differences.append((kind, condition, found, ids.split()))
+        self.assertFalse(differences, "\n".join(map(str, differences)))
+        self.assertGreater(answered, 5 * CASES)
+
     def check_generated_copies(self):
         if not self.delivers_generated:
             return

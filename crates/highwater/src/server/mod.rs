@@ -466,6 +466,18 @@ async fn start_streams(
     let streams = Streams::start(config)
         .await
         .map_err(|error| CommandError::new(Exit::Failed, "STREAMS_START", error.to_string()))?;
+
+    let secrets = worker.clone();
+    streams.set_secret_lookup(move |reference| {
+        match secrets.resolve_references(&[("maskKey".to_owned(), reference.to_owned())].into()) {
+            Ok(resolved) if resolved.settings.values().all(|value| value != reference) => {
+                Ok(resolved.settings.values().cloned().collect())
+            }
+            Ok(_) => Err("is not a reference to a variable or a file".to_owned()),
+            Err(problems) => Err(problems.into_iter().map(|problem| problem.message).collect()),
+        }
+    });
+
     let all = streams.clone();
     worker.set_stream_check(move |topic| {
         all.statuses().iter().any(|stream| stream.topic.as_ref().is_none_or(|own| own == topic))

@@ -5,7 +5,7 @@
 //! the requests that stand for one row. `drift` warns of what those requests cannot express, and
 //! `omitted` finds the values that they lack.
 //! `events` and `selection` hold the decisions of the two values of `http.mode`. `subject` names
-//! the row of an attempt.
+//! the row of an attempt, and `shaping` applies the setting `shape`.
 
 mod cascades;
 mod drift;
@@ -15,6 +15,7 @@ mod rewrite;
 mod row;
 mod schemas;
 mod selection;
+mod shaping;
 mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,8 +48,10 @@ const MAX_WARNINGS: usize = 20;
 pub(crate) enum EncodeError {
     /// The record cannot be sent. The text continues a sentence about the record.
     BadRecord(String),
-    /// The schema topic cannot be read.
-    Log(ConnectorError),
+    /// The same, with the shaped record that replaces the original as the dead letter.
+    BadShaped(Box<LogRecord>, String),
+    /// The schema topic cannot be read, or the shape cannot be applied.
+    Stop(ConnectorError),
 }
 
 pub(crate) struct Encoder {
@@ -145,6 +148,9 @@ impl Encoder {
     ) -> Result<Vec<Message>, EncodeError> {
         let original = &record.original;
         let Some(change) = self.settings.reads_changes().then(|| decode(original)).flatten() else {
+            if !self.settings.shape.is_empty() {
+                return Err(shaping::needs_trail(original));
+            }
             return Ok(vec![self.of_other(record, topic_id).map_err(EncodeError::BadRecord)?]);
         };
 
@@ -153,27 +159,34 @@ impl Encoder {
                 .schemas
                 .aliases(&original.from.topic, &change, topics)
                 .await
-                .map_err(EncodeError::Log)?,
+                .map_err(EncodeError::Stop)?,
             None => None,
         };
         let aliases = JournalField::aliases(&change, aliases);
         let aliases = aliases.as_deref();
+        if shaping::is_shaped(original) {
+            return self.of_letter(original, topic_id, &change, aliases);
+        }
+
         self.note_undecided(&change, aliases);
         self.note_migrations(&original.from.topic, &change, aliases);
         self.note_cascades(original, &change, aliases);
         let messages = match self.select(original, &change, aliases) {
             Selected::Nothing => Ok(Vec::new()),
-            Selected::Record => self.of_change(record, topic_id, &change, aliases),
+            Selected::Record => self.of_selected(record, topic_id, &change, aliases),
             // It also replaces the dead letter, so that a replay knows that a row must be removed.
             Selected::Replacement(replacement) => {
                 let replacement = SinkRecord::raw(replacement);
                 match decode(&replacement.original) {
-                    Some(change) => self.of_change(&replacement, topic_id, &change, aliases),
-                    None => Err("is not valid JSON".to_owned()),
+                    Some(change) => self.of_selected(&replacement, topic_id, &change, aliases),
+                    None if self.settings.shape.is_empty() => {
+                        Err(EncodeError::BadRecord("is not valid JSON".to_owned()))
+                    }
+                    None => Err(shaping::needs_trail(original)),
                 }
             }
         };
-        let mut messages = messages.map_err(EncodeError::BadRecord)?;
+        let mut messages = messages?;
         match messages.iter_mut().find(|message| !message.route.is_notice) {
             Some(first) if self.after_ddl.remove(&original.from) => first.order_key = None,
             None if change.operation == Operation::Ddl => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::internal::add_later_names;
+use highwater_cdc::rules::shape::TrailShaper;
 use highwater_cdc::rules::{self, Aliases, Lineage, TOMBSTONES, version_of};
 use highwater_connector::{ConnectorError, OwnRecord, SideTopics, TableKey, schema_topic};
 
@@ -22,6 +23,7 @@ pub(super) struct Schemas {
     settings: Arc<Settings>,
     /// The descriptions of each source, by its topic prefix.
     lineages: BTreeMap<String, Lineage>,
+    shapers: BTreeMap<String, TrailShaper>,
     /// The topics that the task has opened.
     topics: BTreeSet<String>,
     cache: HashMap<Lookup, Option<Arc<Aliases>>>,
@@ -40,6 +42,7 @@ impl Schemas {
         Self {
             settings,
             lineages: BTreeMap::new(),
+            shapers: BTreeMap::new(),
             topics: BTreeSet::new(),
             cache: HashMap::new(),
             warnings: Vec::new(),
@@ -108,6 +111,10 @@ impl Schemas {
         Ok(self.cache.entry(lookup).or_insert(aliases.map(Arc::new)).clone())
     }
 
+    pub(super) fn shaper(&self, trail: &str) -> Option<(&TrailShaper, &Lineage)> {
+        self.shapers.get(trail).zip(self.lineages.get(trail))
+    }
+
     fn lineage(&self, prefixes: &[&str]) -> Option<&Lineage> {
         prefixes.iter().find_map(|prefix| self.lineages.get(*prefix))
     }
@@ -130,6 +137,8 @@ impl Schemas {
             topics.read(&schema_topic(prefix), &mut add).await?;
             let Some(lineage) = lineage else { continue };
             self.lineages.insert((*prefix).to_owned(), lineage);
+            self.shapers
+                .insert((*prefix).to_owned(), TrailShaper::new(self.settings.shape.clone()));
             // A new description can give earlier versions another name.
             self.cache
                 .retain(|lookup, aliases| aliases.is_none() || lookup.table.table == TOMBSTONES);
@@ -140,12 +149,14 @@ impl Schemas {
     }
 
     fn review(&mut self) {
-        let Settings { rules, masks, .. } = &*self.settings;
+        let Settings { rules, masks, shape, .. } = &*self.settings;
         let mut tables: Vec<_> = self.lineages.values().flat_map(Lineage::all).collect();
         let topics: Vec<_> = self.topics.iter().map(String::as_str).collect();
         let mut warnings = rules::warnings(rules, masks, &tables);
         warnings.extend(rules.passing_tables(&tables, &topics));
         self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
+        self.warnings.extend(self.lineages.values().flat_map(|lineage| shape.warnings(lineage)));
+
         tables.retain(|table| !table.description.identity.is_displaced);
         tables.sort_by_key(|table| table.description.version);
         self.newest =

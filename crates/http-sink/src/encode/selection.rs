@@ -50,6 +50,14 @@ pub(super) struct Selection {
 }
 
 impl Selection {
+    /// Returns true for a snapshot's row that the receiver may have from before.
+    pub(super) fn is_reread(&self, record: &LogRecord, change: &ChangeEvent<'_>) -> bool {
+        let table = change.qualified_table().unwrap_or_default();
+        change.operation == Operation::SnapshotRow
+            && !is_baseline(&record.headers)
+            && self.in_first_snapshot.get(table) != Some(&true)
+    }
+
     /// `is_resumed` is true if an earlier run may have sent rows.
     pub(super) fn select(
         &mut self,
@@ -72,8 +80,7 @@ impl Selection {
             // row whose update never arrived.
             Operation::SnapshotRow
                 if !is_shown
-                    && !is_baseline(&record.headers)
-                    && self.in_first_snapshot.get(table) != Some(&true)
+                    && self.is_reread(record, change)
                     && rules.selects_table(table, aliases) =>
             {
                 let key = change.key.and_then(key_columns).map(RawValue::get);

@@ -81,7 +81,10 @@ async fn answer(
     let records = newest(service, &source).await?;
     let wait = service.config.limits.table_wait;
     let aliases = TableAliases::new(log.clone(), service.schemas.clone(), source.clone(), wait);
-    let context = StreamContext::of(NAME, &topic, resource, sight, None, aliases);
+    let shape = resource.trial_shape().map_err(|what| {
+        ApiError::bad_request("configuration_invalid", what, "correct the shape")
+    })?;
+    let context = StreamContext::of(NAME, &topic, resource, sight, None, aliases).shaped_by(shape);
     let mut processor = Processor::new(context, resource.quality_of_service, DedupState::default());
     let mut preview = StreamPreview::default();
     if let Err(CloseReason::Closed { code, what, remedy, .. }) =

@@ -250,6 +250,8 @@ async fn remove(
 
 /// Writes a stream's configuration to the state topic, then makes the stream available to clients.
 async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, ApiError> {
+    service.shape(&resource)?;
+
     let earlier = service.registry.get(name).ok();
     let earlier = earlier.filter(|earlier| earlier.resource.source() == resource.source());
     let mut creation = match &earlier {

@@ -22,6 +22,7 @@ use super::log_status::LogStatusCache;
 use crate::pipeline::stream_context::StreamContext;
 use crate::position::query::{ConnectionRequest, TransactionDelivery};
 use crate::position::shard::Shard;
+use crate::resource::contract::ContractHash;
 use crate::resource::qos::{OnGone, QualityOfService};
 
 /// The number of bytes by which the shared cache of formatted records may grow for each connection
@@ -38,6 +39,8 @@ const QUIET: Duration = Duration::from_secs(2);
 /// records only if their keys are equal.
 #[derive(PartialEq, Eq)]
 pub(crate) struct FanoutKey {
+    /// It differs between connections if the file with the mask key has changed.
+    contract: ContractHash,
     topic: (Uuid, i32),
     /// The partition's leader epoch when the connection opened.
     ///
@@ -57,6 +60,7 @@ impl FanoutKey {
     ) -> Self {
         let asked = (request.quality_of_service, request.transactions, request.on_gone);
         Self {
+            contract: context.contract,
             topic: (context.topic_id, context.partitions),
             leader_epoch,
             sight: context.redaction.sight.clone(),

@@ -68,7 +68,7 @@ pub(crate) async fn oldest(
     };
     let Ok(change) = decode(&record) else { return Ok(None) };
     let mut dedup = DedupState::default();
-    context.load_and_advance(&mut dedup, &change).await?;
+    context.load_and_advance(&mut dedup, &record, &change).await?;
     Ok(edge(context, &record, &dedup, "earliest"))
 }
 
@@ -113,7 +113,7 @@ pub(crate) async fn scan(
             if !dedup.is_duplicate(&change.hw) {
                 transactions.enter(&change.hw, &dedup);
             }
-            context.load_and_advance(&mut dedup, &change).await?;
+            context.load_and_advance(&mut dedup, &record, &change).await?;
         }
         last = Some(record);
     }

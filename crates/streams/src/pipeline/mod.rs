@@ -6,6 +6,7 @@
 pub(crate) mod bounds;
 mod key_change;
 pub(crate) mod processor;
+mod shaping;
 mod sharding;
 pub(crate) mod snapshot_start;
 pub(crate) mod stream_context;

@@ -9,6 +9,7 @@ use highwater_connector::{Hw, TableDescription, TableKey, schema_topic};
 use highwater_kafka::{ReadRecord, partition_of};
 
 use super::key_change::{Held, Part};
+use super::shaping::ShapedChange;
 use super::sharding::Share;
 use super::snapshot_start::SnapshotStart;
 use super::stream_context::StreamContext;
@@ -216,7 +217,9 @@ impl Processor {
             if let Some(missing) = self.context.missing_aliases(&change) {
                 return Ok(Some(missing));
             }
-            extent.take(&change.hw, || self.admits(record, &change) && self.context.shows(&change));
+            extent.take(&change.hw, || {
+                self.admits(record, &change) && self.context.shows(record, &change)
+            });
         }
         Ok(None)
     }
@@ -327,7 +330,7 @@ impl Processor {
 
         let is_followed = self.reads_ahead() && !duplicate;
         let is_admitted = self.admits(record, change);
-        let is_shown = is_admitted && self.context.shows(change);
+        let is_shown = is_admitted && self.context.shows(record, change);
         if is_followed {
             if self.transactions.are_cut_by(&change.hw)
                 && self.sending == TransactionDelivery::Whole
@@ -364,7 +367,7 @@ impl Processor {
             TransactionInfo::of(&change.hw)
         };
         let sent = self.pass(record, change);
-        self.write(change, info, sent, out)?;
+        self.write(record, change, info, sent, out)?;
         Ok(Outcome::Sent)
     }
 
@@ -380,7 +383,7 @@ impl Processor {
         }
         let info = self.transactions.info(hw, self.shown(hw));
         let sent = self.pass(record, change);
-        self.write(change, info, sent, out)?;
+        self.write(record, change, info, sent, out)?;
         self.transactions.shown(hw, change.operation == Operation::Gap);
         self.transactions.end(hw, info).inspect(|last| self.commit(last, out));
         Ok(Outcome::Sent)
@@ -408,6 +411,11 @@ impl Processor {
     /// arrive in this partition. The new key determines that partition.
     fn awaits_create(&self, change: &ChangeEvent<'_>) -> bool {
         let StreamContext { partitions, source, .. } = &*self.context;
+        if self.context.shaper.is_some() {
+            // A shape rewrites stored records, and cannot take one that was joined from two.
+            return false;
+        }
+
         let new_key = change.other_key.filter(|_| change.operation == Operation::Delete);
         new_key
             .is_some_and(|key| partition_of(&change.as_key(key), *partitions) == source.partition)
@@ -429,10 +437,10 @@ impl Processor {
         let mut update = ChangeEvent { operation: Operation::Update, other_key: None, ..create };
         update.envelope.before = delete.envelope.before;
         let sent = self.pass(record, &update);
-        if !self.context.shows(&update) {
+        if !self.context.shows(record, &update) {
             return Ok(Outcome::Passed);
         }
-        self.write(&update, TransactionInfo::of(&update.hw), sent, out)?;
+        self.write(record, &update, TransactionInfo::of(&update.hw), sent, out)?;
         Ok(Outcome::Sent)
     }
 
@@ -448,8 +456,8 @@ impl Processor {
             self.held = Some(held);
             return Ok(Some(needed));
         }
-        if self.context.shows(&delete) {
-            self.write(&delete, TransactionInfo::of(&delete.hw), held.sent, out)?;
+        if self.context.shows(&held.record, &delete) {
+            self.write(&held.record, &delete, TransactionInfo::of(&delete.hw), held.sent, out)?;
         }
         Ok(None)
     }
@@ -461,7 +469,7 @@ impl Processor {
     /// gets the same token (rule S1 in `docs/reference/invariants.md`).
     fn pass(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Sent {
         let counts = self.counts();
-        self.context.advance(&mut self.dedup, change, counts);
+        self.context.advance(&mut self.dedup, record, change, counts);
         Sent {
             offset: record.offset,
             pos: self.context.pos(record, change, &self.dedup, self.snapshots_until()),
@@ -480,6 +488,7 @@ impl Processor {
     /// Writes this connection's part of a change.
     fn write(
         &self,
+        record: &ReadRecord,
         change: &ChangeEvent<'_>,
         info: TransactionInfo,
         sent: Sent,
@@ -492,24 +501,43 @@ impl Processor {
             ));
         }
         self.report_reassignment(change, out);
-        match self.context.share(change) {
-            Share::Half(half) => self.format(&half.of(change), info, sent, out),
-            _ => self.format(change, info, sent, out),
+
+        let key = change.table_key().filter(|_| self.encoding().reads_tables());
+        let table = key.and_then(|(table, _)| self.described.get(table)).map(Arc::as_ref);
+        if let Some(shaper) = &self.context.shaper {
+            let written = self.context.with_shaped(shaper, record, change, |shaped| {
+                self.format(&shaped, table, info, sent, out)
+            });
+            return written?.unwrap_or(Ok(()));
         }
+
+        let aliases = self.context.aliases_of(change);
+        let share = self.context.share(change);
+        self.format(
+            &ShapedChange { change, aliases: aliases.as_deref(), share },
+            table,
+            info,
+            sent,
+            out,
+        )
     }
 
     fn format(
         &self,
-        change: &ChangeEvent<'_>,
+        shaped: &ShapedChange<'_>,
+        table: Option<&TableDescription>,
         info: TransactionInfo,
         sent: Sent,
         out: &mut Batch,
     ) -> Result<(), CloseReason> {
         let StreamContext { encoding, redaction, .. } = &*self.context;
-        let key = change.table_key().filter(|_| encoding.reads_tables());
-        let table = key.and_then(|(table, _)| self.described.get(table)).map(Arc::as_ref);
-        let aliases = self.context.aliases_of(change);
-        let aliases = aliases.as_deref();
+        let half = match &shaped.share {
+            Share::Half(half) => Some(half.of(shaped.change)),
+            _ => None,
+        };
+        let change = half.as_ref().unwrap_or(shaped.change);
+        let aliases = shaped.aliases;
+
         // Without its description, a masked column may have a name that no mask matches.
         if let Some((table, version)) = change.table_key()
             && aliases.is_none()
@@ -545,13 +573,13 @@ impl Processor {
 
     /// Adds a table description to the batch, before the first row that uses it.
     pub(crate) fn describe(&mut self, table: &Arc<TableDescription>, out: &mut Batch) {
-        let aliases = self.context.aliases.as_ref();
-        let aliases = aliases.and_then(|aliases| aliases.of_version((&table.table, table.version)));
-        out.add_table(self.context.redaction.describe(
-            table,
-            aliases.as_deref(),
-            self.encoding().typed_values,
-        ));
-        self.described.insert(table.table.clone(), Arc::clone(table));
+        let Some((shown, aliases)) = self.context.shaped_table(table) else {
+            self.described.insert(table.table.clone(), Arc::clone(table));
+            return;
+        };
+
+        let typed_values = self.encoding().typed_values;
+        out.add_table(self.context.redaction.describe(&shown, aliases.as_deref(), typed_values));
+        self.described.insert(table.table.clone(), shown);
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_access::Sight;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, DedupState};
+use highwater_cdc::rules::shape::TrailShaper;
 use highwater_cdc::rules::{Aliases, Rules};
 use highwater_kafka::{KafkaError, ReadRecord, TopicDescription};
 use serde_json::Value;
@@ -33,6 +34,7 @@ pub(crate) struct StreamContext {
     pub(crate) partitions: i32,
     pub(crate) encoding: Arc<Encoding>,
     pub(crate) rules: Arc<Rules>,
+    pub(super) shaper: Option<Arc<TrailShaper>>,
     pub(crate) redaction: Redaction,
     pub(crate) shard: Option<Shard>,
     /// A cache of former table and column names. Present only if the stream has masks, rules
@@ -66,13 +68,17 @@ impl StreamContext {
     ) -> Self {
         let needs_aliases = !resource.masks.is_empty()
             || !resource.rules.is_empty()
+            || !resource.shape.is_empty()
             || resource.encoding().typed_values
             || shard.is_some();
         Self {
             aliases: needs_aliases.then(|| Arc::new(aliases)),
             rules: Arc::new(resource.rules.clone()),
             counts: resource.reads_trail()
-                && (resource.require_grants || !resource.rules.is_empty() || shard.is_some()),
+                && (resource.require_grants
+                    || !resource.rules.is_empty()
+                    || !resource.shape.is_empty()
+                    || shard.is_some()),
             shard,
             grants: sight.as_ref().map(Sight::digest),
             redaction: Redaction { sight, masks: resource.masks.clone() },
@@ -101,6 +107,7 @@ impl StreamContext {
             contract: ContractHash::of(&encoding),
             encoding: Arc::new(encoding),
             rules: Arc::default(),
+            shaper: None,
             counts: false,
             shard: None,
             redaction: Redaction::default(),
@@ -119,11 +126,21 @@ impl StreamContext {
         batch.take()
     }
 
-    pub(crate) fn shows(&self, change: &ChangeEvent<'_>) -> bool {
+    pub(crate) fn shows(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> bool {
         self.redaction.shows(change)
             && (self.rules.show(change, self.aliases_of(change).as_deref())
                 || self.ungranted_test(change).is_some())
-            && !matches!(self.share(change), Share::Nothing)
+            && self.has_part(record, change)
+    }
+
+    /// Returns true if the shape and the shard leave something of a change. One that the shape
+    /// cannot decide counts, so that the attempt to send it ends the connection.
+    fn has_part(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> bool {
+        let share = match &self.shaper {
+            Some(shaper) => self.with_shaped(shaper, record, change, |shaped| shaped.share),
+            None => Ok(Some(self.share(change))),
+        };
+        !matches!(share, Ok(None | Some(Share::Nothing)))
     }
 
     /// Returns a column of this row that a rule compares and the client may not read. Such a row
@@ -178,12 +195,13 @@ impl StreamContext {
     pub(crate) async fn load_and_advance(
         &self,
         dedup: &mut DedupState,
+        record: &ReadRecord,
         change: &ChangeEvent<'_>,
     ) -> Result<(), KafkaError> {
         if let Some(missing) = self.missing_aliases(change).filter(|_| self.counts) {
             self.load_aliases(&missing).await?;
         }
-        self.advance(dedup, change, self.counts);
+        self.advance(dedup, record, change, self.counts);
         Ok(())
     }
 
@@ -197,8 +215,14 @@ impl StreamContext {
 
     /// Adds a record to the duplicate-suppression state. If `counts` is set, also counts the
     /// record toward its transaction, unless it is a duplicate or is filtered out.
-    pub(crate) fn advance(&self, dedup: &mut DedupState, change: &ChangeEvent<'_>, counts: bool) {
-        let counts = counts && !dedup.is_duplicate(&change.hw) && self.shows(change);
+    pub(crate) fn advance(
+        &self,
+        dedup: &mut DedupState,
+        record: &ReadRecord,
+        change: &ChangeEvent<'_>,
+        counts: bool,
+    ) {
+        let counts = counts && !dedup.is_duplicate(&change.hw) && self.shows(record, change);
         dedup.advance(&change.hw);
         if counts {
             dedup.count(&change.hw);

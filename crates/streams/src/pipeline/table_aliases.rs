@@ -54,6 +54,8 @@ pub(crate) struct TableAliases {
     /// The most recently used schema topic, which stores table descriptions, paired with the name
     /// of the source server that it belongs to.
     topic: Mutex<Option<(String, Arc<SchemaTopic>)>>,
+    /// The same topic, for callers that cannot wait.
+    loaded_topic: RwLock<Option<Arc<SchemaTopic>>>,
     loaded: RwLock<HashMap<String, HashMap<u32, Loaded>>>,
 }
 
@@ -70,7 +72,19 @@ impl TableAliases {
         source: TopicPartition,
         wait: Duration,
     ) -> Self {
-        Self { log, schemas, source, wait, topic: Mutex::default(), loaded: RwLock::default() }
+        Self {
+            log,
+            schemas,
+            source,
+            wait,
+            topic: Mutex::default(),
+            loaded_topic: RwLock::default(),
+            loaded: RwLock::default(),
+        }
+    }
+
+    pub(super) fn loaded_topic(&self) -> Option<Arc<SchemaTopic>> {
+        self.loaded_topic.read().clone()
     }
 
     fn lookup(&self, (table, version): (&str, u32)) -> Option<Loaded> {
@@ -162,6 +176,7 @@ impl TableAliases {
         let topic = self.schemas.of_server(&server).await?;
         // Masks use later names too, which a topic that other connections share may not have read.
         self.read_on(&topic).await?;
+        *self.loaded_topic.write() = Some(topic.clone());
         *last = Some((server, topic.clone()));
         Ok(topic)
     }

@@ -86,6 +86,8 @@ impl Checker {
             }
         }
 
+        found.extend(shape_warnings(resource, schemas).await.into_iter().flatten());
+
         let warnings = found.iter().map(|warning| warning.what.clone()).collect();
         *self.latest.lock() = LatestCheck { started, warnings };
         found
@@ -154,4 +156,13 @@ impl Checker {
         review.warnings.extend((!is_answered).then(Warning::unanswered));
         review
     }
+}
+
+async fn shape_warnings(resource: &Resource, schemas: &SchemaCache) -> Option<Vec<Warning>> {
+    let shape = resource.trial_shape().ok().filter(|shape| !shape.is_empty())?;
+    let topic = schemas.of_server(&resource.source().topic).await.ok()?;
+    topic.read_on().await.ok()?;
+
+    let warnings = topic.with_lineage(|lineage| shape.warnings(lineage));
+    Some(warnings.into_iter().map(|what| Warning::new(Warning::UNMATCHED, what)).collect())
 }

@@ -9,6 +9,7 @@ pub(crate) mod metafields;
 pub(crate) mod qos;
 
 use highwater_cdc::rules::fields::{Fields, Problem};
+use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec};
 use highwater_cdc::rules::{Masks, Rules};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -49,6 +50,11 @@ pub(crate) struct Resource {
     pub(crate) require_grants: bool,
     #[serde(skip_serializing_if = "Masks::is_empty")]
     pub(crate) masks: Masks,
+    #[serde(skip_serializing_if = "ShapeSpec::is_empty")]
+    pub(crate) shape: ShapeSpec,
+    /// The reference to the key of the shape's hashes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) mask_key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) async_api: Option<Edits>,
     encoding: EncodingAttribute,
@@ -103,6 +109,8 @@ impl Resource {
             rules: Rules::parse(&mut fields),
             require_grants: fields.flag("requireGrants", false),
             masks: Masks::parse(&mut fields),
+            shape: shape(&mut fields),
+            mask_key: fields.text("maskKey", 1..=4_096),
             async_api: fields.nested("asyncApi", Edits::parse),
             encoding: EncodingAttribute { json: Encoding::parse(&mut fields) },
         };
@@ -112,8 +120,33 @@ impl Resource {
                 "requires source.trail: a tombstone does not identify its table",
             );
         }
+        resource.check_shape(&mut fields);
+
         let problems = fields.finish();
         if problems.is_empty() { Ok(resource) } else { Err(problems) }
+    }
+
+    fn check_shape(&self, fields: &mut Fields<'_>) {
+        if !self.shape.is_empty() && (self.require_grants || !self.reads_trail()) {
+            fields
+                .wrong("shape", "requires source.trail, and cannot be combined with requireGrants");
+        }
+        if let Err(error) = self.trial_shape() {
+            fields.wrong("shape", &format!("is invalid: {error}"));
+        }
+
+        let is_reference = |key: &String| key.starts_with("${") && key.ends_with('}');
+        if !self.mask_key.as_ref().map_or(!self.shape.has_hashes(), is_reference) {
+            let why = "must be a reference such as ${env:MASK_KEY}, because a hash needs a key that \
+                       the readers of the stream's definition cannot see";
+            fields.wrong("maskKey", why);
+        }
+    }
+
+    /// Returns the shape with a key that is no secret, for checks and previews.
+    pub(crate) fn trial_shape(&self) -> Result<DestinationShape, String> {
+        DestinationShape::new(self.shape.clone(), Some("the key of a preview"))
+            .map_err(|it| it.to_string())
     }
 
     /// Returns the topic and partition that the stream reads.
@@ -153,8 +186,8 @@ impl Resource {
         }
     }
 
-    pub(crate) const fn is_restricted(&self) -> bool {
-        self.require_grants || !self.masks.is_empty()
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.require_grants || !self.masks.is_empty() || !self.shape.is_empty()
     }
 
     /// The configuration as JSON.
@@ -170,6 +203,13 @@ impl Resource {
 /// Returns all problems in one message.
 pub fn complete_definition(definition: &Value) -> Result<Value, String> {
     Resource::parse(definition).map(|it| it.to_json()).map_err(|all| Problem::summary(&all))
+}
+
+fn shape(fields: &mut Fields<'_>) -> ShapeSpec {
+    let Some(value) = fields.get("shape") else { return ShapeSpec::default() };
+    ShapeSpec::parse(&value.to_string())
+        .inspect_err(|why| fields.wrong("shape", why))
+        .unwrap_or_default()
 }
 
 fn source(fields: &mut Fields<'_>) -> Source {

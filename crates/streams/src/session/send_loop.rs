@@ -32,8 +32,9 @@ pub(crate) struct SendLoop<'a> {
     writer: &'a FrameWriter,
     message: Message,
     heartbeats: Option<Heartbeats>,
-    /// The version of each table that was last described to the client.
-    described: HashMap<String, u32>,
+    /// The version of each table that was last described to the client, and its revision. Versions
+    /// start again after a rename in the source, which a shape can hide.
+    described: HashMap<String, (u32, u32)>,
     records: Counter,
     bytes: Counter,
 }
@@ -144,10 +145,11 @@ impl<'a> SendLoop<'a> {
     }
 
     async fn describe(&mut self, table: &TableDescription) -> Result<(), CloseReason> {
-        if self.described.get(&table.table) == Some(&table.version) {
+        let version = (table.version, table.identity.revision);
+        if self.described.get(&table.table) == Some(&version) {
             return Ok(());
         }
-        self.described.insert(table.table.clone(), table.version);
+        self.described.insert(table.table.clone(), version);
         self.tell(metadata::table(&self.session.context, table)).await
     }
 

@@ -88,7 +88,8 @@ pub(crate) async fn open(
         limits.table_wait,
     );
     let mut context =
-        StreamContext::of(&stream.name, &topic, resource, sight, request.shard, aliases);
+        StreamContext::of(&stream.name, &topic, resource, sight, request.shard, aliases)
+            .shaped_by(service.shape(resource)?);
     context.skips_hidden_history = stream.creation.skips_hidden_history;
     let context = Arc::new(context);
     let granted = highwater_access::Resource::Stream(&stream.name);

@@ -130,6 +130,11 @@ impl SchemaTopic {
         self.known.read().merged_aliases()
     }
 
+    /// Calls `work` with the descriptions that have already been read.
+    pub(crate) fn with_lineage<T>(&self, work: impl FnOnce(&Lineage) -> T) -> T {
+        work(&self.known.read())
+    }
+
     fn known(&self, key: &TableKey) -> Option<Arc<TableDescription>> {
         self.known.read().description(key)
     }

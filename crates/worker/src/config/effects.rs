@@ -91,7 +91,7 @@ impl Reconfiguration<'_> {
     /// Returns the keys that may hide fewer values than before.
     pub(crate) fn loosened_keys(self) -> Vec<String> {
         let is_loosened = |key: &&String| match key.as_str() {
-            "http.masks" => self.before.get(*key) != self.after.get(*key),
+            "http.masks" | "shape" => self.before.get(*key) != self.after.get(*key),
             key if COLUMN_INCLUSIONS.contains(&key) => self.widens(key),
             key => hides_columns(key) && self.drops_pattern(key),
         };

@@ -141,7 +141,7 @@ impl Herder {
 
     /// Warns if new settings give a copy other rows or values than its receiver already has.
     pub(crate) fn reselection(stored: &Properties, wanted: &Properties) -> Option<String> {
-        let mut keys = [Self::RULES, "http.masks", "http.mode"].into_iter();
+        let mut keys = [Self::RULES, "http.masks", "shape", "http.mode"].into_iter();
         let key = keys.find(|key| stored.get(*key) != wanted.get(*key))?;
         (wanted.get("http.mode")? == "copy").then(|| {
             format!(

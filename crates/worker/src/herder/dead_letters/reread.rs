@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::decode::Operation;
+use highwater_cdc::rules::shape::{self, ShapeSpec};
 use highwater_connector::text::shell_word;
 use highwater_connector::{Dialect, TableDescription};
 
@@ -24,6 +25,11 @@ pub(super) async fn all(
     queue: &mut Queue<'_>,
     reads: &mut Reads,
 ) -> Result<Outcomes, Refusal> {
+    // The source finds no row by a key that the sink has hashed or renamed.
+    let shape =
+        ShapeSpec::parse(herder.sink_pipeline(&queue.connector)?.config.text(shape::SETTING));
+    let has_source_keys = shape.is_ok_and(|shape| !shape.has_hashes() && !shape.has_renames());
+
     let swept_tables = &mut queue.resolved.swept_tables;
     let spans: Spans = letters.iter().map(|letter| (letter.id, letter.span_start)).collect();
     let mut outcomes = Outcomes::new();
@@ -48,9 +54,10 @@ pub(super) async fn all(
 
         let described = herder.described_tables(&source).await?;
         let removes_rows = removes_rows && !source.config.list("skipped.operations").contains(&"d");
+        let dialect = if has_source_keys { dialect(&source) } else { None };
         let mut tables = BTreeMap::<String, TableLetters>::new();
         for letter in letters {
-            match plan(letter, &described, dialect(&source), removes_rows, swept_tables) {
+            match plan(letter, &described, dialect, removes_rows, swept_tables) {
                 Ok(Reread { table, rows }) => {
                     drop(tables.entry(table).or_default().insert(letter.id, rows))
                 }

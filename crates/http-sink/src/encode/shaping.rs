@@ -1,0 +1,138 @@
+//! Applies the setting `shape`, after `http.rules` and before `http.masks`. No I/O.
+//!
+//! A dead letter is the shaped record under the source's table name. It is marked, so that a replay
+//! does not hash its values again.
+
+use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::rules::shape::{SETTING, ShapeError, ShapedRecord, TrailShaper};
+use highwater_cdc::rules::{Aliases, Lineage};
+use highwater_connector::{LogRecord, Problem, SinkRecord};
+
+use super::{EncodeError, Encoder, decode};
+use crate::error;
+use crate::message::Message;
+use crate::settings::Mode;
+
+/// The header of a shaped dead letter. Its value is the digest of the rules.
+const SHAPED_HEADER: &str = "hw.shaped";
+
+pub(super) fn is_shaped(record: &LogRecord) -> bool {
+    record.headers.iter().any(|(name, _)| name == SHAPED_HEADER)
+}
+
+pub(super) fn needs_trail(record: &LogRecord) -> EncodeError {
+    let LogRecord { offset, from, .. } = record;
+    let why =
+        format!("needs a trail, but the record at offset {offset} of {from} is of another kind");
+    EncodeError::Stop(error::invalid(Problem::new(SETTING, why)))
+}
+
+impl From<ShapeError> for EncodeError {
+    fn from(error: ShapeError) -> Self {
+        Self::Stop(error.into())
+    }
+}
+
+impl Encoder {
+    /// Returns the messages of a record that the rules and the mode have selected.
+    pub(super) fn of_selected(
+        &self,
+        record: &SinkRecord,
+        topic_id: &str,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> Result<Vec<Message>, EncodeError> {
+        if self.settings.shape.is_empty() {
+            return self
+                .of_change(record, topic_id, change, aliases)
+                .map_err(EncodeError::BadRecord);
+        }
+
+        let original = &record.original;
+        let mut shaped = self.with_shaper(original, change, |shaper, lineage| {
+            shaper.apply(lineage, original, change)
+        })?;
+        if shaped.record.is_none()
+            && self.settings.mode == Some(Mode::Copy)
+            && self.selection.is_reread(original, change)
+        {
+            shaped.record = shaped.table.as_ref().and_then(|it| it.removal(original, change));
+        }
+        self.of_shaped(shaped, topic_id, aliases)
+    }
+
+    /// Returns the messages of a shaped dead letter.
+    pub(super) fn of_letter(
+        &self,
+        letter: &LogRecord,
+        topic_id: &str,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> Result<Vec<Message>, EncodeError> {
+        let digest = self.settings.shape.digest();
+        if !letter.headers.iter().any(|(name, value)| name == SHAPED_HEADER && value == digest) {
+            let why = "was shaped by rules that have changed since, so it can only be dismissed";
+            return Err(EncodeError::BadRecord(why.to_owned()));
+        }
+
+        // The values that a rule has tested may be masked now.
+        let mut rowless = change.clone();
+        rowless.envelope.before = None;
+        rowless.envelope.after = None;
+        if !self.settings.rules.show(&rowless, aliases) {
+            return Ok(Vec::new());
+        }
+
+        let mut record = letter.clone();
+        record.headers.retain(|(name, _)| name != SHAPED_HEADER);
+        // A schema change has lost the source's names, so the version in the header decides.
+        rowless.envelope.schema_change = None;
+        let table = self.with_shaper(letter, change, |shaper, all| shaper.table(all, &rowless))?;
+        self.of_shaped(ShapedRecord { table, record: Some(record) }, topic_id, aliases)
+    }
+
+    fn with_shaper<T>(
+        &self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+        work: impl FnOnce(&TrailShaper, &Lineage) -> Result<T, ShapeError>,
+    ) -> Result<T, EncodeError> {
+        let trail = change.server().filter(|server| *server == &*record.from.topic);
+        let trail = trail.ok_or_else(|| needs_trail(record))?;
+        Ok(match self.schemas.shaper(trail) {
+            Some((shaper, lineage)) => work(shaper, lineage)?,
+            None => work(&TrailShaper::new(self.settings.shape.clone()), &Lineage::default())?,
+        })
+    }
+
+    fn of_shaped(
+        &self,
+        shaped: ShapedRecord,
+        topic_id: &str,
+        aliases: Option<&Aliases>,
+    ) -> Result<Vec<Message>, EncodeError> {
+        let Some(mut letter) = shaped.record else { return Ok(Vec::new()) };
+        let mut sent = letter.clone();
+        let mut renamed = None;
+        if let Some(table) = shaped.table {
+            sent = table.with_target_name(sent);
+            let digest = self.settings.shape.digest().to_owned();
+            letter.headers.push((SHAPED_HEADER.to_owned(), digest.into()));
+            if self.settings.rewrites() {
+                renamed = aliases.map(|aliases| table.aliases(aliases));
+            }
+        }
+
+        let sent = SinkRecord::raw(sent);
+        let change = decode(&sent.original).ok_or_else(|| needs_trail(&letter))?;
+        match self.of_change(&sent, topic_id, &change, renamed.as_deref().or(aliases)) {
+            Ok(mut messages) => {
+                for message in messages.iter_mut().filter(|message| !message.route.is_notice) {
+                    message.stand_for(&letter);
+                }
+                Ok(messages)
+            }
+            Err(why) => Err(EncodeError::BadShaped(Box::new(letter), why)),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Applies a stream's `shape`, after its `rules` and before its shards and `masks`. No I/O.
+
+use std::sync::Arc;
+
+use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::rules::shape::{DestinationShape, STOPPED, TableShape, TrailShaper};
+use highwater_cdc::rules::{Aliases, Lineage};
+use highwater_connector::{LogRecord, TableDescription, TopicPartition};
+use highwater_kafka::ReadRecord;
+
+use super::sharding::{self, Share};
+use super::stream_context::StreamContext;
+use crate::format::close_reason::{CloseCode, CloseReason};
+
+/// A change after the stream's shape, if it has one.
+pub(super) struct ShapedChange<'a> {
+    pub(super) change: &'a ChangeEvent<'a>,
+    pub(super) aliases: Option<&'a Aliases>,
+    pub(super) share: Share,
+}
+
+impl StreamContext {
+    /// Adds the stream's shape. A position is valid only under the same rules and key.
+    pub(crate) fn shaped_by(mut self, shape: DestinationShape) -> Self {
+        if !shape.is_empty() {
+            self.contract = self.contract.and(&shape.digest());
+            self.shaper = Some(Arc::new(TrailShaper::new(shape)));
+        }
+        self
+    }
+
+    /// Calls `work` with the shaped form of a change. Returns `None` if the change is left out.
+    pub(super) fn with_shaped<T>(
+        &self,
+        shaper: &TrailShaper,
+        record: &ReadRecord,
+        change: &ChangeEvent<'_>,
+        work: impl FnOnce(ShapedChange<'_>) -> T,
+    ) -> Result<Option<T>, CloseReason> {
+        let original = LogRecord {
+            from: TopicPartition::new(self.source.topic.as_str(), self.source.partition),
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: record.key.clone(),
+            value: record.value.clone(),
+            headers: record.headers.clone(),
+        };
+        let shaped = self.with_lineage(|lineage| shaper.apply(lineage, &original, change));
+        let shaped = shaped.map_err(|error| {
+            let remedy =
+                format!("{}; a client then starts again with begin=snapshot", error.remedy);
+            CloseReason::closed(CloseCode::Undecodable, STOPPED, error.what, remedy)
+        })?;
+        let Some(mut sent) = shaped.record else { return Ok(None) };
+
+        let mut aliases = self.aliases_of(change);
+        if let Some(table) = &shaped.table {
+            sent = table.with_target_name(sent);
+            aliases = self.shaped_aliases(table, aliases);
+        }
+
+        let LogRecord { offset, key, value, headers, .. } = &sent;
+        let change = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers)
+            .map_err(|error| CloseReason::undecodable(&self.source, &error))?;
+        let aliases = aliases.as_deref();
+        let share = match self.shard {
+            Some(shard) => sharding::share(shard, &change, &self.redaction, aliases),
+            None => Share::Whole,
+        };
+        Ok(Some(work(ShapedChange { change: &change, aliases, share })))
+    }
+
+    /// Returns a table version as the client sees it, with its aliases. Returns `None` if the shape
+    /// does not fit it, which its first row reports.
+    pub(super) fn shaped_table(
+        &self,
+        table: &Arc<TableDescription>,
+    ) -> Option<(Arc<TableDescription>, Option<Arc<Aliases>>)> {
+        let aliases =
+            self.aliases.as_ref().and_then(|it| it.of_version((&table.table, table.version)));
+        let shape = match &self.shaper {
+            Some(shaper) => self.with_lineage(|all| shaper.shape().bind(all, table, &[])).ok()?,
+            None => None,
+        };
+        let Some(shape) = shape else { return Some((Arc::clone(table), aliases)) };
+
+        let mut shown = shape.description().clone();
+        if let Some(name) = shape.qualified_target_name() {
+            shown.table = name;
+        }
+        Some((Arc::new(shown), self.shaped_aliases(&shape, aliases)))
+    }
+
+    fn shaped_aliases(
+        &self,
+        table: &TableShape,
+        source: Option<Arc<Aliases>>,
+    ) -> Option<Arc<Aliases>> {
+        let is_needed =
+            !self.redaction.masks.is_empty() || self.encoding.typed_values || self.shard.is_some();
+        if is_needed { source.map(|source| table.aliases(&source)) } else { None }
+    }
+
+    fn with_lineage<T>(&self, work: impl FnOnce(&Lineage) -> T) -> T {
+        match self.aliases.as_ref().and_then(|aliases| aliases.loaded_topic()) {
+            Some(topic) => topic.with_lineage(work),
+            None => work(&Lineage::default()),
+        }
+    }
+}

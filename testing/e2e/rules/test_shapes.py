@@ -1,0 +1,152 @@
+"""`where`, `columns`, `mask` and `rename` in webhooks and streams, and the source's `columns`."""
+
+# suite: only=get_the_same_rows
+# suite: full
+
+import hmac
+import json
+from typing import Any
+
+from testing.e2e.pipelines.shop import ShopTest
+from testing.support.waiting import wait_until
+from testing.support.websocket import WebSocket
+
+KEY = "a-key-of-sixteen-bytes"
+
+PEOPLE = """
+    CREATE DOMAIN address AS varchar(80);
+    CREATE TABLE people (email address PRIMARY KEY, region text, story text, card text, pin text);
+    ALTER TABLE people REPLICA IDENTITY FULL, ALTER story SET STORAGE EXTERNAL;
+    INSERT INTO people VALUES ('SECRET-a', 'eu', 'a', 'SECRET', 'SECRET'),
+        ('SECRET-b', 'SECRET', repeat('b', 9000), 'SECRET', 'SECRET'), ('SECRET-c', NULL, 'SECRET', '', '')"""
+
+
+def hashed(text: str) -> str:
+    return hmac.new(KEY.encode(), text.encode(), "sha256").hexdigest()[:32]
+
+
+class Shapes(ShopTest):
+    def start(self, mode: str, **settings: str) -> None:
+        self.sql(PEOPLE)
+        self.serve()
+        key = self.folder / "lake" / "key"
+        key.write_text(KEY)
+        rules = {
+            "tables": ["people"],
+            "exclude_columns": ["people.pin"],
+            "where": {"people": "region <> 'SECRET'"},
+            "columns": {"people": ["email", "story", "pin"]},
+            "mask": {"people.email": "hash"},
+            "mask_key": f"${{file:{key}}}",
+            "rename": {"people": "eu.folk", "people.email": "login"},
+        }
+        hook = {"url": f"{self.receiver.origin}/hook", "mode": mode, "settings": settings}
+        self.write({"hook": hook | rules, "app": {"stream": {}} | rules})
+        self.apply()
+
+    def streamed(self, until: str, query: str = "") -> list[Any]:
+        socket = WebSocket(f"ws://{self.server.http}/services/v2/stream/shop-app?begin=earliest{query}")
+        self.addCleanup(socket.close)
+        records: list[Any] = []
+        for message in socket.messages():
+            records += json.loads(message)
+            if until in json.dumps(records):
+                break
+        self.assertNotIn("SECRET", json.dumps(records))
+        return records
+
+    def test_a_webhook_and_a_stream_get_the_same_rows(self) -> None:
+        self.start("copy", **{"http.max.concurrent.requests": "1"})
+        wait_until("the snapshot ends", lambda: "snapshot_end" in self.sent())
+        self.sql("""
+            UPDATE people SET region = 'eu' WHERE email = 'SECRET-b';
+            UPDATE people SET region = 'SECRET', email = 'SECRET-z' WHERE email = 'SECRET-a';
+            DELETE FROM people WHERE email = 'SECRET-c'""")
+        wait_until("a row leaves", lambda: '"op":"d"' in self.sent())
+        self.sql("""
+            ALTER TABLE people RENAME region TO area; ALTER TABLE people RENAME email TO mail;
+            ALTER TABLE people ADD later text;
+            INSERT INTO people VALUES ('SECRET-d', 'eu', 'the end', '', '', 'SECRET')""")
+        wait_until("the last row arrives", lambda: "the end" in self.sent())
+
+        a, b, d = (
+            {"login": hashed(f"SECRET-{name}"), "story": story}
+            for name, story in [("a", "a"), ("b", "b" * 9000), ("d", "the end")]
+        )
+        expected = [(None, a), (None, b), (a, None), (None, d)]
+        posted = [it.records[0]["value"] for it in self.receiver.requests]
+        streamed = self.streamed("the end")
+        for records in posted, streamed:
+            rows = [(it.get("before"), it.get("after")) for it in records]
+            self.assertEqual([row for row in rows if any(row)], expected)
+            self.assertNotIn("people", json.dumps(records))
+        self.assertNotIn("SECRET", self.sent())
+
+        self.sql("ALTER TABLE people DROP area; INSERT INTO people (mail, story) VALUES ('e', 'SECRET')")
+        self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")
+        wait_until("the webhook stops", lambda: "SHAPE_NOT_APPLICABLE" in self.server.run(["status"]).stdout)
+        self.assertNotIn("SECRET", self.sent())
+
+    def test_a_renamed_table_keeps_its_rules_and_its_rows(self) -> None:
+        self.start("copy", **{"http.max.concurrent.requests": "1"})
+        wait_until("the snapshot ends", lambda: "snapshot_end" in self.sent())
+        self.sql("ALTER TABLE people RENAME TO persons; UPDATE persons SET card = 'SECRET-2'")
+        wait_until("the table is read again", lambda: self.sent().count("snapshot_end") == 3, 60, 0.2, self.sent)
+
+        logins: set[str] = set()
+        for value in (it.records[0]["value"] for it in self.receiver.requests):
+            self.assertEqual(value["source"]["table"], "folk")
+            if value["op"] == "snapshot_begin":
+                logins.clear()
+            elif value["after"]:
+                logins.add(value["after"]["login"])
+        self.assertEqual(logins, {hashed("SECRET-a")})
+        self.assertNotIn("SECRET", self.sent())
+
+    def replays_a_letter(self, mode: str) -> None:
+        self.receiver.respond = lambda request: 400 if b"rejected" in request.body else 200
+        self.start(mode, **{"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"})
+        self.streamed("SNAPSHOT_END")
+        self.sql("INSERT INTO people VALUES ('SECRET-d', 'eu', 'rejected', 'SECRET', '')")
+
+        def letters() -> str:
+            return self.highwater("dead-letters", "list", "shop-hook", "--output", "json")
+
+        wait_until("the row is a dead letter", lambda: hashed("SECRET-d") in letters())
+        self.assertNotIn("SECRET", letters())
+
+        self.receiver.reset()
+        self.highwater("dead-letters", "replay", "shop-hook")
+        wait_until("the row arrives with the same hash", lambda: hashed("SECRET-d") in self.sent())
+        self.assertNotRegex(self.sent(), "SECRET|people|hw.shaped")
+
+    def test_the_letter_of_an_event_is_not_hashed_twice(self) -> None:
+        self.replays_a_letter("events")
+
+    def test_a_copy_finds_the_row_of_a_letter_with_a_hashed_key(self) -> None:
+        self.replays_a_letter("copy")
+
+    def test_the_list_of_a_source_keeps_later_columns_out_of_the_trail(self) -> None:
+        self.serve()
+        self.write({"app": {"stream": {}}}, columns={"customers": ["id", "name"]})
+        self.apply()
+        self.streamed("Ada")
+        self.sql("""
+            ALTER TABLE customers RENAME TO clients; ALTER TABLE clients ADD pin text;
+            INSERT INTO clients VALUES (2, 'Grace', 'SECRET', 'SECRET')""")
+        self.assertNotIn("CARD-1", json.dumps(self.streamed("Grace")))
+        self.streamed("old order")
+
+    def test_a_source_warns_when_a_listed_column_is_renamed(self) -> None:
+        self.serve()
+        self.write({"app": {"stream": {}}}, columns={"customers": ["id", "name"]})
+        self.apply()
+        self.streamed("Ada")
+        self.sql("ALTER TABLE customers RENAME name TO title; INSERT INTO customers VALUES (2, 'Grace', 'SECRET')")
+        wait_until(
+            "the status warns", lambda: "its former name" in " ".join(self.server.run(["status"]).stdout.split())
+        )
+
+        self.write({"app": {"stream": {}}}, columns={"customers": ["id", "title"]})
+        self.apply("--yes")
+        self.streamed("Grace")
