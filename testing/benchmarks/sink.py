@@ -4,6 +4,8 @@ Each contender inserts the rows into an empty table with a key, and then updates
 that were filled before. The contenders take turns, and each one's table is compared with the source's. The last line
 has the medians, the targets and whether they are met: `{"bench":"sink","figures":{...},"targets":{...},"met":true}`.
 
+`highwater_shaped` tests two columns of every row and hashes a third. Every row matches, so it saves no write.
+
 Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no figures.
 
 Environment:
@@ -11,6 +13,7 @@ Environment:
   HW_TRANSACTIONS=n  transactions of 1,000 inserts, and as many of 1,000 updates (default 500)
 """
 
+import json
 import os
 import statistics
 import subprocess
@@ -33,7 +36,12 @@ from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
 
-TARGETS = {"rate_of_debezium": ("at least", 3.0), "rate_of_psql": ("at least", 0.5), "peak_mb": ("below", 150.0)}
+TARGETS = {
+    "rate_of_debezium": ("at least", 3.0),
+    "rate_of_psql": ("at least", 0.5),
+    "peak_mb": ("below", 150.0),
+    "shaped_cpu_of_plain": ("at most", 1.25),
+}
 TIMEOUT = 1800
 # The heap and the collector of Kafka Connect's start script.
 JAVA = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]
@@ -54,6 +62,13 @@ DEBEZIUM = {
     "dialect.postgres.unnest.insert.enabled": "true",
 }
 CHECKSUM = f"SELECT count(*), sum(hashtextextended(r::text, 0)::numeric) FROM {TABLE} r"
+PLAIN = {"connector.class": "SqlSink", "topics": "trail"}
+CONDITION = "amount >= 0 and body <> 'none'"
+MASK_KEY = "the key of the benchmark"
+SHAPED = PLAIN | {
+    "shape": json.dumps({TABLE: {"where": CONDITION, "mask": {"body": "hash"}}}),
+    "shape.mask.key": MASK_KEY,
+}
 # Rows arrive in the order of their ids, and an update makes the number negative. So a binary search finds the progress.
 PROGRESS = f"""
 CREATE FUNCTION progress() RETURNS bigint STABLE LANGUAGE plpgsql AS $$
@@ -84,6 +99,14 @@ def updates(transactions: int) -> str:
     """Returns the statements that update every row, 1,000 in a transaction."""
     change = f"UPDATE {TABLE} SET number = -1 - number, amount = amount + 1 WHERE id BETWEEN {{}} AND {{}};\n"
     return "".join(change.format(n * PER_TRANSACTION + 1, (n + 1) * PER_TRANSACTION) for n in range(transactions))
+
+
+def shaped_checksum() -> str:
+    """Returns the query for the checksum of the shaped rows. It spells out HMAC, which needs no extension."""
+    inner, outer = (bytes(byte ^ pad for byte in MASK_KEY.encode().ljust(64, b"\0")).hex() for pad in (0x36, 0x5C))
+    digest = f"sha256(decode('{outer}', 'hex') || sha256(decode('{inner}', 'hex') || convert_to(body, 'UTF8')))"
+    rows = f"SELECT id, number, left(encode({digest}, 'hex'), 32), at, amount, doc FROM {TABLE} WHERE {CONDITION}"
+    return f"WITH {TABLE} AS ({rows}) {CHECKSUM}"
 
 
 @dataclass
@@ -126,6 +149,7 @@ class Bench:
         self.connect = JdbcWorker(self.folder, self.highwater.kafka, JAVA)
         self.registry = start_registry()
         self.checksum = ""
+        self.shaped_checksum = ""
         self.sinks = 0
 
     def run(self) -> int:
@@ -142,7 +166,8 @@ class Bench:
         contenders: dict[str, Callable[[], Run]] = {
             "psql": self.run_psql,
             "debezium": partial(self.run_sink, self.connect, debezium),
-            "highwater": partial(self.run_sink, self.highwater, {"connector.class": "SqlSink", "topics": "trail"}),
+            "highwater": partial(self.run_sink, self.highwater, PLAIN),
+            "highwater_shaped": partial(self.run_sink, self.highwater, SHAPED),
             "highwater_avro": partial(self.run_sink, self.highwater, DEBEZIUM | self.registry.converter("highwater")),
         }
         runs: dict[str, list[Run]] = {name: [] for name in contenders}
@@ -151,14 +176,14 @@ class Bench:
             for name in names[number % len(names) :] + names[: number % len(names)]:
                 self.target.run(f"TRUNCATE {TABLE}; CHECKPOINT;")
                 runs[name].append(contenders[name]())
-                say(f"run {number + 1}, {name:15} {medians(runs[name][-1:])}")
-                if (checksum := self.target.run(CHECKSUM)) != self.checksum:
-                    raise RuntimeError(f"the table of {name} has {checksum}, and the source's has {self.checksum}")
+                say(f"run {number + 1}, {name:16} {medians(runs[name][-1:])}")
+                expected = self.shaped_checksum if name == "highwater_shaped" else self.checksum
+                if (checksum := self.target.run(CHECKSUM)) != expected:
+                    raise RuntimeError(f"the table of {name} has {checksum}, and the source's has {expected}")
         middle = {name: medians(each) for name, each in runs.items()}
         ours = middle["highwater"]
-        judged = {
-            f"rate_of_{it}": ours["rows_per_s"] / middle[it]["rows_per_s"] for it in ("debezium", "psql")
-        }
+        judged = {f"rate_of_{it}": ours["rows_per_s"] / middle[it]["rows_per_s"] for it in ("debezium", "psql")}
+        judged["shaped_cpu_of_plain"] = middle["highwater_shaped"]["cpu_us"] / ours["cpu_us"]
         sizes = {"peak_mb": max(run.peak_mb for run in runs["highwater"]), "rows": self.rows, "runs": self.runs}
         return int(report("sink", judged | sizes | middle, TARGETS))
 
@@ -177,6 +202,7 @@ class Bench:
         for name, sql in (("inserts", load(self.transactions)), ("updates", updates(self.transactions))):
             self.source.run(f"{sql}\n\\copy (SELECT * FROM {TABLE} ORDER BY id) TO '{self.folder / name}'")
         self.checksum = self.source.run(CHECKSUM)
+        self.shaped_checksum = self.source.run(shaped_checksum())
         for (name, settings), topic in zip(sources.items(), ("trail", DEBEZIUM["topics"]), strict=True):
             config = {
                 "connector.class": "postgres",

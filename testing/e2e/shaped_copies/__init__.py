@@ -1,0 +1,1 @@
+"""Copies with `where`, `columns`, `mask` and `rename`, compared with the equivalent SELECT."""
