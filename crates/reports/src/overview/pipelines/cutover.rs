@@ -26,7 +26,11 @@ pub(super) fn of_cutover(
     let name = shell_word(name);
     let command = format!("highwater pipeline cutover {name} --to {}", shell_word(destination));
     if state.stage != CutoverStage::Complete {
-        let flag = if state.source_lost { " --source-lost" } else { "" };
+        let flag = match state.way_back {
+            _ if state.source_lost => " --source-lost",
+            Some(_) => " --reverse",
+            None => "",
+        };
         let sentence = format!("Its cut-over to {destination} has not finished");
         let remedy = format!("unless the command is running, repeat it: {command}{flag}");
         return vec![advice(Condition::Degraded, sentence, remedy)];

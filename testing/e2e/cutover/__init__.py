@@ -1,0 +1,1 @@
+"""Tests of `highwater pipeline cutover` between two servers."""
