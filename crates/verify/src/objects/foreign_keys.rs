@@ -7,9 +7,11 @@ use crate::catalog::text;
 use crate::{Database, Engine, Error, TableName};
 
 /// Lists one row for each column of a foreign key. A key of a partitioned table is listed once.
+/// The last field is true for the `PERIOD` column of a temporal key.
 const POSTGRES_KEYS: &str = "\
     SELECT cn.nspname, c.relname, conname, pn.nspname, p.relname, ca.attname, pa.attname,
-           convalidated, c.relkind = 'r', p.relkind = 'r'
+           convalidated, c.relkind = 'r', p.relkind = 'r',
+           place = cardinality(conkey) AND (SELECT indisexclusion FROM pg_index WHERE indexrelid = conindid)
     FROM pg_constraint CROSS JOIN unnest(conkey, confkey) WITH ORDINALITY k (own, other, place)
     JOIN pg_class c ON c.oid = conrelid JOIN pg_namespace cn ON cn.oid = c.relnamespace
     JOIN pg_class p ON p.oid = confrelid JOIN pg_namespace pn ON pn.oid = p.relnamespace
@@ -36,7 +38,8 @@ pub struct ForeignKey {
 /// A foreign key with its columns.
 pub(super) struct Reference {
     pub(super) key: ForeignKey,
-    /// The referring column for each column of the parent.
+    /// The referring column for each column of the parent. Empty for a temporal key, whose rows
+    /// cannot be found by the parent's values.
     pub(super) referring: BTreeMap<String, String>,
 }
 
@@ -79,14 +82,22 @@ impl Database {
             };
             let mut columns = Vec::new();
             let mut equalities = Vec::new();
+            let mut coverage = String::new();
             for row in rows {
                 let column = format!("c.{}", engine.quoted(text(row, 5)));
-                equalities.push(format!("p.{} = {column}", engine.quoted(text(row, 6))));
+                let other = format!("p.{}", engine.quoted(text(row, 6)));
+                if text(row, 10) == "t" {
+                    // Several rows of the parent can cover the period together.
+                    equalities.push(format!("{other} && {column}"));
+                    coverage = format!(" HAVING range_agg({other}) @> {column}");
+                } else {
+                    equalities.push(format!("{other} = {column}"));
+                }
                 columns.push(column);
             }
 
             let violations = format!(
-                "SELECT {} FROM {} c WHERE {} IS NOT NULL AND NOT EXISTS (SELECT 1 FROM {} p WHERE {})",
+                "SELECT {} FROM {} c WHERE {} IS NOT NULL AND NOT EXISTS (SELECT 1 FROM {} p WHERE {}{coverage})",
                 columns.join(", "),
                 from(&table, 8),
                 columns.join(" IS NOT NULL AND "),
@@ -98,7 +109,8 @@ impl Database {
             let referring =
                 rows.iter().map(|row| (text(row, 6).to_owned(), text(row, 5).to_owned()));
             let key = ForeignKey { name, table, parent, is_validated, violations };
-            Reference { key, referring: referring.collect() }
+            let referring = if coverage.is_empty() { referring.collect() } else { BTreeMap::new() };
+            Reference { key, referring }
         };
         let rows = self.rows(&sql).await?;
         let keys = rows.chunk_by(|left, right| left.get(..3) == right.get(..3)).map(parse);

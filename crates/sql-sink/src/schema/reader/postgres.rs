@@ -133,6 +133,7 @@ pub(super) async fn tables(
     let key = column_names("c.oid", "pk.conkey");
     let query = format!(
         "SELECT json_build_object('schema', n.nspname, 'table', c.relname) AS name, {key} AS key, pk.conname AS key_name,
+            CASE WHEN pk.conexclop IS NOT NULL THEN pg_get_constraintdef(pk.oid) END AS key_clause,
             c.relkind = 'r' AND NOT c.relispartition AND c.relreplident <> 'i' AND NOT pk.condeferrable AS is_simple,
             'PARTITION BY ' || pg_get_partkeydef(c.oid) AS partitioning,
             (SELECT json_agg(json_build_object('name', relid::text, 'clause', concat('PARTITION OF ', parentrelid, ' ',
