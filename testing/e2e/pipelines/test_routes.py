@@ -18,6 +18,7 @@ OF_THE_ROUTE = {
     "begin",
     "snapshot.direct.sink",
     "snapshot.read.order",
+    "extension.tables.enabled",
     "producer.override.compression.type",
     "consumers.follow.ids",
     "consumers.apply.defaults",
