@@ -402,6 +402,14 @@ impl Follower {
         let partitions = source.partitions.iter().map(|own| own.name.clone()).collect();
         let mut created = Created { partitions, ..Created::default() };
         add_generated(&mut table, source, &mut created);
+        // Only a temporal key has a clause, without which no temporal foreign key can refer to it.
+        if !source.key_clause.is_empty() && table.key == source.key {
+            table.key.clear();
+            table
+                .columns
+                .push(NewColumn { name: String::new(), definition: source.key_clause.clone() });
+        }
+
         let mut statements = vec![table.statement(Engine::Postgres), plain];
         statements.dedup();
         if !source.partitioning.is_empty() {

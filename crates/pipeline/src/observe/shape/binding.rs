@@ -192,8 +192,12 @@ impl<'a> DestinationView<'a> {
     pub(super) fn reshapes(&self, earlier: &Self, table: &str, is_rekeyed: bool) -> bool {
         let (old, new) = match (earlier.bind(table), self.bind(table)) {
             (Ok(old), Ok(new)) => (old, new),
-            // A table that stays stopped cannot be rebuilt.
-            (old, new) => return old.is_ok() || new.is_ok(),
+            // The table stays stopped, unless its description is older than the catalog.
+            (Err(_), Err(_)) => {
+                let is_changed = is_rekeyed || self.shape.spec() != earlier.shape.spec();
+                return is_changed && self.shape.bind_catalog(&self.tables.catalog, table).is_ok();
+            }
+            _ => return true,
         };
 
         let [old, new] = [old.as_ref(), new.as_ref()];

@@ -14,7 +14,7 @@ use highwater_control::selection::internal::{versions, with_present_names};
 use highwater_control::text::safe;
 use serde_json::json;
 
-use super::binding::{DestinationView, KnownTables};
+use super::binding::{DestinationView, KnownTables, target_name};
 use super::constraints;
 use crate::file::shape::{COLUMNS, MASK, RENAME, WHERE};
 use crate::file::{PartSpec, Text};
@@ -327,6 +327,19 @@ impl Checks<'_> {
             let remedy =
                 "restore the rules; or give the destination another name and an empty target";
             return Err(self.located(&wanted.part, refused(what, remedy)));
+        }
+
+        if !self.is_database(destination) {
+            for table in &tables {
+                let [old, new] = [&earlier, view]
+                    .map(|it| target_name(table, it.bind(table).ok().flatten().as_ref()));
+                if old != new {
+                    self.warn(format!(
+                        "whatever {} keeps under the name {old} is no longer updated",
+                        wanted.spec.key
+                    ));
+                }
+            }
         }
         Ok(tables.into_iter().cloned().collect())
     }

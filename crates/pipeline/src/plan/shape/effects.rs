@@ -174,10 +174,10 @@ mod tests {
         ] {
             assert_eq!(effects(wide, narrow, false), [Hide], "{narrow}");
             assert_eq!(effects(narrow, wide, false), [Reveal], "{narrow}");
-            assert_eq!(effects(narrow, narrow, true), [], "{narrow}");
+            assert!(effects(narrow, narrow, true).is_empty(), "{narrow}");
         }
 
-        assert_eq!(effects("where: {t: a = 1}", "where: {t: a=1}", false), []);
+        assert!(effects("where: {t: a = 1}", "where: {t: a=1}", false).is_empty());
         assert_eq!(effects("where: {t: a = 1}", "where: {t: a = 2}", false), [Hide, Reveal]);
         assert_eq!(effects("mask: {t.a: null}", "mask: {t.a: hash}", false), [Reveal]);
         assert_eq!(effects("mask: {t.a: hash}", "mask: {t.a: hash}", true), [Reveal]);

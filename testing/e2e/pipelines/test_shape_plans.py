@@ -1,0 +1,206 @@
+"""The plan, the preview and the changes of `where`, `columns`, `mask` and `rename`."""
+
+# suite: only=a_mistake_has_its_line
+# suite: full
+
+import hmac
+import json
+from typing import Any
+
+from testing.e2e.pipelines.shop import PASSWORD
+from testing.e2e.pipelines.unattended import UnattendedTest
+from testing.support.mysql import Database
+from testing.support.waiting import wait_until
+
+KEY = "a-key-of-sixteen-bytes"
+
+TABLES = """
+    CREATE TABLE people (id int PRIMARY KEY, email varchar(80) NOT NULL UNIQUE, code varchar(8) UNIQUE,
+        city varchar(40) DEFAULT 'SECRET-town', phone varchar(40) CHECK (phone LIKE '+%'),
+        loud varchar(80) GENERATED ALWAYS AS (upper(email)) STORED);
+    CREATE TABLE sales (id int PRIMARY KEY, buyer varchar(80), total int NOT NULL,
+        CONSTRAINT positive CHECK (total > 0), CONSTRAINT by_buyer FOREIGN KEY (buyer) REFERENCES people (email));
+    CREATE INDEX by_total ON sales (total);
+    CREATE TABLE items (id int PRIMARY KEY, sale int, CONSTRAINT of_sale FOREIGN KEY (sale) REFERENCES sales (id));
+    INSERT INTO people (id, email) VALUES (1, 'SECRET@example');
+    INSERT INTO sales VALUES (1, 'SECRET@example', 5), (2, 'SECRET@example', 20);
+    INSERT INTO items VALUES (1, 1), (2, 2)"""
+
+RULES = {
+    "where": {"sales": "total >= 10"},
+    "mask": {"people.email": "hash", "sales.buyer": "hash", "people.city": "Anytown", "people.phone": None},
+    "mask_key": KEY,
+    "rename": {"sales": "big_sales", "sales.total": "amount", "people.email": "login"},
+}
+
+MASK_MISTAKES = [
+    ("mask: {people.emial: hash}", "did you mean email?"),
+    ("mask: {people.id: 0}", "key"),
+    ("mask: {sales.total: null}", "NOT NULL"),
+    ("mask: {people.code: hash}", "128 bits"),
+    ("mask: {people.code: x}", "unique"),
+    ("mask: {people.email: hash}", "foreign key by_buyer"),
+    ("mask: {people.phone: hash}", "check constraint"),
+]
+
+
+def hashed(text: str, key: str = KEY) -> str:
+    return hmac.new(key.encode(), text.encode(), "sha256").hexdigest()[:32]
+
+
+class ShapePlans(UnattendedTest):
+    def rejects(self, mistakes: list[tuple[str, str]], source: dict[str, str]) -> None:
+        for rule, cause in mistakes:
+            self.file.write_text(
+                f"name: shop\nsource: {json.dumps(source)}\ndestinations:\n  staging:\n    url: {self.url('copy')}\n"
+                f"    password: {PASSWORD}\n    schema: full\n    mask_key: {KEY}\n    {rule}\n"
+            )
+            with self.subTest(rule):
+                self.assertRegex(self.apply(code=3), f"(?s)line 9: .*{cause}")
+        self.assertEqual(self.traces(), [])
+
+    def preview(self, table: str) -> list[list[str | None]]:
+        plan = self.server.rest(
+            "POST", "/highwater/v1/pipelines/plan", {"text": self.file.read_text(), "preview": True}
+        )
+        self.assertNotIn("SECRET", json.dumps(plan))
+        shown = [it for it in plan["previews"] if it["table"].endswith(table)]
+        self.assertTrue(shown, plan)
+        return [shown[0]["columns"], *shown[0]["rows"]]
+
+    def test_a_mistake_has_its_line_and_changes_nothing(self) -> None:
+        self.sql(TABLES)
+        self.serve()
+        others = [
+            ("where: {sales: total > 1}", "REPLICA IDENTITY FULL"),
+            ("where: {sails: id > 1}", "no such table"),
+            ("columns: {people: [email]}", "key column id"),
+            ("rename: {sales: items}", "both"),
+        ]
+        self.rejects(MASK_MISTAKES + others, self.login("shop"))
+
+    def test_a_full_copy_has_the_new_names_and_no_original_value(self) -> None:
+        self.sql(TABLES + "; ALTER TABLE sales REPLICA IDENTITY FULL")
+        self.serve()
+        rules = RULES | {"rename": {"sales": "eu.big_sales", "sales.total": "amount", "people.email": "login"}}
+        self.write({"staging": self.login("copy") | rules | {"schema": "full"}})
+        self.assertEqual(self.preview("big_sales"), [["id", "buyer", "amount"], ["2", hashed("SECRET@example"), "20"]])
+        self.assertIn("of_sale of public.items", self.apply())
+
+        def definitions() -> str:
+            return self.sql(
+                """SELECT conname, pg_get_constraintdef(oid) FROM pg_constraint WHERE oid > 16383;
+                SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef;
+                SELECT indexdef FROM pg_indexes WHERE schemaname = 'eu'""",
+                "copy",
+            )
+
+        wanted = ["REFERENCES people(login)", "amount > 0", "btree (amount)"]
+        wait_until("the schema is complete", lambda: all(it in definitions() for it in wanted), 60, 0.5, definitions)
+        self.assertNotRegex(definitions() + self.rows("people"), "SECRET|of_sale")
+        self.highwater("pipeline", "verify")
+        self.assertNotIn(KEY, self.export_has_empty_plan())
+
+    def test_mariadb_has_the_same_checks_and_schema(self) -> None:
+        database = Database()
+        self.addCleanup(database.stop)
+        database.start()
+        database.run(f"CREATE DATABASE shop; CREATE USER app IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO app")
+        database.run(TABLES + "; CREATE DATABASE copy", "shop")
+        server = f"mysql://app@127.0.0.1:{database.port}"
+        self.serve()
+        self.rejects(MASK_MISTAKES, {"url": f"{server}/shop", "password": PASSWORD})
+
+        copy = {"url": f"{server}/copy", "password": PASSWORD, "schema": "full"}
+        self.write({"staging": copy | RULES}, url=f"{server}/shop")
+        self.assertEqual(self.preview("people")[1], ["1", hashed("SECRET@example"), None, "Anytown", None])
+        self.assertIn("people.loud", self.apply())
+        self.highwater("pipeline", "verify")
+
+        def content() -> str:
+            shown = "".join(f"SHOW CREATE TABLE {it}; SELECT * FROM {it};" for it in ["people", "big_sales", "items"])
+            return str(database.run(shown, "copy"))
+
+        wanted = ["`people` (`login`)", "`amount` > 0", "`by_total` (`amount`)"]
+        wait_until("the schema is complete", lambda: all(it in content() for it in wanted), 60, 0.5, content)
+        self.assertNotRegex(content(), "SECRET|CONSTRAINT `of_sale`")
+
+    def test_a_changed_rule_rebuilds_only_its_destination(self) -> None:
+        self.sql("INSERT INTO customers VALUES (2, 'Grace', 'CARD-2')")
+        self.serve()
+        hook = {"url": self.receiver.origin, "mode": "copy"}
+        self.write({"staging": self.login("copy"), "hook": hook})
+        self.apply()
+        self.expect("customers", "1|Ada|CARD-1\n2|Grace|CARD-2")
+
+        masked = {"where": {"customers": "id = 2"}, "mask": {"customers.card": "hash"}, "mask_key": KEY}
+        changes: list[tuple[dict[str, Any], str, str]] = [
+            (masked, "customers", f"2|Grace|{hashed('CARD-2')}"),
+            (masked | {"mask_key": KEY * 2}, "customers", f"2|Grace|{hashed('CARD-2', KEY * 2)}"),
+            ({"columns": {"customers": ["id", "name"]}}, "customers", "1|Ada\n2|Grace"),
+            ({"rename": {"customers.name": "who"}}, "customers", "1|Ada|CARD-1\n2|Grace|CARD-2"),
+            ({"rename": {"customers": "clients"}}, "clients", "1|Ada|CARD-1\n2|Grace|CARD-2"),
+        ]
+        for rules, table, rows in changes:
+            self.write({"staging": self.login("copy") | rules, "hook": hook})
+            self.assertIn("Rebuild public.customers in", self.apply(code=3))
+            self.apply("--yes")
+            self.expect(table, rows)
+            self.highwater("pipeline", "verify")
+        self.assertEqual(self.rows("customers"), "")
+
+        self.write({"hook": hook | masked})
+        self.apply("--yes")
+        wait_until("the webhook has the masked row", lambda: hashed("CARD-2") in self.sent())
+        self.assertEqual(self.sent().count("CARD-2"), 1)
+
+    def test_every_kind_exports_its_rules(self) -> None:
+        self.serve()
+        rules = {"where": {"orders": "id > 1"}, "mask": {"customers.name": "hash"}, "mask_key": KEY}
+        kinds: dict[str, dict[str, Any]] = {
+            "staging": self.login("copy"),
+            "lake": {"url": "iceberg:./lake"},
+            "hook": {"url": self.receiver.origin, "mode": "events"},
+            "app": {"stream": {}},
+        }
+        destinations = {name: own | rules for name, own in kinds.items()}
+        key_file = self.folder / "lake/key"
+        key_file.write_text(KEY)
+        for name in "staging", "app":
+            destinations[name]["mask_key"] = f"${{file:{key_file}}}"
+        self.write(destinations, columns={"customers": ["id", "nmae"]})
+        self.assertIn("did you mean name?", self.apply(code=3))
+
+        self.write(destinations, columns={"customers": ["id", "name"]})
+        self.apply()
+        self.expect("customers", f"1|{hashed('Ada')}")
+        self.assertIn("No changes", self.apply())
+        exported = self.export_has_empty_plan()
+        self.assertEqual(exported.count("customers.name: hash"), 4, exported)
+        self.assertIn("customers: [id, name]", exported)
+        self.assertNotIn(KEY, exported)
+
+        self.write(destinations, columns={"customers": ["id", "name", "card"]})
+        self.assertIn("Send the hidden public.customers.card", self.apply(code=3))
+        self.apply("--yes")
+        self.expect("customers", f"1|{hashed('Ada')}|CARD-1")
+
+        key_file.write_text(KEY * 2)
+        self.assertIn("Rebuild public.customers in shop-staging", self.apply("--yes"))
+        self.expect("customers", f"1|{hashed('Ada', KEY * 2)}|CARD-1")
+
+    def test_a_destination_waits_while_its_new_mask_is_held(self) -> None:
+        self.write({"staging": self.login("copy"), "crm": self.hook()})
+        self.run_file()
+        self.expect("customers", "1|Ada|CARD-1")
+        self.server.stop()
+
+        self.sql("INSERT INTO customers VALUES (2, 'Grace', 'CARD-2')")
+        self.write({"staging": self.login("copy") | {"mask": {"customers.card": None}}, "crm": self.hook()})
+        self.run_file()
+        self.says("status", "Waiting until")
+        self.order(2)
+        self.assertEqual(self.rows("customers"), "1|Ada|CARD-1")
+
+        self.apply("--yes")
+        self.expect("customers", "1|Ada\n2|Grace")
