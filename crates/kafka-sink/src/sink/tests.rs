@@ -53,6 +53,14 @@ impl Subject for EmbeddedTopics {
     }
 
     async fn notes(&mut self, table: &str) -> Vec<String> {
+        // The coordinator confirms a commit before it has written the markers.
+        let id = self.settings().state_topic("shop").name;
+        let transactions = self.broker.coordinator.transactions();
+        let deadline = highwater_testkit::Deadline::start();
+        while transactions.describe(&id).is_ok_and(|it| it.state.name() == "PrepareCommit") {
+            deadline.sleep("the commit is complete").await;
+        }
+
         let name = format!("r{}.{table}", self.round);
         let cluster = TargetCluster::new(&self.settings());
         let Some(topic) = cluster.describe(&name).await.unwrap() else { return Vec::new() };
