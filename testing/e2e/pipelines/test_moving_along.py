@@ -72,6 +72,12 @@ class OneServer(MoveTest):
         self.expect("orders", "1|old order\n2|new order")
         self.assertEqual(self.rows("salaries"), "1|SALARY-1")
 
+    def test_a_missing_privilege_strands_nobody_without_consent(self) -> None:
+        self.cluster.run(f"CREATE USER plain PASSWORD '{PASSWORD}'; ALTER DATABASE other OWNER TO plain")
+        self.start({"url": self.url("other").replace("app@", "plain@")})
+        self.assertRegex(self.cut_over(code=1), "(?s)shop-reports would stay.*REPLICATION")
+        self.assertIn("shop-reports stays", self.cut_over("--accept", "destinations stay"))
+
     def test_the_released_command_names_those_that_stay(self) -> None:
         self.start({})
         for flags in ["--check"], []:
@@ -129,7 +135,7 @@ class BetweenPostgres(MoveTest):
 
         def write() -> None:
             self.order(database)
-            while not done.wait(0.2):
+            while not done.wait(1):
                 self.order(database)
 
         with ThreadPoolExecutor() as pool:

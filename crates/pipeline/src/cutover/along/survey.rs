@@ -12,6 +12,7 @@ use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::Client;
 use highwater_control::kind::{Kinds, Settings};
+use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::internal::{versions, with_present_names};
 use highwater_control::selection::{Narrowing, qualified, selected};
@@ -20,10 +21,10 @@ use highwater_control::server::{configs, decode, own_path, post};
 use highwater_verify::{Engine, TargetNames};
 use serde_json::json;
 
-use super::Result;
 use super::coverage::DatabaseCoverage;
 use super::handover::{SLOT, is_active, local_source, settings_at};
 use super::readers::TrailReader;
+use super::{Result, names_of};
 use crate::cutover::CutoverRun;
 use crate::model::{listed, settings_of};
 use crate::observe::row_rules::NoTopics;
@@ -31,6 +32,9 @@ use crate::source::plan::TRAIL;
 
 /// The name under which the server checks the new database as a source. Nothing is created.
 const TRIAL: &str = "highwater_cutover_check";
+
+/// The name with which `--accept` cuts over although the new database cannot be read.
+const STAYING: &str = "destinations stay";
 
 const TABLE_FORMATS: [&str; 2] = ["table.name.format", "collection.name.format"];
 
@@ -118,9 +122,12 @@ impl CutoverRun<'_> {
         self.add_copies(&mut coverage, pipeline, &names).await?;
         add_hidden_columns(&mut coverage, &present, &versions);
 
-        for reader in readers {
+        for reader in &mut *readers {
             let gaps = coverage.gaps(&reader.needs(&versions));
             reader.obstacle = (!gaps.is_empty()).then(|| listed(&gaps));
+        }
+        if readers.iter().any(|reader| reader.obstacle.is_some()) {
+            return Ok(None);
         }
 
         let mut trial = settings_at(&self.kinds, &present, &new)?;
@@ -129,7 +136,7 @@ impl CutoverRun<'_> {
         if old_session.server == new_session.server && !adopts_position(&source.config) {
             trial.entry(SLOT.to_owned()).and_modify(|name| TRIAL.clone_into(name));
         }
-        self.unmet_prerequisites(&trial).await
+        self.unmet_prerequisites(&trial, readers).await
     }
 
     async fn add_copies(
@@ -154,16 +161,25 @@ impl CutoverRun<'_> {
         Ok(())
     }
 
-    async fn unmet_prerequisites(&self, trial: &Settings) -> Result<Option<String>> {
-        let findings = match configs::check(self.api, TRIAL, &json!(trial), true).await {
-            Err(error) if matches!(error.exit, Exit::Refused | Exit::Denied) => {
-                return Ok(Some(error.what));
-            }
-            findings => findings?.unwrap_or_default(),
-        };
+    /// These can be fixed or may pass, so the readers stay behind only if the operator accepts that.
+    async fn unmet_prerequisites(
+        &self,
+        trial: &Settings,
+        readers: &[TrailReader],
+    ) -> Result<Option<String>> {
+        let checked = configs::check(self.api, TRIAL, &json!(trial), true).await;
+        let ready = checked
+            .and_then(|all| prerequisites_of("new database", &all.unwrap_or_default(), RETRY));
+        let Err(error) = ready else { return Ok(None) };
 
-        let unmet = prerequisites_of("new database", &findings, RETRY).err();
-        Ok(unmet.map(|error| format!("as a source, {}\n  {}", error.what, error.remedy)))
+        if self.log.accepts(STAYING) {
+            return Ok(Some(format!("the new database is not ready as a source: {}", error.code)));
+        }
+
+        let names = names_of(readers).join(", ");
+        let accept = format!("to leave them there, add --accept '{STAYING}'. Otherwise ");
+        let steps = remedy![accept, error.details.remedy.clone()];
+        Err(error.after(&format!("{names} would stay with the old database: ")).remedy(steps))
     }
 }
 
