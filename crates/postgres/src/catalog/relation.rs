@@ -287,11 +287,12 @@ fn name(row: &Row) -> TableName {
 }
 
 /// SQL query for a table's columns as the JDBC driver reports them to Debezium, with domains
-/// resolved to their base types.
+/// resolved to their base types. A default names no column, so `pg_get_expr` does not get the table,
+/// which it would lock.
 const FORMED_COLUMNS: &str = "
     SELECT a.attname::text, base.oid, base.typname::text, base.modifier,
            NOT (a.attnotnull OR t.typtype = 'd' AND t.typnotnull),
-           pg_get_expr(d.adbin, d.adrelid),
+           pg_get_expr(d.adbin, 0),
            ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enumtypid = base.oid
                  ORDER BY e.enumsortorder),
            a.atttypid, a.atttypmod, scale(1::money::numeric), item.oid, item.typname::text,
