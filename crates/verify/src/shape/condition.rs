@@ -65,13 +65,44 @@ fn literal(column: &Column, value: &SqlLiteral) -> String {
             utf8(engine, &engine.literal(text.trim_end_matches(' ')))
         }
         (SqlLiteral::Text(text), _) if is_text(column) => utf8(engine, &engine.literal(text)),
+        (SqlLiteral::Text(text), Kind::Temporal { .. }) if matches!(engine, Engine::MySql) => {
+            // The session is in UTC, and MariaDB ignores an offset in a literal.
+            match split_offset(text) {
+                (local, 0) => engine.literal(local),
+                (local, east) => format!("({} - INTERVAL {east} SECOND)", engine.literal(local)),
+            }
+        }
         (SqlLiteral::Text(text), _) => column.literal(text),
     }
+}
+
+/// Returns a time without its UTC offset, and the offset in seconds.
+fn split_offset(time: &str) -> (&str, i32) {
+    let time = time.trim_end_matches('Z');
+    let parts = time.rsplit_once(['+', '-']).filter(|(local, _)| local.contains(':'));
+    let Some((local, offset)) = parts else { return (time, 0) };
+
+    let fields = offset.split(':').map(|field| i32::from(field.parse::<u8>().unwrap_or(0)));
+    let seconds: i32 = fields.zip([3_600_i32, 60, 1]).map(|(field, unit)| field * unit).sum();
+    (local, if time.contains('+') { seconds } else { -seconds })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn mysql_gets_an_offset_as_an_interval() {
+        let column = Column::of_mysql("at", "timestamp");
+        for (time, expected) in [
+            ("2026-07-13", "'2026-07-13'"),
+            ("2026-07-13 06:00:00+00", "'2026-07-13 06:00:00'"),
+            ("2026-07-13 06:00:00+02", "('2026-07-13 06:00:00' - INTERVAL 7200 SECOND)"),
+            ("2026-07-13 06:00-03:30", "('2026-07-13 06:00' - INTERVAL -12600 SECOND)"),
+        ] {
+            assert_eq!(literal(&column, &SqlLiteral::Text(time.into())), expected);
+        }
+    }
 
     #[test]
     fn text_stays_a_literal_and_ignores_the_collation() {
