@@ -57,6 +57,15 @@ class OneServer(MoveTest):
         self.assertNotIn("ignored", self.apply())
         self.export_has_empty_plan()
 
+    def test_the_first_file_applies_after_a_second_move(self) -> None:
+        self.start({}, app={"stream": {}})
+        self.cut_over()
+        self.command("pipeline", "cutover", "shop", "--to", "reports")
+
+        printed = self.apply()
+        self.assertIn(f"write url: {self.url('copy')}", printed)
+        self.assertRegex(printed, "(?s)moved is ignored.*reports is ignored")
+
     def test_nothing_moves_until_the_new_database_has_what_is_selected(self) -> None:
         narrow = {"exclude_tables": ["salaries"], "exclude_columns": ["customers.card"]}
         destinations = self.start(narrow, app={"stream": {}, "tables": ["orders"]})

@@ -39,6 +39,10 @@ pub async fn store_cutover_state(
     record.require_known(name)?;
 
     let earlier = record.cutover.take().unwrap_or_default();
+    if earlier.moves_source && earlier.sink != state.sink {
+        record.earlier_moves.push(earlier.clone());
+    }
+
     let member = pipeline.member(&state.sink, false);
     state.destination = member.map_or(earlier.destination, |it| it.key.clone());
     state.way_back_of = state.way_back_of.or(earlier.way_back_of);
@@ -81,6 +85,7 @@ async fn without_abandoned(context: Context<'_>, name: &str, mut record: Record)
     let state = record.cutover.take().filter(|it| it.stage != CutoverStage::Moving)?;
     let connectors = context.platform.connectors();
     if connectors.iter().all(|it| it.name != name) {
+        record.earlier_moves.clear();
         return (record == Record::default()).then_some(record);
     }
     if state.stage == CutoverStage::Replicating || state.moves_source {

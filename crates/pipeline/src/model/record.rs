@@ -90,6 +90,9 @@ pub(crate) struct Record {
     /// The last cut-over. The marker in its target decides which steps remain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cutover: Option<CutoverState>,
+    /// The cut-overs before that one which have moved the source. A file can be older than all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) earlier_moves: Vec<CutoverState>,
 }
 
 /// The error of a file. The worker reads it too, for the overview and the doctor.
@@ -154,6 +157,7 @@ impl Default for Record {
             recovery: None,
             recovered_at: Vec::new(),
             cutover: None,
+            earlier_moves: Vec::new(),
         }
     }
 }
@@ -177,6 +181,11 @@ impl Record {
             )),
             _ => Ok(()),
         }
+    }
+
+    /// Returns the cut-overs that have moved the source.
+    pub(crate) fn source_moves(&self) -> impl Iterator<Item = &CutoverState> {
+        self.earlier_moves.iter().chain(&self.cutover).filter(|it| it.moves_source)
     }
 
     /// Fails while a cut-over replaces the pipeline's source.

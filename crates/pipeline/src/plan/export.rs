@@ -17,6 +17,7 @@ use serde_json::{Map, Value, json};
 
 use super::changes::shown_url;
 use super::defaults::{CODEC, COMPRESSION, OMIT, UNCHANGED_VALUES};
+use super::moved_source::former_database;
 use super::shape::settings::take_shape;
 use super::shape::source_columns::take_columns;
 use super::url_references::{
@@ -41,8 +42,9 @@ pub(crate) fn spec(
 ) -> PipelineSpec {
     let mut spec = PipelineSpec { name: (&*pipeline.name).into(), ..PipelineSpec::default() };
     let urls = &pipeline.record.urls;
-    let referenced =
-        urls.get(&source.name).and_then(|url| with_reference(context, &spec, source, url));
+    let written =
+        urls.get(&source.name).filter(|url| former_database(context, pipeline, url).is_none());
+    let referenced = written.and_then(|url| with_reference(context, &spec, source, url));
     let (part, spelling) = referenced.or_else(|| with_url(context, &spec, source, None)).unzip();
     spec.source = part.unwrap_or_else(|| settings_only(source.shown.clone()));
     let trail = prefix_of(context.kinds, &source.shown);

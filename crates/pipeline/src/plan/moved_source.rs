@@ -11,7 +11,7 @@ use super::url_references::resolve_url;
 use crate::file::{PipelineSpec, Text};
 use crate::membership::reads;
 use crate::model::Context;
-use crate::model::pipeline::{Observed, form_of};
+use crate::model::pipeline::{Observed, Pipeline, form_of};
 use crate::source::ADOPT;
 
 /// The settings under `database.` that do not describe a connection.
@@ -43,28 +43,25 @@ pub(crate) fn after_cutover(
 ) -> PipelineSpec {
     let mut adapted = spec.clone();
     let Some(pipeline) = observed.pipelines.get(spec.name()) else { return adapted };
-    let cutover = pipeline.record.cutover.as_ref().filter(|it| it.moves_source);
-    let Some((cutover, source)) = cutover.zip(pipeline.source.as_ref()) else { return adapted };
+    let Some(source) = &pipeline.source else { return adapted };
     let warn = |text: String| context.api.operator().warn(&safe(text));
 
-    let position = spec.destinations.iter().position(|it| spec.part_name(it) == cutover.sink);
-    if let Some(position) = position
-        && pipeline.member(&cutover.sink, false).is_none()
-    {
-        let key = adapted.destinations.remove(position).key;
-        warn(format!(
-            "destination {key} is ignored, because it was cut over; remove it from the file"
-        ));
+    for cutover in pipeline.record.source_moves() {
+        let sink = &cutover.sink;
+        let position = adapted.destinations.iter().position(|it| spec.part_name(it) == *sink);
+        if let Some(position) = position
+            && pipeline.member(sink, false).is_none()
+        {
+            let key = adapted.destinations.remove(position).key;
+            warn(format!(
+                "destination {key} is ignored, because it was cut over; remove it from the file, \
+                 and give any new destination another name"
+            ));
+        }
     }
 
-    let endpoint = |url: &str| Endpoint::new("source", url, &|_| None).ok();
-    let written = spec.source.url.as_ref().and_then(|url| resolve_url(context, &url.value).ok());
-    let Some(written) = written.as_deref().and_then(endpoint) else { return adapted };
-    let mut known = [&cutover.source, &cutover.target].into_iter().filter_map(|url| endpoint(url));
-    let is_outdated = known.any(|it| it.place() == written.place())
-        && !reads(&Connector::new(&source.name, json!(source.config)), &written);
-
-    if is_outdated
+    if let Some(written) = &spec.source.url
+        && let Some(written) = former_database(context, pipeline, &written.value)
         && let Some(form) = form_of(context.kinds, &source.config)
         && let Some(url) = source_url(context, form, source)
     {
@@ -79,6 +76,26 @@ pub(crate) fn after_cutover(
         adapted.source.settings.retain(|key, _| !is_tied_to_database(key));
     }
     adapted
+}
+
+/// Returns the database of a file's `url`, if a cut-over has moved the source away from it.
+pub(super) fn former_database(
+    context: Context<'_>,
+    pipeline: &Pipeline,
+    url: &str,
+) -> Option<Endpoint> {
+    let endpoint = |url: &str| Endpoint::new("source", url, &|_| None).ok();
+    let urls = pipeline.record.source_moves().flat_map(|it| [&it.source, &it.target]);
+    let known: Vec<_> = urls.filter_map(|url| endpoint(url)).collect();
+    if known.is_empty() {
+        return None;
+    }
+
+    let source = pipeline.source.as_ref()?;
+    let written = endpoint(&resolve_url(context, url).ok()?)?;
+    let is_former = known.iter().any(|it| it.place() == written.place())
+        && !reads(&Connector::new(&source.name, json!(source.config)), &written);
+    is_former.then_some(written)
 }
 
 fn with_schemas_of(url: String, written: &Endpoint) -> String {
