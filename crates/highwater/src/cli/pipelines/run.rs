@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use highwater_api::lifecycle::{FileRequest, Phase, PipelineStatus, PlanState};
+use highwater_api::cutover::{CutoverStage, CutoverState};
+use highwater_api::lifecycle::{FileRequest, Phase, PipelineList, PipelineStatus, PlanState};
 use highwater_connector::AllowedPaths;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
@@ -14,7 +15,7 @@ use highwater_control::server::{Server, fetch, url_flag};
 use highwater_control::text::{facts, safe, shell_word};
 use highwater_pipeline::file::{MISTAKE, PipelineSpec, References};
 use highwater_pipeline::internal::is_taken_over;
-use highwater_pipeline::lifecycle::route;
+use highwater_pipeline::lifecycle::{PIPELINES, route};
 use highwater_worker::SecretProviders;
 
 use super::{pipeline, plans, recover};
@@ -86,7 +87,10 @@ pub(crate) async fn run(
         let needs_file = needs_file.as_deref();
         let run = FileRun { client, api: &api, terminal: &terminal, registry, needs_file };
         let is_new = !run.is_stored(&request).await;
-        let is_done = run.apply(&request).await?;
+        let is_done = match run.apply(&request).await {
+            Ok(is_done) => is_done,
+            Err(error) => return Box::pin(serve_way_back(&api, error)).await,
+        };
         let status = run.status(&request).await?;
         let note = "Ctrl-C stops the server. The source must keep the changes until you run this command again.";
         if is_new && !arguments.verbose && status.needs_attention == Some(false) {
@@ -208,6 +212,23 @@ fn next_steps(api: &dyn Server, status: &PipelineStatus) -> String {
         format!("highwater pipeline show {}{}", shell_word(&status.name), url_flag(api)),
     ));
     facts(&lines)
+}
+
+/// Keeps the server running for a way back, which has no file. Without one, returns the file's `error`.
+async fn serve_way_back(api: &dyn Server, error: CommandError) -> Result<(), CommandError> {
+    let Ok(list) = fetch::<PipelineList>(api, PIPELINES).await else { return Err(error) };
+    let is_needed =
+        |state: &CutoverState| state.way_back_of.is_some() && state.stage != CutoverStage::Complete;
+    let way_back = list.pipelines.iter().find(|it| it.cutover.as_ref().is_some_and(is_needed));
+    let Some(way_back) = way_back else { return Err(error) };
+
+    let name = &way_back.name;
+    api.operator().warn(&safe(format!(
+        "the file is not applied, and the way back {name} keeps running: {}",
+        error.what
+    )));
+    supervise(api, name).await;
+    Ok(())
 }
 
 /// Prints each change of the pipeline's condition. Never returns.
