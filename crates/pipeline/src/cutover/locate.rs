@@ -12,6 +12,7 @@ use highwater_control::text::{safe, segment, shell_word};
 use super::CutoverOptions;
 use crate::file::{PartSpec, PipelineSpec};
 use crate::model::{PIPELINES, listed, route};
+use crate::plan::url_references::split_password;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -122,8 +123,10 @@ fn with_password(url: &str, part: &PartSpec, operator: &dyn Operator) -> Option<
     let insert = |url: &str, secret: &str| url.replacen('@', &format!(":{}@", segment(secret)), 1);
     let parse = |url: &str| Endpoint::new("source", url, &|_| None).ok();
 
-    let written = expanded(&part.url.as_ref()?.value, operator)?;
-    let separate = part.password.as_ref().and_then(|it| expanded(&it.value, operator));
+    let (address, reference) = split_password(&part.url.as_ref()?.value);
+    let written = expanded(&address, operator)?;
+    let separate = part.password.as_ref().map(|it| &it.value).or(reference.as_ref());
+    let separate = separate.and_then(|text| expanded(text, operator));
 
     // The server's URL of SQL Server or Oracle lacks the parameters, so the file's replaces it.
     let Some(stored) = parse(url) else {

@@ -32,7 +32,7 @@ fn has_reference(text: &str) -> bool {
 }
 
 /// Splits `SCHEME://USER:${…}@HOST` into the URL without a password, and the reference.
-fn split_password(url: &str) -> (String, Option<String>) {
+pub(crate) fn split_password(url: &str) -> (String, Option<String>) {
     let split = || {
         let (login, host) = url.split_once("}@")?;
         let (user, reference) =
