@@ -26,6 +26,7 @@ pub mod file;
 pub mod fuzz;
 pub mod guided;
 pub mod lifecycle;
+mod listing;
 mod membership;
 mod model;
 mod observe;

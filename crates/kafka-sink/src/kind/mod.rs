@@ -70,7 +70,7 @@ impl TargetKind for KafkaKind {
 
     fn connector(&self, host: &Host) -> Option<Arc<dyn SinkConnector>> {
         self.server.get_or_init(|| host.clone());
-        let caller = Caller::Server(host.clone());
+        let caller = Caller::server(host.clone());
         Some(Arc::new(KafkaSinkConnector { caller, definition: definition() }))
     }
 
@@ -100,7 +100,7 @@ impl TargetKind for KafkaKind {
         _resolved: &Settings,
         host: &Host,
     ) -> CommandResult<Box<dyn Verifier>> {
-        Ok(Box::new(TopicVerifier { caller: Caller::Server(host.clone()), given: Settings::new() }))
+        Ok(Box::new(TopicVerifier { caller: Caller::server(host.clone()), given: Settings::new() }))
     }
 
     fn place(&self, shown: &Settings) -> Place {

@@ -75,7 +75,7 @@ impl Target for KafkaTarget {
                 CommandError::usage("--table-format does not apply to topics").remedy("omit it")
             );
         }
-        let caller = self.server.clone().map_or(Caller::Command, Caller::Server);
+        let caller = self.server.clone().map_or(Caller::Command, Caller::server);
         Ok(Box::new(TopicVerifier {
             caller,
             given: settings_of(&options.sink_settings.clone().into()),
@@ -167,7 +167,7 @@ impl Target for KafkaTarget {
 
         let operator = api.operator();
         let values = settings_of(&draft.sink_config);
-        let caller = self.server.clone().map_or(Caller::Command, Caller::Server);
+        let caller = self.server.clone().map_or(Caller::Command, Caller::server);
         // A stored secret is masked, and only the server resolves references.
         let is_unknown = |key: &str| {
             values.get(key).is_some_and(|it| {

@@ -16,12 +16,16 @@ const DEFAULT_PORT: &str = "9092";
 /// The process on whose behalf the settings are used.
 #[derive(Clone)]
 pub(crate) enum Caller {
-    Server(Host),
+    Server(Box<Host>),
     /// A command, which may use whatever its user may.
     Command,
 }
 
 impl Caller {
+    pub(crate) fn server(host: Host) -> Self {
+        Self::Server(Box::new(host))
+    }
+
     /// Returns the check of each connection, which covers the brokers that the cluster announces.
     pub(crate) fn broker_filter(&self) -> BrokerFilter {
         let caller = self.clone();
@@ -174,7 +178,7 @@ mod tests {
     fn files_and_urls_need_the_allow_lists() {
         let no_url = Arc::new(|_: &str| Err("is not allowed".to_owned()));
         let host = Host::new(AllowedPaths::new("paths", []), no_url, Bootstrap::new(""));
-        let server = Caller::Server(host);
+        let server = Caller::server(host);
 
         for (key, value) in [
             ("kafka.ssl.ca.location", "ca.pem"),

@@ -21,6 +21,8 @@ use highwater_control::remedy::Remedy;
 use highwater_control::text::{plain, safe, segment};
 use serde_json::Value;
 
+pub(crate) use crate::listing::listed;
+
 pub use platform::{Context, Notes, Platform, StoredConnector};
 
 /// The error code for a change that the pipeline's state does not allow.
@@ -42,16 +44,6 @@ pub fn route(name: &str, action: &str) -> String {
 
 pub(crate) fn refused(what: String, remedy: impl Into<Remedy>) -> CommandError {
     CommandError::unchanged(Exit::Refused, REFUSED, safe(what)).remedy(remedy)
-}
-
-/// Formats names for a sentence.
-pub(crate) fn listed<T: AsRef<str>>(names: &[T]) -> String {
-    const MAX_LISTED: usize = 20;
-    let shown: Vec<_> = names.iter().take(MAX_LISTED).map(AsRef::as_ref).collect();
-    match names.len() - shown.len() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
 }
 
 /// Converts a configuration from JSON, without its null values.

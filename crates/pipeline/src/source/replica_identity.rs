@@ -15,7 +15,7 @@ use highwater_control::text::safe;
 use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
 
-use crate::model::listed;
+use crate::listing::listed;
 
 /// The wait for a table's lock. The application's statements queue behind that wait.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
