@@ -125,6 +125,10 @@ pub(crate) struct TopicState {
 impl TopicState {
     pub(crate) fn note_defect(&mut self, defect: TopicDefect) {
         self.defect = self.defect.max(Some(defect));
+        // The end of a running snapshot would take the skipped row for a vanished one.
+        if defect == TopicDefect::SkippedChange {
+            self.snapshot_from = None;
+        }
     }
 
     /// Continues with another version of the table, or with another table of the same name.
@@ -269,6 +273,16 @@ mod tests {
         edit(&mut content);
         state.follow(content);
         state
+    }
+
+    #[test]
+    fn a_skipped_change_abandons_the_running_snapshot() {
+        let mut state = TopicState { snapshot_from: Some(vec![7]), ..TopicState::default() };
+        state.note_defect(TopicDefect::PartialRow);
+        assert!(state.snapshot_from.is_some());
+
+        state.note_defect(TopicDefect::SkippedChange);
+        assert_eq!(state.snapshot_from, None);
     }
 
     #[test]

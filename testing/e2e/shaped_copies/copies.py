@@ -137,11 +137,11 @@ class ShapedCopies(ShopTest):
     def shows(self, text: str) -> None:
         wait_until(f"the status has {text!r}", lambda: text in " ".join(self.status().split()), 60, 0.5, self.status)
 
-    def audit_becomes(self, state: str) -> None:
+    def audit_counts_one(self, state: str) -> None:
         def audit() -> Any:
             return self.server.rest("GET", "/highwater/v1/connectors/shop-staging/overview").get("audit") or {}
 
-        wait_until(f"the audit is {state}", lambda: audit().get("state") == state, 90, 0.5, audit)
+        wait_until(f"the audit has one {state} table", lambda: audit().get(state) == 1, 90, 0.5, audit)
 
 
 def select(columns: list[str], table: str) -> str:

@@ -64,12 +64,12 @@ class Orders(ShapedCopies):
 
     def test_the_audit_finds_and_a_repair_fixes_rows_that_break_the_rules(self) -> None:
         self.start(has_lake=False)
-        self.audit_becomes("matched")
+        self.audit_counts_one("matched")
 
         damage = """UPDATE eu_orders SET email = 'PRIVATE-1' WHERE number = 1; DELETE FROM eu_orders WHERE number = 3;
             INSERT INTO eu_orders VALUES (2, 'us'); INSERT INTO tokens VALUES ('PRIVATE-1')"""
         self.sql(damage, "copy")
-        self.audit_becomes("different")
+        self.audit_counts_one("different")
 
         printed = " ".join(self.repair().split())
         self.assertIn("Read 2 rows again, and remove 1 row", printed)
@@ -89,7 +89,7 @@ class Orders(ShapedCopies):
         wait_until("the other table continues", lambda: self.sql("SELECT count(*) FROM tokens", "copy") == "3")
         self.assertEqual(self.sql("SELECT max(number) FROM eu_orders", "copy"), "5")
         self.shows("SHAPE_NOT_APPLICABLE")
-        self.assertIn("SHAPE_NOT_APPLICABLE", self.highwater("pipeline", "verify", code=1))
+        self.assertIn("has no column region", self.highwater("pipeline", "verify", code=1))
 
         del self.orders.names["region"]
         self.orders.where = "{id} > 3"

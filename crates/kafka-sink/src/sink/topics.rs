@@ -76,8 +76,9 @@ impl TopicSet {
     }
 
     pub(super) fn note_defect(&mut self, table: &str, defect: TopicDefect) {
+        let is_skip = defect == TopicDefect::SkippedChange;
         self.edit_where(
-            |_, state| state.content.table == table && state.defect < Some(defect),
+            |_, state| state.content.table == table && (is_skip || state.defect < Some(defect)),
             |state| state.note_defect(defect),
         );
     }
