@@ -140,7 +140,9 @@ impl TopicSet {
             && (is_adopted || is_new && self.cluster.is_empty(&remote).await?)
         {
             let extents = self.cluster.extents(&remote).await?;
-            state.owned_until = Some(extents.iter().map(|extent| extent.end).collect());
+            // Another producer may have written since the topic was found empty.
+            let ends = extents.iter().map(|extent| if is_adopted { extent.end } else { 0 });
+            state.owned_until = Some(ends.collect());
         }
 
         let open = Arc::new(OpenTopic {
