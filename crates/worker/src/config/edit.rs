@@ -28,7 +28,11 @@ const ADDRESS_ENDINGS: [&str; 11] = [
 
 /// The lower-case endings of the keys that decide whether a connection is encrypted, and which
 /// server is trusted with the credentials.
-const TLS_ENDINGS: [&str; 14] = [
+const TLS_ENDINGS: [&str; 18] = [
+    ".security.protocol",
+    ".sasl.mechanism",
+    ".ca.location",
+    ".endpoint.identification.algorithm",
     ".channel.binding",
     ".require.auth",
     ".sslmode",
