@@ -29,6 +29,10 @@ impl Publisher {
         layout: Option<Arc<TopicLayout>>,
         round: &mut Round,
     ) -> Result<()> {
+        if event.operation == Operation::Gap && event.qualified_table().is_none() {
+            self.topics.note_skip(None);
+        }
+
         // The source empties a renamed table's former name, but a rule can keep the topic the same.
         let Some(layout) = layout.filter(|it| !self.topics.is_former_name(it)) else {
             return Ok(());

@@ -261,9 +261,8 @@ impl Publisher {
         {
             rebuilds_of(&self.reporter).excuse(&entry.record, error)?;
         }
-        if let Some(table) = decode(entry).ok().and_then(|event| event.table) {
-            self.topics.note_defect(&table, TopicDefect::SkippedChange);
-        }
+        let event = decode(entry).ok();
+        self.topics.note_skip(event.as_ref().and_then(ChangeEvent::qualified_table));
         Ok(())
     }
 

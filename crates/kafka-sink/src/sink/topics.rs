@@ -83,6 +83,14 @@ impl TopicSet {
         );
     }
 
+    /// Notes a skipped change. Without a table, any topic may lack it.
+    pub(super) fn note_skip(&mut self, table: Option<&str>) {
+        match table {
+            Some(table) => self.note_defect(table, TopicDefect::SkippedChange),
+            None => self.edit_where(|_, _| true, |it| it.note_defect(TopicDefect::SkippedChange)),
+        }
+    }
+
     /// Keeps the ends of running snapshots from removing keys, because their rows may be skipped.
     pub(super) fn abandon_snapshots(&mut self) {
         self.edit_where(
