@@ -139,7 +139,6 @@ class ShapePlans(UnattendedTest):
             (masked | {"mask_key": KEY * 2}, "customers", f"2|Grace|{hashed('CARD-2', KEY * 2)}"),
             ({"columns": {"customers": ["id", "name"]}}, "customers", "1|Ada\n2|Grace"),
             ({"rename": {"customers.name": "who"}}, "customers", "1|Ada|CARD-1\n2|Grace|CARD-2"),
-            ({"rename": {"customers": "clients"}}, "clients", "1|Ada|CARD-1\n2|Grace|CARD-2"),
         ]
         for rules, table, rows in changes:
             self.write({"staging": self.login("copy") | rules, "hook": hook})
@@ -147,7 +146,9 @@ class ShapePlans(UnattendedTest):
             self.apply("--yes")
             self.expect(table, rows)
             self.highwater("pipeline", "verify")
-        self.assertEqual(self.rows("customers"), "")
+
+        self.write({"staging": self.login("copy") | {"rename": {"customers": "clients"}}, "hook": hook})
+        self.assertIn("cannot move to public.clients", self.apply("--yes", code=3))
 
         self.write({"hook": hook | masked})
         self.apply("--yes")

@@ -188,6 +188,11 @@ impl<'a> DestinationView<'a> {
         SentTables { tables, level }
     }
 
+    /// Returns the name of a table or partitioned table in the destination, even if it is stopped.
+    pub(super) fn sent_name(&self, table: &str) -> String {
+        renamed_table(table, self.shape.target_name(&self.tables.lineage, table))
+    }
+
     /// Returns true if the rows that the `earlier` rules have written do not obey these rules.
     pub(super) fn reshapes(&self, earlier: &Self, table: &str, is_rekeyed: bool) -> bool {
         let (old, new) = match (earlier.bind(table), self.bind(table)) {

@@ -14,7 +14,7 @@ use highwater_control::selection::internal::{versions, with_present_names};
 use highwater_control::text::safe;
 use serde_json::json;
 
-use super::binding::{DestinationView, KnownTables, target_name};
+use super::binding::{DestinationView, KnownTables};
 use super::constraints;
 use crate::file::shape::{COLUMNS, MASK, RENAME, WHERE};
 use crate::file::{PartSpec, Text};
@@ -313,11 +313,9 @@ impl Checks<'_> {
 
         let mut tables = view.selected();
         let received = earlier.selected();
-        tables.retain(|table| {
-            received.contains(table)
-                && view.tables.is_described(table)
-                && view.reshapes(&earlier, table, is_rekeyed)
-        });
+        tables.retain(|table| received.contains(table) && view.tables.is_described(table));
+        self.confirm_table_names(destination, &earlier, view, &tables)?;
+        tables.retain(|table| view.reshapes(&earlier, table, is_rekeyed));
 
         if !tables.is_empty() && !changes.form.is_some_and(|form| form.kind().is_comparable()) {
             let what = format!(
@@ -329,19 +327,46 @@ impl Checks<'_> {
             return Err(self.located(&wanted.part, refused(what, remedy)));
         }
 
-        if !self.is_database(destination) {
-            for table in &tables {
-                let [old, new] = [&earlier, view]
-                    .map(|it| target_name(table, it.bind(table).ok().flatten().as_ref()));
-                if old != new {
-                    self.warn(format!(
-                        "whatever {} keeps under the name {old} is no longer updated",
-                        wanted.spec.key
-                    ));
-                }
-            }
-        }
         Ok(tables.into_iter().cloned().collect())
+    }
+
+    /// Checks the new names of `tables` that a destination already has. No sink moves their rows.
+    fn confirm_table_names(
+        &self,
+        destination: &DestinationChange<'_>,
+        earlier: &DestinationView<'_>,
+        view: &DestinationView<'_>,
+        tables: &[&String],
+    ) -> Result<()> {
+        let spec = destination.wanted.spec;
+        let key = &spec.key;
+        let tables: BTreeSet<_> = tables.iter().flat_map(|it| view.tables.names_of(it)).collect();
+        let taken: BTreeSet<_> = tables.iter().map(|it| earlier.sent_name(it)).collect();
+
+        for table in &tables {
+            let old = earlier.sent_name(table);
+            let new = view.sent_name(table);
+            if old == new {
+                continue;
+            }
+
+            let line = spec.part.shape.line_of(RENAME, table, None).unwrap_or(spec.part.line);
+            if destination.wanted.kind == Kind::Copy && taken.contains(&new) {
+                let cause = format!("{key} already has another table under the name {new}");
+                return Err(self.wanted.spec.mistake(line, cause, "choose another name"));
+            }
+
+            if self.is_database(destination) {
+                let cause = format!("{key} already has {old}, whose rows cannot move to {new}");
+                let remedy = format!(
+                    "keep the earlier name; or apply the file with {table} in this destination's \
+                     exclude_tables, drop its copy, and then remove the exclusion"
+                );
+                return Err(self.wanted.spec.mistake(line, cause, remedy));
+            }
+            self.warn(format!("whatever {key} keeps under the name {old} is no longer updated"));
+        }
+        Ok(())
     }
 
     fn warn_of_earlier_values(&self, destination: &DestinationChange<'_>) {
