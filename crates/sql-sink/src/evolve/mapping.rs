@@ -307,9 +307,9 @@ impl Mapping {
         // Without numbers, columns in another order may have been moved or may have swapped names.
         let held = || old.iter().filter_map(MappedColumn::id);
         // A rehearsal gives a MySQL table the order of its source.
-        let in_source_order = shape.columns.iter().filter_map(|column| named(&column.name));
+        let in_source_order = shape.columns.iter().filter_map(|it| self.column(it.id.as_deref()?));
         let is_arranged = engine == Engine::MySql
-            && old.iter().all(|own| new_name(own, shape).is_none())
+            && !old.iter().filter_map(|own| new_name(own, shape)).any(is_known)
             && in_source_order.is_sorted_by_key(|column| column.number);
         if !has_numbers
             && !is_arranged

@@ -178,6 +178,16 @@ fn only_the_drop_of_an_adopted_column_waits_for_consent() {
 }
 
 #[test]
+fn a_rename_may_follow_a_rehearsed_order() {
+    let mut model = Model::new("mysql", "follow", TABLE);
+    model.table.columns.swap(1, 2);
+    model.renumber();
+
+    model.apply("*1 id integer, 3 b text, 2 c text", &[]).unwrap();
+    assert_eq!(model.contents(), "b=3 c=2 id=1");
+}
+
+#[test]
 fn a_swap_that_somebody_has_made_is_accepted() {
     for engine in ENGINES {
         let mut model = Model::new(engine, "none", TABLE);
