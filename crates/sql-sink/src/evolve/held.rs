@@ -40,6 +40,12 @@ impl Mapping {
         }
     }
 
+    pub(crate) fn adopted_columns(&self) -> Vec<String> {
+        let columns = self.columns.iter();
+        let adopted = columns.filter(|it| it.holds.as_ref().is_some_and(|own| own.is_adopted));
+        adopted.map(|column| column.name.clone()).collect()
+    }
+
     pub(crate) fn held_drops(&self) -> Vec<HeldDrop> {
         if self.is_dropped {
             return Vec::from_iter(self.is_held.then(|| self.held_drop(None, "")));

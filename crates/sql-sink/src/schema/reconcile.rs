@@ -135,6 +135,14 @@ fn subjects<'a>(
         let mut wanted = translator.wanted(own, actual);
         managed.created.keep_adopted(own, &mut wanted.table);
 
+        // PostgreSQL would have to drop the adopted column for a generated one of its name.
+        if target.engine == crate::types::Engine::Postgres {
+            wanted.table.columns.retain(|new| {
+                let is_plain = actual.column(&new.name).is_some_and(|old| old.generated.is_empty());
+                new.generated.is_empty() || !(is_plain && managed.adopted.contains(&new.name))
+            });
+        }
+
         // An excluded column is NULL in new rows unless it has a default, and maybe in the old ones.
         let is_withheld =
             |it: &&mut Column| it.generated.is_empty() && managed.withheld.contains(&it.name);

@@ -55,6 +55,8 @@ pub(super) struct Managed {
     pub(super) delivered: Vec<String>,
     /// The names of the columns for which the records have no values.
     pub(super) withheld: Vec<String>,
+    /// The names of the columns whose drop needs consent.
+    pub(super) adopted: Vec<String>,
     pub(super) created: Created,
     /// Whether the target has a row for `created`. A table that the sink has created starts without.
     pub(super) is_stored: bool,
@@ -68,6 +70,7 @@ impl Managed {
             name,
             delivered: Vec::new(),
             withheld: Vec::new(),
+            adopted: Vec::new(),
             created: Created::default(),
             is_stored: false,
         }
@@ -294,6 +297,7 @@ impl Store<'_> {
                 name: mapping.table.clone(),
                 delivered,
                 withheld: mapping.withheld_columns(),
+                adopted: mapping.adopted_columns(),
                 created,
                 is_stored,
             });
@@ -315,6 +319,7 @@ impl Store<'_> {
                 name,
                 delivered: created.adopted_columns.clone(),
                 withheld: Vec::new(),
+                adopted: created.adopted_columns.clone(),
                 created,
                 is_stored: true,
             });
