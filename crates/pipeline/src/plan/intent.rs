@@ -35,7 +35,7 @@ pub(crate) fn of_file(
         part
     };
 
-    let source = part(&pipeline.name, &changes.source, None);
+    let mut source = part(&pipeline.name, &changes.source, None);
     let mut destinations = Vec::new();
     for destination in &changes.destinations {
         let kind = destination.wanted.kind;
@@ -58,6 +58,10 @@ pub(crate) fn of_file(
     // The check of an unchanged copy can find consequences too.
     for copy in destinations.iter_mut().filter(|it| it.kind == Kind::Copy) {
         copy.part.consequences.extend(take_lines(&mut lines, &copy.part.name));
+    }
+    // A change of the source can reveal more to a stream or webhook that stays as it is.
+    if source.difference != PartDifference::Same {
+        source.consequences.append(&mut lines);
     }
     debug_assert!(lines.is_empty(), "no step causes {lines:?}");
 
