@@ -56,7 +56,7 @@ class Bench:
         self.rows = int(os.environ.get("HW_TRANSACTIONS", "1000")) * PER_TRANSACTION
         self.size = 0
         self.source = PostgresEngine(Path(folder, "source"), fsync="off", full_page_writes="off", jit="off")
-        self.kafka = Apache(folder, *free_ports(1), "plaintext")
+        self.kafka = Apache(folder, free_ports(1)[0], "plaintext")
         self.broker = f"127.0.0.1:{self.kafka.port}"
         self.highwater = Server(None, folder)
         self.connect = JdbcWorker(Path(folder), self.broker, JAVA, [""])

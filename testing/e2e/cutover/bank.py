@@ -11,7 +11,8 @@ from typing import Any
 from testing.e2e.verify.engines import binary
 from testing.e2e.verify.test_reverse import BANK, PAY, TRIGGERS
 from testing.support.mysql import Database
-from testing.support.postgres_source import POSTGRES_SCRIPT, Cluster, cheap_verifier
+from testing.support.paths import POSTGRES_SCRIPT
+from testing.support.postgres_source import Cluster, cheap_verifier
 from testing.support.server import Server
 from testing.support.waiting import wait_until
 

@@ -85,7 +85,8 @@ def capture(cases: list[Case], folder: Path, options: argparse.Namespace) -> tup
     with ExitStack() as stack:
         registry.start()
         stack.callback(registry.stop)
-        for server in (*sides, postgres):
+        servers: list[Highwater | Postgres] = [*sides, postgres]
+        for server in servers:
             stack.callback(server.stop)
             server.start()
         scenarios = [Scenario(case, postgres, registry, sides) for case in supported(cases, postgres)]
