@@ -39,6 +39,8 @@ def is_pipeline_file(language: str, text: str) -> bool:
 def pipeline_files() -> list[tuple[Path, str]]:
     """Returns each pipeline file with its page."""
     pages = [REPOSITORY / "README.md", *sorted(DOCS.rglob("*.md"))]
+    # An error's page shows only the lines that its remedy adds to a file.
+    pages = [page for page in pages if page.parent != DOCS / "reference/errors"]
     blocks = [(page, *block) for page in pages for block in BLOCK.findall(page.read_text("utf-8"))]
     return [(page, text) for page, language, text in blocks if is_pipeline_file(language, text)]
 
