@@ -25,6 +25,7 @@ SOURCES_AND_DESTINATIONS = [
     "copies/sql-sink.md",
     "copies/iceberg.md",
     "copies/iceberg-production.md",
+    "copies/kafka.md",
     "connectors/files.md",
     "applications/kafka-client.md",
     "applications/webhooks.md",
@@ -71,7 +72,8 @@ class PipelineFiles(unittest.TestCase):
         # The parser accepts any setting, because only a connector knows its keys.
         reference = (DOCS / "reference/configuration.md").read_text("utf-8")
         for page, text in pipeline_files():
-            for key in re.findall(r"(?:^ +|[{,] *)([a-z]+(?:\.[a-z0-9]+)+):", text, re.MULTILINE):
+            without_columns = re.sub(r"\b(mask|rename): \{.*?\}", "", text)
+            for key in re.findall(r"(?:^ +|[{,] *)([a-z]+(?:\.[a-z0-9]+)+):", without_columns, re.MULTILINE):
                 self.assertTrue(f"| `{key}` |" in reference, f"{page.name} has the unknown setting {key}")
 
     def test_a_mistake_is_detected(self):
