@@ -82,6 +82,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("get", "/highwater/v1/overview/granted", "view"),
     ("get", "/highwater/v1/topics", "view"),
     ("get", "/highwater/v1/connectors/{connector}/overview", "view"),
+    ("get", "/highwater/v1/connectors/{connector}/activity", "view"),
     ("get", "/highwater/v1/connectors/{connector}/tables", "view"),
     ("get", "/highwater/v1/connectors/{connector}/target", "view"),
     ("get", "/highwater/v1/streams/{stream}/retention", "view"),
