@@ -37,6 +37,7 @@ mod allowed_paths;
 pub mod definitions;
 mod dialect;
 mod error;
+mod feature;
 mod finding;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -120,6 +121,7 @@ pub use value_format::ValueFormat;
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::feature::{ClassNames, FEATURE_MISSING, Feature, MissingClass, MissingFeature};
     pub use crate::sink::operations::AttemptedRow;
     pub use crate::sink::rebuild_store::{
         RebuildEdit, RebuildLedger, RebuildStore, SourceReads, TableRebuild,

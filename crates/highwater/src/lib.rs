@@ -3,6 +3,10 @@
 //! Each module may depend only on the modules that follow it in this list: `cli`, `server`,
 //! `settings`, `security`, `host`, `output`.
 
+#[cfg_attr(
+    not(all(feature = "oracle", feature = "servicenow")),
+    allow(dead_code, reason = "a smaller build keeps the arguments of the commands that it lacks")
+)]
 mod cli;
 #[cfg(test)]
 mod docs_tests;

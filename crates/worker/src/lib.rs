@@ -102,6 +102,8 @@ pub use worker::{Worker, WorkerError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::audits::note_extra_rows;
+    pub use crate::config::masking::is_secret_of_unknown_class;
+    pub use crate::connectors_dir::files::check_files_without;
     pub use crate::events::{note_recovery, note_repair, recent_events};
     pub use crate::group_support::{
         files_of_leader, member_id, pipeline_file_findings, share_files, share_streams,

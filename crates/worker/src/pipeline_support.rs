@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
+use highwater_connector::internal::MissingFeature;
 use highwater_connector::{Finding, Problem};
 use highwater_kafka::KafkaError;
 use serde::Deserialize;
@@ -15,6 +16,7 @@ use serde_json::Value;
 
 use crate::config::masking::masked;
 use crate::herder::TaskHolds;
+use crate::plugins::Plugins;
 use crate::rest::forward::forwarded;
 use crate::secrets::Redactor;
 use crate::status::FileProblem;
@@ -134,15 +136,18 @@ pub fn revisions(worker: &Worker) -> BTreeMap<String, u64> {
     configs.names().map(|name| (name.to_owned(), configs.revision(name))).collect()
 }
 
-/// Starts a worker that runs no task until [`hold_tasks`] allows it.
+/// Starts a worker that runs no task of `holds` until [`hold_tasks`] allows it, and that names the
+/// `missing` features in its errors.
 ///
 /// # Errors
 /// Those of [`Worker::start`].
 pub async fn start_held(
     config: WorkerConfig,
     connectors: Vec<Plugin>,
+    missing: Vec<MissingFeature>,
+    holds: TaskHolds,
 ) -> Result<Worker, WorkerError> {
-    Worker::start_with(config, connectors, TaskHolds::All).await
+    Worker::start_with(config, Plugins::new(connectors, missing), holds).await
 }
 
 /// Stops this worker's tasks of the held connectors, and lets the others run.

@@ -80,11 +80,12 @@ pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
     let records = totals.iter().map(|it| it.records).reduce(u64::saturating_add);
 
     let properties = herder.properties(name).ok()?;
-    let plugin = herder.plugin(&properties);
+    let installed = herder.plugin(&properties).and_then(|it| it.classes().first().copied());
+    let class = installed.or_else(|| Some(herder.missing_class(&properties)?.name));
     let plan = herder.plan(name).ok();
     Some(ConnectorSummary {
         name: name.to_owned(),
-        class: plugin.and_then(|it| it.classes().first()).map(|class| (*class).to_owned()),
+        class: class.map(str::to_owned),
         records: if known.is_known() { records } else { None },
         last_record_ms: levels(|it| it.last_record_ms).max(),
         lag_ms: levels(|it| it.lag_ms).max(),

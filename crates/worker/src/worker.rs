@@ -61,12 +61,13 @@ impl Worker {
     /// The log cannot be used within [`WorkerConfig::start_timeout`], or the worker group has
     /// members of another type.
     pub async fn start(config: WorkerConfig, connectors: Vec<Plugin>) -> Result<Self, WorkerError> {
-        Self::start_with(config, connectors, TaskHolds::Only(BTreeMap::new())).await
+        let plugins = Plugins::new(connectors, Vec::new());
+        Self::start_with(config, plugins, TaskHolds::Only(BTreeMap::new())).await
     }
 
     pub(crate) async fn start_with(
         config: WorkerConfig,
-        connectors: Vec<Plugin>,
+        plugins: Plugins,
         holds: TaskHolds,
     ) -> Result<Self, WorkerError> {
         let bootstrap = config.bootstrap.to_string();
@@ -74,7 +75,7 @@ impl Worker {
         let sharing = config.sharing.clone();
         let address = bootstrap.clone();
         // Boxed, so that callers' futures stay within the compiler's nesting limit.
-        let herder = Box::pin(Herder::start(config, Plugins::new(connectors), holds))
+        let herder = Box::pin(Herder::start(config, plugins, holds))
             .await
             .map_err(|source| WorkerError::Log { bootstrap, source })?;
         if let Some(sharing) = sharing {

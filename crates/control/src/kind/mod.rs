@@ -62,6 +62,7 @@ pub mod internal {
     pub use super::columns::{
         CatalogColumn, CatalogColumns, ReceivedTable, ReceivedTables, copied_tables, read_columns,
     };
+    pub use super::registry::{feature_error, require_class, set_missing_features};
     pub use super::setting_changes::{SettingChanges, refuse_or_warn};
 }
 

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use highwater_connector::internal::{FEATURE_MISSING, MissingClass, MissingFeature};
 use highwater_connector::{SourceConnector, UrlForm};
 use highwater_database::{DatabaseUrl, url_scheme};
 use highwater_verify::Engine;
 
 use super::{DefinitionReader, TargetKind};
 use crate::endpoint::{Endpoint, invalid_url};
-use crate::error::CommandError;
+use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 
 /// The kinds of source and destination that a program has.
@@ -16,6 +17,30 @@ use crate::operator::Operator;
 pub struct Kinds {
     sources: Vec<Arc<dyn SourceConnector>>,
     targets: Vec<Arc<dyn TargetKind>>,
+    missing_features: Vec<MissingFeature>,
+}
+
+/// Registers the features that the program lacks, so that errors can name them.
+pub fn set_missing_features(kinds: &mut Kinds, missing: Vec<MissingFeature>) {
+    kinds.missing_features = missing;
+}
+
+/// Returns the error for a `subject` that needs a missing feature.
+pub fn feature_error(subject: &str, missing: &MissingFeature) -> CommandError {
+    let what = format!("{subject} {}", missing.requirement());
+    CommandError::unchanged(Exit::Refused, FEATURE_MISSING, what).remedy(missing.remedy.clone())
+}
+
+/// Fails if a connector's class belongs to a missing feature.
+pub fn require_class(kinds: &Kinds, connector: &str, class: &str) -> Result<(), CommandError> {
+    if kinds.source_of_class(class).is_some() || kinds.target_of_class(class).is_some() {
+        return Ok(());
+    }
+
+    match MissingClass::find(&kinds.missing_features, class) {
+        Some(found) => Err(feature_error(&format!("connector {connector}"), found.missing)),
+        None => Ok(()),
+    }
 }
 
 impl Kinds {
@@ -41,6 +66,8 @@ impl Kinds {
 
     /// Returns the URL syntax of the source that accepts the URL's scheme.
     pub fn source(&self, url: &str) -> Result<&'static dyn UrlForm, CommandError> {
+        self.require_source_feature(url)?;
+
         let forms: Vec<_> = self.sources.iter().filter_map(|source| source.url_form()).collect();
         let scheme = url_scheme(url);
         forms.iter().copied().find(|form| form.schemes().contains(&scheme.as_str())).ok_or_else(
@@ -104,6 +131,10 @@ impl Kinds {
     pub fn target(&self, url: &str) -> Result<&dyn TargetKind, CommandError> {
         let matching = self.targets().filter(|kind| url.starts_with(kind.scheme()));
         let kind = matching.max_by_key(|kind| kind.scheme().len());
+        if kind.is_none_or(|kind| kind.scheme().is_empty()) {
+            self.require_target_feature(url)?;
+        }
+
         let kind = kind.ok_or_else(|| invalid_url("target", "no destination has its scheme"))?;
         if let Some(error) = self.unqueryable("target", url).filter(|_| kind.scheme().is_empty()) {
             return Err(error);
@@ -117,6 +148,7 @@ impl Kinds {
         url: &str,
         operator: &dyn Operator,
     ) -> Result<Endpoint, CommandError> {
+        self.require_source_feature(url)?;
         if let Some(error) = self.unqueryable("source", url) {
             return Err(error);
         }
@@ -136,6 +168,30 @@ impl Kinds {
             "use them as the target of highwater replicate or highwater verify; to wait for the last \
              changes, run highwater replicate with --until-caught-up",
         )
+    }
+
+    fn require_source_feature(&self, url: &str) -> Result<(), CommandError> {
+        let scheme = url_scheme(url);
+        let has_scheme = |schemes: &[&str]| schemes.contains(&scheme.as_str());
+        let mut forms = self.sources.iter().filter_map(|source| source.url_form());
+        if forms.any(|form| has_scheme(form.schemes())) {
+            return Ok(());
+        }
+
+        match self.missing_features.iter().find(|it| has_scheme(it.feature.source_schemes)) {
+            Some(missing) => Err(feature_error("the source URL", missing)),
+            None => Ok(()),
+        }
+    }
+
+    fn require_target_feature(&self, url: &str) -> Result<(), CommandError> {
+        let has_scheme = |missing: &&MissingFeature| {
+            missing.feature.target_scheme.is_some_and(|scheme| url.starts_with(scheme))
+        };
+        match self.missing_features.iter().find(has_scheme) {
+            Some(missing) => Err(feature_error("the target URL", missing)),
+            None => Ok(()),
+        }
     }
 
     fn unqueryable(&self, role: &str, url: &str) -> Option<CommandError> {

@@ -10,11 +10,15 @@ mod dead_letters;
 mod doctor;
 mod explain;
 mod history;
+mod local_access;
 mod offset_moves;
 mod offsets;
+mod omitted;
 mod oracle;
 mod pipelines;
+#[cfg(feature = "servicenow")]
 mod servicenow;
+#[cfg(feature = "servicenow")]
 mod servicenow_snapshot;
 mod snapshot;
 mod status;
@@ -30,6 +34,8 @@ use highwater_control::error::CommandError;
 
 use crate::server::{self, Registry};
 use args::{Cli, Command};
+#[cfg(not(feature = "servicenow"))]
+use omitted::{servicenow, servicenow_snapshot};
 use pipelines::{allow_overwrite, capture, cutover, pipeline, replicate, verify};
 
 /// Runs one command.

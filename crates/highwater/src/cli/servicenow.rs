@@ -4,20 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use highwater_connector::{
-    AllowedPaths, Config, ConfigDef, ConnectorError, ErrorKind, Problem, PropertyOutcome,
-    SinkConnector as _, SourceConnector as _,
+    Config, ConfigDef, ConnectorError, ErrorKind, Problem, PropertyOutcome, SinkConnector as _,
+    SourceConnector as _,
 };
 use highwater_control::error::{CommandError, Exit, listed};
 use highwater_servicenow::cutover::{Check, Report};
 use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource, confluent};
-use highwater_worker::SecretProviders;
 use serde_json::json;
 
 use super::args::servicenow::{ServiceNowCommand, VerifyArguments};
 use super::connector::configs::{declared, own_name};
+use super::local_access::{anywhere, local_secrets};
 use super::translation;
 use crate::output::{self, Output, Progress};
 
@@ -32,19 +32,6 @@ pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(
         }
         ServiceNowCommand::Verify(arguments) => verify(output, arguments).await,
     }
-}
-
-/// Returns an `AllowedPaths` that permits every path. A local command needs no restriction beyond
-/// the operating system's file permissions.
-fn anywhere() -> AllowedPaths {
-    AllowedPaths::new("the file system", [PathBuf::from("/")])
-}
-
-/// Returns secret providers that can read all files and environment variables of the command's
-/// user.
-pub(crate) fn local_secrets() -> SecretProviders {
-    let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    SecretProviders::new(anywhere(), "the environment", variables)
 }
 
 /// Parses the connector's own keys (`snow.*` and `reporter.*`) and ignores the rest.

@@ -8,6 +8,7 @@ mod banner;
 mod doctor;
 mod embedded_log;
 mod external_kafka;
+pub(crate) mod features;
 mod http;
 mod operations;
 pub(crate) mod plugins;
@@ -21,6 +22,7 @@ pub(crate) use doctor::report;
 pub(crate) use operations::{OwnClient, TIME_LIMIT};
 pub(crate) use plugins::Registry;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +37,7 @@ use highwater_control::error::{CommandError, Exit, blocking};
 use highwater_kafka::{Bootstrap, KafkaError};
 use highwater_reports::full_log;
 use highwater_streams::{Streams, StreamsConfig};
+use highwater_worker::internal::{TaskHolds, start_held};
 use highwater_worker::{Worker, WorkerError};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
@@ -391,11 +394,12 @@ async fn start_worker(
         settings.sharing.check_files()?;
     }
 
-    let started = if runs_file || config.connectors_dir.is_some() {
-        highwater_worker::internal::start_held(config, connectors).await
+    let holds = if runs_file || config.connectors_dir.is_some() {
+        TaskHolds::All
     } else {
-        Worker::start(config, connectors).await
+        TaskHolds::Only(BTreeMap::new())
     };
+    let started = start_held(config, connectors, features::missing_features(), holds).await;
     started.map_err(|error| match &error {
         WorkerError::Log { source, .. } => lasting(source)
             .unwrap_or_else(|| CommandError::new(Exit::Failed, "WORKER_START", error.to_string())),

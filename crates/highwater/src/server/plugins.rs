@@ -4,21 +4,16 @@ use std::sync::Arc;
 
 use highwater_connector::AllowedPaths;
 use highwater_control::host::Host;
+use highwater_control::kind::internal::set_missing_features;
 use highwater_control::kind::{Kinds, TargetKind};
 use highwater_file::{FileSinkConnector, FileSourceConnector};
 use highwater_http_sink::HttpSink;
-use highwater_iceberg::IcebergKind;
 use highwater_kafka::Bootstrap;
-use highwater_kafka_sink::KafkaKind;
-use highwater_mysql::MySqlConnector;
-use highwater_oracle::OracleConnector;
-use highwater_oracle_driver::Driver;
 use highwater_postgres::PostgresConnector;
-use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource, trail_source};
 use highwater_sql_sink::{SqlKind, SqlSinkConnector};
-use highwater_sqlserver::SqlServerConnector;
 use highwater_worker::Plugin;
 
+use super::features::missing_features;
 use crate::settings::Settings;
 
 /// A function that returns a server's connectors, given the folders that they may access.
@@ -26,18 +21,27 @@ pub type Plugins = fn(AllowedPaths) -> Vec<Plugin>;
 
 /// Returns the built-in connectors, one entry for each system and direction.
 pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
-    let instances = Instances::new(allowed.clone());
+    #[cfg(feature = "servicenow")]
+    let instances = highwater_servicenow::Instances::new(allowed.clone());
     vec![
         Plugin::Source(Arc::new(PostgresConnector::new())),
-        Plugin::Source(Arc::new(MySqlConnector::default())),
-        Plugin::Source(Arc::new(SqlServerConnector::default())),
-        Plugin::Source(Arc::new(OracleConnector::new(Arc::new(Driver::default())))),
+        #[cfg(feature = "mysql")]
+        Plugin::Source(Arc::new(highwater_mysql::MySqlConnector::default())),
+        #[cfg(feature = "sqlserver")]
+        Plugin::Source(Arc::new(highwater_sqlserver::SqlServerConnector::default())),
+        #[cfg(feature = "oracle")]
+        Plugin::Source(Arc::new(highwater_oracle::OracleConnector::new(Arc::new(
+            highwater_oracle_driver::Driver::default(),
+        )))),
         Plugin::Sink(Arc::new(SqlSinkConnector::new())),
         Plugin::Sink(Arc::new(SqlSinkConnector::debezium())),
         Plugin::Sink(Arc::new(SqlSinkConnector::confluent())),
-        Plugin::Source(Arc::new(ServiceNowSource::new(instances.clone()))),
-        Plugin::Source(Arc::new(trail_source(instances.clone()))),
-        Plugin::Sink(Arc::new(ServiceNowSink::new(instances))),
+        #[cfg(feature = "servicenow")]
+        Plugin::Source(Arc::new(highwater_servicenow::ServiceNowSource::new(instances.clone()))),
+        #[cfg(feature = "servicenow")]
+        Plugin::Source(Arc::new(highwater_servicenow::trail_source(instances.clone()))),
+        #[cfg(feature = "servicenow")]
+        Plugin::Sink(Arc::new(highwater_servicenow::ServiceNowSink::new(instances))),
         Plugin::Source(Arc::new(FileSourceConnector::new(allowed.clone()))),
         Plugin::Sink(Arc::new(FileSinkConnector::new(allowed))),
     ]
@@ -59,10 +63,15 @@ impl Registry {
                 kinds.add_source(source);
             }
         }
+
+        kinds.add_target(SqlKind::default());
+        #[cfg(feature = "iceberg")]
+        kinds.add_target(highwater_iceberg::IcebergKind::default());
+        #[cfg(feature = "kafka")]
+        kinds.add_target(highwater_kafka_sink::KafkaKind::default());
+
+        set_missing_features(&mut kinds, missing_features());
         Self { plugins, kinds }
-            .with_destination(SqlKind::default())
-            .with_destination(IcebergKind::default())
-            .with_destination(KafkaKind::default())
     }
 
     /// Adds a destination: its sink, its URLs in the commands, and its form in the console.

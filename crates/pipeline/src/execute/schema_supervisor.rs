@@ -9,6 +9,7 @@ use futures_util::future::{AbortHandle, abortable};
 use futures_util::stream::FuturesUnordered;
 use highwater_api::lifecycle::Phase;
 use highwater_control::internal::ConnectorState;
+use highwater_control::kind::internal::require_class;
 use serde_json::json;
 use tokio::time::MissedTickBehavior;
 
@@ -60,6 +61,11 @@ fn due_jobs(context: Context<'_>) -> BTreeMap<String, SchemaJob<'_>> {
     let is_active = |it: &StoredConnector| !ConnectorState::from(it.state.as_str()).is_inactive();
     for pipeline in discover(context.kinds, &connectors, &[], &records).into_values() {
         let Some(source) = pipeline.source.filter(is_active) else { continue };
+        // Without the source's catalog, a job would take its work for done.
+        if require_class(context.kinds, &source.name, &source.class).is_err() {
+            continue;
+        }
+
         let is_applied = pipeline.record.phase == Phase::Applied;
         let is_adopted = pipeline.record.phase == Phase::Adopted;
         if pipeline.record.recovery.is_some() {

@@ -100,6 +100,7 @@ fn changeable(context: Context<'_>, observed: &Observed, name: &str) -> Result<P
     };
 
     pipeline.record.require_known(name)?;
+    pipeline.require_features(context.kinds)?;
     pipeline.record.require_settled_source(name)?;
     if pipeline.record.phase == Phase::Deleting {
         let remedy =

@@ -3,7 +3,8 @@
 use highwater_api::lifecycle::{DeleteRequest, Phase, PipelinePlan, PlanState};
 use highwater_control::error::CommandError;
 use highwater_control::internal::TopicVerdicts;
-use highwater_control::kind::Settings;
+use highwater_control::kind::internal::require_class;
+use highwater_control::kind::{Settings, setting};
 use highwater_control::remedy::RETRY;
 use highwater_control::server::{Server, url_flag};
 use highwater_control::text::shell_word;
@@ -34,6 +35,7 @@ pub async fn delete(
     let pipeline = observed.named(name)?;
     let mut record = pipeline.record.clone();
     record.require_known(name)?;
+    pipeline.require_features(context.kinds)?;
 
     let host = LeaderRemoval { context, force: request.force };
     if request.only_record {
@@ -47,6 +49,8 @@ pub async fn delete(
         (None, Some(source)) => source.config.clone(),
         (None, None) => Settings::new(),
     };
+    require_class(context.kinds, name, setting(&source, "connector.class"))?;
+
     let release = source_release(context, pipeline, &source, &observed);
     let mut verdicts = Box::pin(topics::judge(context, pipeline, &source, &observed)).await?;
     let counts = count_undelivered(context.api, &pipeline.members).await;

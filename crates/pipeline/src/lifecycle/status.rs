@@ -50,6 +50,8 @@ pub async fn export(context: Context<'_>, name: &str) -> Result<PipelineFile> {
 
 /// Describes a pipeline as a file would. Fails if its source connector does not exist.
 pub(super) fn stored_spec(context: Context<'_>, pipeline: &Pipeline) -> Result<PipelineSpec> {
+    pipeline.require_features(context.kinds)?;
+
     let name = &pipeline.name;
     let source = pipeline.source.as_ref().ok_or_else(|| {
         let remedy =

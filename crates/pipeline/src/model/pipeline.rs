@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use highwater_connector::{SinkConnector as _, UrlForm, nearest};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::{SourceTopics, TopicUser, TopicUserKind};
+use highwater_control::kind::internal::require_class;
 use highwater_control::kind::{Kinds, Settings, setting};
 use highwater_control::text::{safe, shell_word};
 use highwater_http_sink::{AllowedUrls, HttpSink};
@@ -66,6 +67,11 @@ impl Pipeline {
     pub(crate) fn connectors(&self) -> impl Iterator<Item = &StoredConnector> {
         let sinks = self.members.iter().filter(|member| member.kind != Kind::Stream);
         self.source.iter().chain(sinks.map(|member| &member.stored))
+    }
+
+    /// Fails if this build lacks one of the connectors. It then cannot tell what a change would do.
+    pub(crate) fn require_features(&self, kinds: &Kinds) -> Result<(), CommandError> {
+        self.connectors().try_for_each(|it| require_class(kinds, &it.name, &it.class))
     }
 }
 

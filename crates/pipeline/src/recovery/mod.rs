@@ -135,6 +135,7 @@ async fn find(context: Context<'_>, name: &str) -> Result<Pipeline> {
     let pipeline = observed.named(name).or_else(|error| of_sink.ok_or(error))?;
     let name = &pipeline.name;
     pipeline.record.require_known(name)?;
+    pipeline.require_features(context.kinds)?;
     if pipeline.source.is_none() || pipeline.record.phase == Phase::Deleting {
         let remedy =
             format!("highwater pipeline delete {}{}", shell_word(name), url_flag(context.api));

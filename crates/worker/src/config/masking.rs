@@ -27,6 +27,17 @@ const SUSPECT: [&str; 10] = [
     "http.tls.key",
 ];
 
+/// Substrings of the other secret keys of connectors that a smaller build lacks.
+const SECRET_IN_OPTIONAL_CLASSES: [&str; 7] = [
+    "access.key",
+    "api.key",
+    "cdc.journal.converter.",
+    "cdc.kafka.",
+    "connection.properties",
+    "shape.mask.key",
+    "reporter.producer.",
+];
+
 /// Returns true if the value of `key` must never be shown.
 pub(super) fn is_secret(plugin: Option<&Plugin>, key: &str) -> bool {
     if let Some(option) = option_of_part(key) {
@@ -35,11 +46,16 @@ pub(super) fn is_secret(plugin: Option<&Plugin>, key: &str) -> bool {
     if client_overrides::is_override(key) {
         return client_overrides::is_secret(key);
     }
-    let own = plugin.map(|plugin| plugin.config().keys()).unwrap_or_default();
-    match own.iter().find(|own| own.covers(key)) {
+    let Some(plugin) = plugin else { return is_secret_of_unknown_class(key) };
+    match plugin.config().keys().iter().find(|own| own.covers(key)) {
         Some(own) => own.key_type == KeyType::Password,
         None => is_suspect(key),
     }
+}
+
+/// Returns true if a key is masked in a configuration whose class is not installed.
+pub fn is_secret_of_unknown_class(key: &str) -> bool {
+    is_suspect(key) || SECRET_IN_OPTIONAL_CLASSES.iter().any(|part| key.contains(part))
 }
 
 /// Returns true if the name of an unknown key suggests a secret.

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use highwater_connector::files::{self, MAX_BYTES as MAX_FILE};
+use highwater_connector::internal::MissingFeature;
 
 use super::declaration::{Declaration, Format};
 use crate::config::WorkerConfig;
@@ -157,9 +158,22 @@ pub fn check_connector_files(
     plugins: Vec<Plugin>,
     worker: &WorkerConfig,
 ) -> io::Result<BTreeMap<String, String>> {
+    check_files_without(Vec::new(), folder, plugins, worker)
+}
+
+/// Does what [`check_connector_files`] does, and names the `missing` features in its errors.
+///
+/// # Errors
+/// The folder cannot be read.
+pub fn check_files_without(
+    missing: Vec<MissingFeature>,
+    folder: &Path,
+    plugins: Vec<Plugin>,
+    worker: &WorkerConfig,
+) -> io::Result<BTreeMap<String, String>> {
     // Scan twice, because a recently modified file is read only at the second scan.
     let look = FolderScan::at(folder, &FolderScan::at(folder, &FolderScan::default())?)?;
-    let plugins = Plugins::new(plugins);
+    let plugins = Plugins::new(plugins, missing);
     let wanted = look.wanted();
     let refused = wanted.connectors.into_iter().filter_map(|(name, (file, declaration))| {
         let problems = Plan::of(name, &declaration.properties, &[], &plugins, worker).err()?;

@@ -190,6 +190,9 @@ fn of_status(herder: &Herder, name: &str, status: &ConnectorStatus) -> Vec<Findi
 
 fn impact(herder: &Herder, name: &str) -> Impact {
     let properties = herder.properties(name).unwrap_or_default();
+    if herder.missing_class(&properties).is_some_and(|class| !class.is_source) {
+        return Impact::BY_SINK;
+    }
     Impact::of(herder.plugin(&properties))
 }
 

@@ -43,6 +43,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_connector::internal::{FEATURE_MISSING, MissingClass};
 use highwater_connector::{ConnectorError, ErrorKind, Problem};
 use highwater_kafka::{KafkaError, OutgoingRecord};
 use parking_lot::Mutex;
@@ -203,6 +204,11 @@ impl Herder {
         self.plugins.find(class)
     }
 
+    /// Returns the class that a configuration names, if this worker was built without it.
+    pub(crate) fn missing_class(&self, properties: &Properties) -> Option<MissingClass<'_>> {
+        self.plugins.find_missing(properties.get(keys::CLASS)?)
+    }
+
     /// Returns the cached plan for a connector's stored configuration.
     pub(crate) fn plan(&self, name: &str) -> Planned {
         self.plans.get(name)
@@ -356,15 +362,31 @@ impl Herder {
     }
 
     fn wish(&self, name: &str, portion: Portion) -> ConnectorCommand {
-        match (self.configs().target(name), self.plan(name)) {
+        let target = self.configs().target(name);
+        match (target, self.plan(name)) {
             (TargetState::Stopped, plan) => ConnectorCommand::Stop(plan.ok(), portion),
             (TargetState::Started, Ok(plan)) => match self.holds.lock().reason(name) {
                 Some(reason) => ConnectorCommand::Wait(reason, portion),
                 None => ConnectorCommand::Run(plan, portion),
             },
             (TargetState::Paused, Ok(plan)) => ConnectorCommand::Pause(plan, portion),
-            (_, Err(problems)) => ConnectorCommand::Refuse(unplannable(name, &problems), portion),
+            (_, Err(problems)) => {
+                let error = self.feature_error(name);
+                let error = error.unwrap_or_else(|| unplannable(name, &problems));
+                ConnectorCommand::Refuse(error, portion)
+            }
         }
+    }
+
+    /// Returns the error of a stored connector whose class this worker was built without.
+    fn feature_error(&self, name: &str) -> Option<ConnectorError> {
+        let missing = self.missing_class(&self.properties(name).ok()?)?.missing;
+        Some(ConnectorError::stop(
+            FEATURE_MISSING,
+            ErrorKind::Configuration,
+            format!("the connector {}", missing.requirement()),
+            missing.remedy.clone(),
+        ))
     }
 }
 

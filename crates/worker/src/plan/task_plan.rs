@@ -373,6 +373,10 @@ fn class<'a>(properties: &Properties, plugins: &'a Plugins) -> Result<&'a Plugin
         vec![Problem::new(keys::CLASS, "is required and has no default".to_owned())]
     })?;
     plugins.find(class).ok_or_else(|| {
+        if let Some(message) = plugins.missing_class_message(class) {
+            return vec![Problem::new(keys::CLASS, message)];
+        }
+
         let known = plugins.class_names();
         vec![Problem::new(
             keys::CLASS,

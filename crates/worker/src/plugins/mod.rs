@@ -12,6 +12,7 @@ pub(crate) use panic_guard::{isolated, silent};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_connector::internal::{MissingClass, MissingFeature};
 use highwater_connector::{ConfigDef, Problem, RecordForm, SinkConnector, SourceConnector};
 
 /// A connector's configuration: flat text properties, as in Kafka Connect.
@@ -75,28 +76,45 @@ impl Plugin {
 
 /// The registered connectors.
 #[derive(Clone)]
-pub(crate) struct Plugins(Vec<Plugin>);
+pub(crate) struct Plugins {
+    installed: Vec<Plugin>,
+    missing: Vec<MissingFeature>,
+}
 
 impl Plugins {
-    pub(crate) const fn new(plugins: Vec<Plugin>) -> Self {
-        Self(plugins)
+    pub(crate) const fn new(installed: Vec<Plugin>, missing: Vec<MissingFeature>) -> Self {
+        Self { installed, missing }
+    }
+
+    /// Finds a class that only a build with another feature has.
+    pub(crate) fn find_missing(&self, class: &str) -> Option<MissingClass<'_>> {
+        if self.find(class).is_some() {
+            return None;
+        }
+        MissingClass::find(&self.missing, class)
+    }
+
+    /// Returns the problem of a configuration whose class belongs to a missing feature.
+    pub(crate) fn missing_class_message(&self, class: &str) -> Option<String> {
+        let MissingClass { missing, name, .. } = self.find_missing(class)?;
+        Some(format!("{name} {}; {}", missing.requirement(), missing.remedy))
     }
 
     /// Finds a connector by its full class name or any of its short names.
     pub(crate) fn find(&self, class: &str) -> Option<&Plugin> {
-        self.0
+        self.installed
             .iter()
             .find(|it| it.classes().iter().any(|own| own.eq_ignore_ascii_case(class.trim())))
     }
 
     /// Iterates over the connectors in the order of registration.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Plugin> {
-        self.0.iter()
+        self.installed.iter()
     }
 
     /// Returns the canonical class names as a list for messages.
     pub(crate) fn class_names(&self) -> String {
-        let names: Vec<_> = self.0.iter().filter_map(|plugin| plugin.classes().first()).collect();
+        let names: Vec<_> = self.iter().filter_map(|plugin| plugin.classes().first()).collect();
         names.into_iter().copied().collect::<Vec<_>>().join(", ")
     }
 }

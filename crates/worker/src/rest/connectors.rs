@@ -345,10 +345,14 @@ pub(crate) fn status_of(herder: &Herder, name: &str, status: &ConnectorStatus) -
     }
 }
 
-/// Returns Kafka Connect's connector type, or `unknown` if the class is not installed.
+/// Returns Kafka Connect's connector type, or `unknown` if no build has the class.
 fn kind(herder: &Herder, name: &str) -> &'static str {
     let properties = herder.properties(name).unwrap_or_default();
-    herder.plugin(&properties).map_or("unknown", Plugin::kind)
+    match herder.missing_class(&properties) {
+        Some(class) if class.is_source => "source",
+        Some(_) => "sink",
+        None => herder.plugin(&properties).map_or("unknown", Plugin::kind),
+    }
 }
 
 fn version<'a>(herder: &'a Herder, name: &str) -> Option<&'a str> {

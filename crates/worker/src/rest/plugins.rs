@@ -53,6 +53,10 @@ pub(crate) async fn config(
     Segments(name): Segments<String>,
     Params(wanted): Params<Wanted>,
 ) -> Answer {
+    if let Some(message) = herder.plugins.missing_class_message(&name) {
+        return Err(Refusal::Unknown(ResourceKind::Plugin, message));
+    }
+
     let (keys, version) = described(herder.plugins.find(&name), &name)
         .ok_or_else(|| Refusal::Unknown(ResourceKind::Plugin, format!("Unknown plugin {name}.")))?;
     if let Some(wanted) = wanted.version.filter(|wanted| wanted != version && wanted != "latest") {
@@ -114,6 +118,10 @@ pub(crate) async fn validate(
         return Err(Refusal::BadRequest(format!(
             "Included connector type {class:.300} does not match request type {name}"
         )));
+    }
+
+    if let Some(message) = herder.plugins.missing_class_message(&class) {
+        return Err(Refusal::Invalid(vec![Problem::new(keys::CLASS, message)]));
     }
 
     let unknown = || {

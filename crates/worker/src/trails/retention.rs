@@ -11,6 +11,9 @@ use crate::config::keys::follows_readers;
 use crate::plugins::Properties;
 use crate::storage::log_error;
 
+/// The keys that name a source's trail. The first is Oracle's.
+const PREFIX_KEYS: [&str; 2] = ["cdc.topic.prefix", "topic.prefix"];
+
 /// A trail with `trail.retention.policy=readers`, and the progress of its sinks.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -38,7 +41,7 @@ impl Worker {
             // A missing secret makes a plan invalid, and must not end the protection of records.
             let topic = match &plan {
                 Some(plan) => trail_of(plan).map(str::to_owned),
-                None => properties.get("topic.prefix").cloned(),
+                None => PREFIX_KEYS.iter().find_map(|key| properties.get(*key)).cloned(),
             };
             if let Some(topic) = topic.filter(|_| follows_readers(&properties)) {
                 trails.push(TrailReaders { topic, needed_from: None, groups: BTreeSet::new() });

@@ -10,11 +10,17 @@ use highwater_control::server::status::failure;
 use highwater_control::server::watch::resume;
 use serde_json::{Map, Value, json};
 
+#[cfg(feature = "oracle")]
 use super::import_oracle;
 use super::outcome::running;
 use crate::cli::api::{Api, segment};
 use crate::cli::args::Import;
+#[cfg(not(feature = "oracle"))]
+use crate::cli::omitted::oracle as import_oracle;
 use crate::output::{self, Report, shell_word};
+
+/// The class of Debezium's Oracle connector.
+const ORACLE_CLASS: &str = "io.debezium.connector.oracle.OracleConnector";
 
 /// Maximum wait for Kafka Connect to stop a connector.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,7 +36,7 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
     let theirs = connect.get(&format!("{path}/config")).await.map_err(of_connect)?;
     let read_offsets = async || connect.get(&format!("{path}/offsets")).await.map_err(of_connect);
     let mut offsets = read_offsets().await?;
-    let is_oracle = output::plain(&theirs["connector.class"]).trim() == import_oracle::CLASS;
+    let is_oracle = output::plain(&theirs["connector.class"]).trim() == ORACLE_CLASS;
     let (config, mut notes) = match is_oracle {
         true => import_oracle::translated(&theirs, &offsets, arguments)?,
         false => (translated(&theirs, arguments)?, Vec::new()),

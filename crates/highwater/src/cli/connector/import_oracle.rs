@@ -12,9 +12,6 @@ use serde_json::{Map, Value};
 use crate::cli::args::Import;
 use crate::output;
 
-/// The class of Debezium's Oracle connector.
-pub(super) const CLASS: &str = "io.debezium.connector.oracle.OracleConnector";
-
 /// Converts a Debezium Oracle configuration into Highwater's. Also returns a message for each
 /// property whose meaning changes.
 pub(super) fn translated(

@@ -2,6 +2,7 @@
 
 pub(crate) mod configs;
 mod import;
+#[cfg(feature = "oracle")]
 mod import_oracle;
 pub(crate) mod outcome;
 mod skip;

@@ -1,9 +1,12 @@
 //! The `highwater oracle` commands.
 
 pub(crate) mod actions;
+#[cfg(feature = "oracle")]
 mod decode;
 mod reports;
+#[cfg(feature = "oracle")]
 mod setup;
+#[cfg(feature = "oracle")]
 mod translate;
 
 use highwater_control::error::CommandError;
@@ -16,7 +19,9 @@ pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), Comman
     let api = || Api::of(cli);
     let output = cli.output;
     match command {
+        #[cfg(feature = "oracle")]
         OracleCommand::SetupSql(asked) => setup::script(output, asked),
+        #[cfg(feature = "oracle")]
         OracleCommand::Check { file } => setup::check(output, file),
         OracleCommand::RedoProfile { name } => reports::redo_profile(&api()?, output, name).await,
         OracleCommand::Transactions { name } => reports::transactions(&api()?, output, name).await,
@@ -31,7 +36,11 @@ pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), Comman
                 .await?
                 .print(output)?)
         }
+        #[cfg(feature = "oracle")]
         OracleCommand::Translate(asked) => translate::run(output, asked),
+        #[cfg(feature = "oracle")]
         OracleCommand::Decode { quoting } => decode::run(*quoting),
+        #[cfg(not(feature = "oracle"))]
+        _ => Err(super::omitted::oracle::error()),
     }
 }

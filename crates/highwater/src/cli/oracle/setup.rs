@@ -12,7 +12,8 @@ use highwater_oracle_driver::{Driver, Platform, Setup};
 
 use crate::cli::args::oracle::{PlatformArgument, SetupSql};
 use crate::cli::connector::configs::{declared, own_name};
-use crate::cli::{doctor, servicenow};
+use crate::cli::doctor;
+use crate::cli::local_access::local_secrets;
 use crate::output::{self, Output};
 use crate::server::report;
 
@@ -53,7 +54,7 @@ pub(crate) fn check(output: Output, file: &Path) -> Result<(), CommandError> {
     let connector = declared(file, own_name(file))?;
     let own = own_properties(&connector.properties);
     let usage = |problems: Vec<Problem>| CommandError::usage(listed(&problems));
-    let given = servicenow::local_secrets().reveal(&own).map_err(usage)?;
+    let given = local_secrets().reveal(&own).map_err(usage)?;
     let settings =
         definition().parse(&given, &[]).and_then(|it| Settings::new(&it)).map_err(usage)?;
     let findings = findings(&settings);

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use highwater_control::host::ALLOWED_PATHS;
 use highwater_kafka::Bootstrap;
+use highwater_worker::internal::check_files_without;
 
+use crate::server::features::missing_features;
 use crate::server::plugins::Registry;
 use crate::settings::{Settings, worker_config};
 
@@ -29,7 +31,7 @@ fn of_connectors(folder: &Path, settings: &Settings, registry: &Registry) -> Vec
     let log = settings.apache.clone().unwrap_or_else(log);
     let config = worker_config(settings, &registry.kinds, &log, settings.http_listen);
     let plugins = registry.connectors(settings, &log);
-    let wrong = match highwater_worker::check_connector_files(folder, plugins, &config) {
+    let wrong = match check_files_without(missing_features(), folder, plugins, &config) {
         Ok(wrong) => wrong,
         Err(error) => return vec![said(format!("{} cannot be read: {error}", folder.display()))],
     };

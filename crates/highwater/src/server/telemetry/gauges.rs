@@ -44,6 +44,7 @@ pub(crate) fn describe() {
     highwater_kafka::describe_metrics();
     highwater_worker::describe_metrics();
     highwater_streams::describe_metrics();
+    #[cfg(feature = "servicenow")]
     highwater_servicenow::describe_metrics();
     describe_listener();
     super::conditions::describe();
