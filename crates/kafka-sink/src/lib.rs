@@ -6,6 +6,7 @@
 //! - `connector`, `sink`: the task, its transactions, and the tombstones of vanished rows.
 //! - `encode`: trail records as Debezium's records or as plain rows.
 //! - `state`: the records of the state topic. `value_text` reads encoded values back.
+//! - `author`: the sink or program that wrote a record.
 //! - `cluster`: the requests to the target cluster, apart from writes.
 //! - `settings`: the configuration, the topic names and the operator's allow-lists.
 //!
@@ -17,6 +18,7 @@
 //! assert_eq!(target.url(), "kafka://one:9092,two:9093");
 //! ```
 
+mod author;
 mod cluster;
 mod connector;
 mod encode;

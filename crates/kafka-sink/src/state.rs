@@ -111,7 +111,7 @@ pub(crate) struct TopicState {
     pub(crate) topic_id: String,
     /// The number of partitions among which keys are divided.
     pub(crate) partitions: i32,
-    /// The offset in each partition before which the sink may remove any producer's keys. `None` if
+    /// The offset in each partition before which the sink may remove other programs' keys. `None` if
     /// it must not search the topic for vanished keys.
     pub(crate) owned_until: Option<Vec<i64>>,
     /// The offset in each partition at which the running snapshot began.
@@ -120,6 +120,9 @@ pub(crate) struct TopicState {
     pub(crate) kept_rows: Option<KeptRows>,
     /// Whether a row can have two keys that differ only in their schema.
     pub(crate) has_old_keys: bool,
+    /// The state topic of another sink whose keys the last snapshot has left in the topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) other_state_topic: Option<String>,
 }
 
 impl TopicState {
@@ -217,18 +220,21 @@ impl SinkState {
     }
 
     fn confirm(self, topic: &RemoteTopic, own: &StateOwner) -> Result<Self> {
+        let mut remedy = format!("set {STATE_TOPIC} to an unused name");
         let cause = match self.checkpoint.as_ref().map(|it| &it.owner) {
             _ if self.has_other_records => "has records that this release cannot read".to_owned(),
             Some(owner) if owner.connector != own.connector => {
                 format!("belongs to connector {}", owner.connector)
             }
             Some(owner) if own.server.is_some() && owner.server != own.server => {
+                remedy +=
+                    "; or, if that server's destination is no longer in use, delete this topic";
                 "belongs to another Highwater server, or to an earlier data folder".to_owned()
             }
             _ => return Ok(self),
         };
         let what = format!("the state topic {} {cause}", topic.name);
-        Err(unusable_topic(what, &format!("set {STATE_TOPIC} to an unused name")))
+        Err(unusable_topic(what, &remedy))
     }
 
     fn add(&mut self, record: &ReadRecord) {

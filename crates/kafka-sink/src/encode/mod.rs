@@ -26,12 +26,11 @@ use self::describe::LayoutContext;
 use self::layout::PLACEHOLDER;
 pub(crate) use self::layout::{ChangedRows, TopicLayout};
 use self::source_block::{DEBEZIUM_SOURCES, SQL_SERVER, TrailSource};
+use crate::author::{SINK_HEADER, signature};
 use crate::error::{CODES, Result, invalid_setting};
 use crate::settings::KafkaSinkSettings;
 use crate::settings::keys::FORMAT;
 
-/// The header that has the name of the sink which wrote a record.
-pub(crate) const SINK_HEADER: &str = "hw.sink";
 /// The header that has a record's identity, which a repeat of the record has too.
 const ID_HEADER: &str = "hw.id";
 
@@ -79,7 +78,7 @@ impl TopicEncoder {
                 ("__debezium.context.runId", uuid::Uuid::new_v4().to_string()),
             ];
         }
-        headers.push((SINK_HEADER, settings.connector.clone()));
+        headers.push((SINK_HEADER, signature(settings, &record.from.topic)));
 
         Ok(Self {
             settings: Arc::clone(settings),

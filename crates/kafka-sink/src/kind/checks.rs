@@ -146,7 +146,10 @@ impl<'a> ClusterCheck<'a> {
         }
         if table.has_key && !self.cluster.is_empty(&topic).await? {
             self.operator.warn(&match self.settings.adopted_topics.iter().any(|it| it == name) {
-                true => format!("topic {name} is adopted: each key that its table lacks gets a tombstone"),
+                true => format!(
+                    "topic {name} is adopted: each key that its table lacks gets a tombstone, unless \
+                     another destination wrote it"
+                ),
                 false => format!(
                     "topic {name} has other records, so a truncate or a snapshot removes no keys there; \
                      to allow that, add it to {ADOPTED_TOPICS}"

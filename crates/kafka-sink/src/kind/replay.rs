@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use twox_hash::XxHash3_128;
 
+use crate::author::{AuthorLookup, RecordAuthor};
 use crate::cluster::{RemoteTopic, TargetCluster};
 use crate::encode::plain_json;
 use crate::error::{CODES, Result, invalid_setting};
@@ -28,14 +29,18 @@ struct SchemaPayload {
     payload: AfterImage,
 }
 
-/// Passes the latest row of each key to `take`.
+/// Passes the latest row of each key to `take`. Returns true if it has left out rows of another sink,
+/// which a repair would otherwise remove (rule R15).
 pub(super) async fn replay(
     settings: &KafkaSinkSettings,
+    trail: &str,
     topic: &RemoteTopic,
     content: &TopicContent,
     mut take: impl FnMut(ReplayedRow),
-) -> Result<()> {
+) -> Result<bool> {
     let cluster = TargetCluster::new(settings);
+    let mut lookup = AuthorLookup::new(cluster.clone(), settings, trail);
+    let mut is_shared = false;
     let avro = settings.avro(Role::Value).map_err(invalid_setting)?;
     let json = plain_json()?;
     let hash = |record: &ReadRecord| {
@@ -57,7 +62,13 @@ pub(super) async fn replay(
         while !unread.is_empty() {
             let mut records = cluster.next_records(&topic.name, partition, &mut unread).await?;
             records.retain(|record| latest.get(&hash(record)) == Some(&record.offset));
-            for ReadRecord { offset, mut value, .. } in records {
+            for record in records {
+                if let RecordAuthor::OtherSink(_) = lookup.author_of(&record).await? {
+                    is_shared = true;
+                    continue;
+                }
+
+                let ReadRecord { offset, mut value, .. } = record;
                 let unreadable = |cause: String| {
                     CODES.interrupted(format!(
                         "offset {offset} of {}-{partition} cannot be read: {cause}",
@@ -79,7 +90,7 @@ pub(super) async fn replay(
             }
         }
     }
-    Ok(())
+    Ok(is_shared)
 }
 
 fn parse_row(json: &Bytes, content: &TopicContent) -> Option<ReplayedRow> {

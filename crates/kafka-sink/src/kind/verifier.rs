@@ -1,6 +1,7 @@
 //! Compares a source's tables with their compacted topics.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ impl TopicVerifier {
         values.insert("name".to_owned(), sink.name.clone());
         let trail = setting(&values, "topics").to_owned();
         let settings = read_settings(values, self.caller.clone())?;
-        ComparedTopics::load(settings, &trail).await.map_err(command_error)
+        ComparedTopics::load(settings, trail).await.map_err(command_error)
     }
 }
 
@@ -70,6 +71,7 @@ impl Verifier for TopicVerifier {
         let mut comparison = side.compare_streamed(operator, &topics, Duration::ZERO).await?;
         comparison.commit_interval = None;
         comparison.unchecked.extend(unchecked);
+        comparison.unchecked.extend(topics.unchecked_rows());
         Ok(comparison)
     }
 
@@ -86,32 +88,52 @@ impl Verifier for TopicVerifier {
         let side = SourceRows::new(source.source, &tables, options);
         let mut comparison = side.compare(operator, RowTarget::Streamed(&topics), None).await?;
         comparison.unchecked.extend(unchecked);
+        comparison.unchecked.extend(topics.unchecked_rows());
         Ok(comparison)
     }
 }
 
+struct ComparedTopic {
+    remote: RemoteTopic,
+    content: TopicContent,
+    /// Whether a scan has left out rows of another sink.
+    is_shared: AtomicBool,
+}
+
 struct ComparedTopics {
     settings: KafkaSinkSettings,
+    trail: String,
     /// The existing topics, by the qualified names of their tables.
-    topics: BTreeMap<String, (RemoteTopic, TopicContent)>,
+    topics: BTreeMap<String, ComparedTopic>,
 }
 
 impl ComparedTopics {
-    async fn load(settings: KafkaSinkSettings, trail: &str) -> Result<Self> {
+    async fn load(settings: KafkaSinkSettings, trail: String) -> Result<Self> {
         let cluster = TargetCluster::new(&settings);
         let mut topics = BTreeMap::new();
-        let Some(state_topic) = cluster.describe(&settings.state_topic(trail).name).await? else {
-            return Ok(Self { settings, topics });
+        let Some(state_topic) = cluster.describe(&settings.state_topic(&trail).name).await? else {
+            return Ok(Self { settings, trail, topics });
         };
 
         let owner = StateOwner::of(&settings).await?;
         let state = SinkState::read(&cluster, &state_topic, &owner).await?;
         for (name, stored) in state.catch_up(&cluster, &state_topic, &owner).await?.topics {
-            if let Some(topic) = cluster.describe(&name).await? {
-                topics.insert(stored.content.table.clone(), (topic, stored.content));
+            if let Some(remote) = cluster.describe(&name).await? {
+                let content = stored.content;
+                let is_shared = AtomicBool::new(false);
+                topics.insert(content.table.clone(), ComparedTopic { remote, content, is_shared });
             }
         }
-        Ok(Self { settings, topics })
+        Ok(Self { settings, trail, topics })
+    }
+
+    /// Returns a line for each topic in which the scans have left out rows.
+    fn unchecked_rows(&self) -> Vec<String> {
+        let shared = self.topics.values().filter(|it| it.is_shared.load(Ordering::Relaxed));
+        let line = |ComparedTopic { remote, content, .. }: &ComparedTopic| {
+            format!("{}: the rows of another destination in topic {}", content.table, remote.name)
+        };
+        shared.map(line).collect()
     }
 
     /// Returns the tables that can be compared, and a line for each table or column that cannot.
@@ -123,11 +145,14 @@ impl ComparedTopics {
         let mut left_out = Vec::new();
         let mut unchecked = Vec::new();
         for Listed { name, .. } in all {
-            let Some((topic, content)) = self.topics.get(&qualified(name)) else { continue };
-            if topic.expires || content.key.is_empty() {
+            let Some(ComparedTopic { remote, content, .. }) = self.topics.get(&qualified(name))
+            else {
+                continue;
+            };
+            if remote.expires || content.key.is_empty() {
                 unchecked.push(format!(
                     "{name}: the whole table, because topic {} is not only compacted",
-                    topic.name
+                    remote.name
                 ));
                 left_out.push(name);
                 continue;
@@ -162,11 +187,13 @@ fn unreadable(what: impl ToString) -> Error {
 impl StreamedTarget for ComparedTopics {
     fn name_of(&self, source: &TableName) -> TableName {
         let found = self.topics.get(&qualified(source));
-        found.map_or_else(|| source.clone(), |(topic, _)| TableName::described(&topic.name))
+        found.map_or_else(|| source.clone(), |topic| TableName::described(&topic.remote.name))
     }
 
     fn columns(&self, source: &TableName) -> Result<Option<Vec<StreamedColumn>>, Error> {
-        let Some((_, content)) = self.topics.get(&qualified(source)) else { return Ok(None) };
+        let Some(ComparedTopic { content, .. }) = self.topics.get(&qualified(source)) else {
+            return Ok(None);
+        };
         let columns = content
             .columns
             .iter()
@@ -180,7 +207,7 @@ impl StreamedTarget for ComparedTopics {
         names: &[&str],
         take: &mut dyn FnMut(Vec<Option<String>>),
     ) -> Result<(), Error> {
-        let (topic, content) = self
+        let ComparedTopic { remote, content, is_shared } = self
             .topics
             .get(&qualified(source))
             .ok_or_else(|| unreadable("the topic is missing"))?;
@@ -192,16 +219,19 @@ impl StreamedTarget for ComparedTopics {
         let (sender, rows) = sync_channel(QUEUED_ROWS);
         let read = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let reading = replay(&self.settings, topic, content, |row| drop(sender.send(row)));
+            let send = |row| drop(sender.send(row));
+            let reading = replay(&self.settings, &self.trail, remote, content, send);
             runtime.map_err(unreadable)?.block_on(reading).map_err(|error| unreadable(error.what))
         };
 
-        std::thread::scope(|scope| {
+        let has_other_rows = std::thread::scope(|scope| {
             let reader = scope.spawn(read);
             for row in rows {
                 take(columns.iter().map(|column| compared_text(&row, column)).collect());
             }
             reader.join().unwrap_or_else(|_| Err(unreadable("the reader of the topic failed")))
-        })
+        })?;
+        is_shared.fetch_or(has_other_rows, Ordering::Relaxed);
+        Ok(())
     }
 }

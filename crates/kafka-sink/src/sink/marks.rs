@@ -12,9 +12,10 @@ use highwater_kafka::OutgoingRecord;
 use tokio::time::timeout;
 
 use super::publisher::Publisher;
-use super::sweep::{RunningSweep, SweepScope, TopicSweep};
+use super::sweep::{RunningSweep, SweepScope, SweptAuthors, TopicSweep};
 use super::topics::OpenTopic;
-use crate::encode::{SINK_HEADER, TopicLayout};
+use crate::author::{AuthorLookup, SINK_HEADER};
+use crate::encode::TopicLayout;
 use crate::error::Result;
 use crate::state::{TopicDefect, TopicState};
 
@@ -75,11 +76,12 @@ impl Publisher {
             round.commit(self).await?;
         }
 
+        let cluster = self.topics.cluster.clone();
         Ok(Some(TopicSweep {
-            cluster: self.topics.cluster.clone(),
+            cluster: cluster.clone(),
             topic: Arc::clone(&topic.layout.topic),
-            sink: self.topics.settings.connector.clone(),
-            extents: self.topics.cluster.extents(&topic.remote).await?,
+            extents: cluster.extents(&topic.remote).await?,
+            authors: AuthorLookup::new(cluster, &self.topics.settings, &self.trail.topic),
             owned_until,
             scope,
         }))
@@ -111,12 +113,22 @@ impl Publisher {
         };
 
         let mut kept = None;
+        let mut other_state_topic = None;
         if from.iter().any(|offset| *offset > 0)
             && !topic.layout.content.key.is_empty()
             && let Some(sweep) =
                 self.sweep_of(topic, SweepScope::Before(from.clone()), round).await?
         {
-            let mut removal = self.count(&sweep, round).await?;
+            let mut search = sweep.start();
+            let mut removal = self.count(&sweep, &mut search, round).await?;
+            // Another sink's records matter only while they are the last of their keys.
+            if let Some(other) = search.other_state_topic() {
+                let mut all = sweep.start_for(SweptAuthors::OtherSinks);
+                if self.count_keys(&mut all, round).await? > removal.rows {
+                    other_state_topic = Some(other);
+                }
+            }
+
             removal.has_known_extra_rows |= kept_rows.is_some();
             kept = review(&*self.context, &ReplacingRead::of_mark(mark), &removal).await?;
             if kept.is_none() && removal.rows > 0 {
@@ -128,6 +140,7 @@ impl Publisher {
         self.topics.edit(name, |state| {
             state.snapshot_from = None;
             state.kept_rows = kept;
+            state.other_state_topic = other_state_topic;
         });
         Ok(())
     }
@@ -140,14 +153,18 @@ impl Publisher {
         self.remove(&sweep, round).await
     }
 
-    async fn count(&mut self, sweep: &TopicSweep, round: &mut Round) -> Result<Removal> {
-        let mut search = sweep.start();
-        let rows = self.count_keys(&mut search, round).await?;
+    async fn count(
+        &mut self,
+        sweep: &TopicSweep,
+        search: &mut RunningSweep,
+        round: &mut Round,
+    ) -> Result<Removal> {
+        let rows = self.count_keys(search, round).await?;
         let mut removal =
             Removal { rows, table_rows: rows + search.current_rows(), ..Removal::default() };
 
         if rows > 0 && search.has_foreign_records() {
-            let own = self.count_keys(&mut sweep.start_for_own_keys(), round).await?;
+            let own = self.count_keys(&mut sweep.start_for(SweptAuthors::Own), round).await?;
             removal.has_known_extra_rows = own < rows;
         }
         Ok(removal)
@@ -163,7 +180,7 @@ impl Publisher {
 
     /// Writes the tombstones. After a crash in between, the next search finds only the remaining keys.
     async fn remove(&mut self, sweep: &TopicSweep, round: &mut Round) -> Result<()> {
-        let sink = Bytes::from(sweep.sink.clone());
+        let sink = Bytes::from(sweep.authors.signature.clone());
         let mut search = sweep.start();
         while let Some(keys) = self.next_keys(&mut search, round).await? {
             self.uncommitted.insert(Arc::clone(&sweep.topic));

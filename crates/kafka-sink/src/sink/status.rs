@@ -36,6 +36,12 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
             warnings.push(format!("{}; {}", rows.report(table), rows.remedy()));
             kept.push((table, rows));
         }
+        if let Some(other) = &state.other_state_topic {
+            warnings.push(format!(
+                "topic {topic} keeps the rows of another destination; if that is no longer in use, \
+                 delete its state topic {other}, and {SNAPSHOT}"
+            ));
+        }
         if state.has_old_keys {
             warnings.push(format!(
                 "the key schema of topic {topic} has changed, so new records do not replace older ones; {RECREATE}"

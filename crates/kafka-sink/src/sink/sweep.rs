@@ -1,8 +1,8 @@
 //! Runs the sources' search for vanished keys on a topic of the target cluster.
 
 use std::ops::{ControlFlow, Range};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -14,8 +14,8 @@ use highwater_connector::{Generation, Hw, LoggedRecord, OwnRecord, SourceOffset,
 use highwater_kafka::ReadRecord;
 use tokio::sync::mpsc;
 
+use crate::author::{AuthorLookup, RecordAuthor};
 use crate::cluster::TargetCluster;
-use crate::encode::SINK_HEADER;
 use crate::error::{CODES, Result};
 
 /// The memory for the keys that are reversed at once, because Kafka reads only forwards.
@@ -44,11 +44,21 @@ pub(super) enum SweepScope {
     Before(Vec<i64>),
 }
 
+/// The authors whose keys a search finds. Each variant includes the previous one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SweptAuthors {
+    /// This sink, and the programs from which it has adopted the topic.
+    Own,
+    Programs,
+    /// Only for counting, because no consent covers another pipeline's rows (rule R15).
+    OtherSinks,
+}
+
 #[derive(Clone)]
 pub(super) struct TopicSweep {
     pub(super) cluster: TargetCluster,
     pub(super) topic: Arc<str>,
-    pub(super) sink: String,
+    pub(super) authors: AuthorLookup,
     /// The offsets to search. They exclude the tombstones that the search causes.
     pub(super) extents: Vec<Range<i64>>,
     pub(super) owned_until: Vec<i64>,
@@ -60,19 +70,20 @@ impl TopicSweep {
         self.extents.iter().map(|extent| extent.end).collect()
     }
 
+    /// Starts the search for the keys to remove.
     pub(super) fn start(&self) -> RunningSweep {
-        // The source's statement does not cover the rows of another program.
-        self.spawn(!matches!(self.scope, SweepScope::Truncate))
+        self.start_for(match self.scope {
+            // The source's statement does not cover the rows of another program.
+            SweepScope::Truncate => SweptAuthors::Own,
+            SweepScope::Before(_) => SweptAuthors::Programs,
+        })
     }
 
-    pub(super) fn start_for_own_keys(&self) -> RunningSweep {
-        self.spawn(false)
-    }
-
-    fn spawn(&self, includes_foreign: bool) -> RunningSweep {
+    pub(super) fn start_for(&self, authors: SweptAuthors) -> RunningSweep {
         let log = Arc::new(SweptLog {
             sweep: self.clone(),
-            includes_foreign,
+            authors,
+            other_state_topic: OnceLock::new(),
             has_foreign_records: AtomicBool::new(false),
             current_rows: AtomicU64::new(0),
         });
@@ -103,6 +114,11 @@ impl RunningSweep {
         self.log.has_foreign_records.load(Ordering::Relaxed)
     }
 
+    /// Returns the state topic of another sink that has written the searched records.
+    pub(super) fn other_state_topic(&self) -> Option<String> {
+        self.log.other_state_topic.get().cloned()
+    }
+
     /// Returns the number of records whose keys stay, as an estimate of the table's size.
     pub(super) fn current_rows(&self) -> u64 {
         self.log.current_rows.load(Ordering::Relaxed)
@@ -112,55 +128,68 @@ impl RunningSweep {
 /// The topic as the search sees it: the keys, without their values.
 struct SweptLog {
     sweep: TopicSweep,
-    includes_foreign: bool,
+    authors: SweptAuthors,
+    other_state_topic: OnceLock<String>,
     has_foreign_records: AtomicBool,
     current_rows: AtomicU64,
 }
 
 impl SweptLog {
-    fn stays(&self, partition: i32, record: &ReadRecord) -> bool {
+    async fn stays(
+        &self,
+        lookup: &mut AuthorLookup,
+        partition: i32,
+        record: &ReadRecord,
+    ) -> Result<bool> {
         let precedes =
             |offsets: &[i64]| offsets.get(partition as usize).is_some_and(|it| record.offset < *it);
         if matches!(&self.sweep.scope, SweepScope::Before(offsets) if !precedes(offsets)) {
-            return true;
+            return Ok(true);
         }
 
-        match record.header(SINK_HEADER) {
-            _ if precedes(&self.sweep.owned_until) => false,
-            // No consent covers another pipeline's rows (rule R15).
-            Some(sink) => *sink != self.sweep.sink,
-            None => {
-                self.has_foreign_records.store(true, Ordering::Relaxed);
-                !self.includes_foreign
+        Ok(match lookup.author_of(record).await? {
+            RecordAuthor::ThisSink => false,
+            RecordAuthor::OtherSink(state_topic) => {
+                self.other_state_topic.get_or_init(|| state_topic.to_owned());
+                self.authors != SweptAuthors::OtherSinks
             }
-        }
+            RecordAuthor::Program if precedes(&self.sweep.owned_until) => false,
+            RecordAuthor::Program => {
+                self.has_foreign_records.store(true, Ordering::Relaxed);
+                self.authors == SweptAuthors::Own
+            }
+        })
     }
 
     /// Returns the keys at these offsets, or `None` if they exceed [`WINDOW_BYTES`].
     async fn window(
         &self,
+        lookup: &mut AuthorLookup,
         partition: i32,
-        offsets: Range<i64>,
+        mut unread: Range<i64>,
     ) -> Result<Option<Vec<LoggedRecord>>> {
+        let TopicSweep { cluster, topic, .. } = &self.sweep;
         let mut records = Vec::new();
         let mut bytes = 0;
-        let add = |record: ReadRecord| {
-            if bytes > WINDOW_BYTES {
-                return ControlFlow::Break(());
-            }
-            bytes += size_of::<LoggedRecord>() + record.key.as_ref().map_or(0, Bytes::len);
-            records.push(LoggedRecord {
-                partition,
-                hw: self.stays(partition, &record).then_some(CURRENT),
-                // A slice would keep the whole response in memory.
-                key: record.key.as_deref().map(Bytes::copy_from_slice),
-                value: record.value.map(|_| Bytes::new()),
-            });
-            ControlFlow::Continue(())
-        };
 
-        let flow = self.sweep.cluster.read(&self.sweep.topic, partition, offsets, add).await?;
-        Ok(flow.is_continue().then_some(records))
+        while !unread.is_empty() {
+            for record in cluster.next_records(topic, partition, &mut unread).await? {
+                if bytes > WINDOW_BYTES {
+                    return Ok(None);
+                }
+                bytes += size_of::<LoggedRecord>() + record.key.as_ref().map_or(0, Bytes::len);
+
+                let stays = self.stays(lookup, partition, &record).await?;
+                records.push(LoggedRecord {
+                    partition,
+                    hw: stays.then_some(CURRENT),
+                    // A slice would keep the whole response in memory.
+                    key: record.key.as_deref().map(Bytes::copy_from_slice),
+                    value: record.value.map(|_| Bytes::new()),
+                });
+            }
+        }
+        Ok(Some(records))
     }
 }
 
@@ -184,12 +213,14 @@ impl TaskStore for SweptLog {
         _topic: &str,
         take: &mut (dyn FnMut(LoggedRecord) -> ControlFlow<()> + Send),
     ) -> Result<()> {
+        let mut lookup = self.sweep.authors.clone();
         let mut current_rows = 0;
         for (partition, mut unread) in (0..).zip(self.sweep.extents.clone()) {
             let mut width = FIRST_WINDOW_OFFSETS;
             while !unread.is_empty() {
                 let start = unread.start.max(unread.end - width);
-                let Some(records) = self.window(partition, start..unread.end).await? else {
+                let Some(records) = self.window(&mut lookup, partition, start..unread.end).await?
+                else {
                     width /= 2;
                     continue;
                 };
