@@ -51,7 +51,7 @@ impl LayoutContext<'_> {
         // Debezium's adjustment keeps a digit after a dot, which Avro rejects.
         let needs_avro_name = self.settings.is_avro()
             && self.format.modes.is_none_or(|it| it.schema_names == NameMode::Avro);
-        let schema_name = if needs_avro_name { avro_name(&topic) } else { topic.clone() };
+        let schema_name = if needs_avro_name { avro_namespace(&topic) } else { topic.clone() };
         let schema =
             TableSchema::new(names, schema_name.into(), description.version, columns, record_key);
         let schema = if is_binlog { schema.of_binlog() } else { schema };
@@ -88,7 +88,9 @@ impl LayoutContext<'_> {
             ("number", _) => T::Float64,
             _ => T::Text,
         };
-        ColumnSchema::new(&column.name, kind, !column.key || column.nullable)
+        let name =
+            if self.settings.is_avro() { avro_name(&column.name) } else { column.name.clone() };
+        ColumnSchema::new(&name, kind, !column.key || column.nullable)
     }
 
     fn content(&self, description: &TableDescription, schema: &TableSchema) -> TopicContent {
@@ -98,8 +100,8 @@ impl LayoutContext<'_> {
             description.columns.iter().zip(schema.columns()).zip(self.field_names(schema));
         let columns = columns.map(|((described, column), field)| TopicColumn {
             id: described.id.clone(),
-            name: column.name.clone(),
-            source_name: self.source_name(&description.table, &column.name),
+            name: described.name.clone(),
+            source_name: self.source_name(&description.table, &described.name),
             fields: vec![field],
             encoding: match types.column(described) {
                 DescribedType {
@@ -126,7 +128,7 @@ impl LayoutContext<'_> {
             is_avro: self.settings.is_avro(),
             has_value_schema: modes.is_some_and(|it| it.value_schema),
             columns: columns.collect(),
-            key: schema.key_columns().map(|(_, column)| column.name.clone()).collect(),
+            key: schema.key_columns().map(|(at, _)| description.columns[at].name.clone()).collect(),
             key_schema,
         }
     }
@@ -180,11 +182,12 @@ fn with_exact_times(column: ColumnSchema, mode: TimeMode) -> ColumnSchema {
     ColumnSchema { logical_type: LogicalType::TimeText(name), default: None, ..column }
 }
 
-/// Converts a topic's name to an Avro namespace.
-fn avro_name(topic: &str) -> String {
-    let part = |part: &str| {
-        let start = if part.starts_with(|it: char| !it.is_ascii_digit()) { "" } else { "_" };
-        format!("{start}{}", part.replace('-', "_"))
-    };
-    topic.split('.').map(part).collect::<Vec<_>>().join(".")
+fn avro_namespace(topic: &str) -> String {
+    topic.split('.').map(avro_name).collect::<Vec<_>>().join(".")
+}
+
+/// Replaces the characters that Avro rejects in a name.
+fn avro_name(name: &str) -> String {
+    let start = if name.starts_with(|it: char| !it.is_ascii_digit()) { "" } else { "_" };
+    format!("{start}{}", name.replace(|it: char| !it.is_ascii_alphanumeric(), "_"))
 }

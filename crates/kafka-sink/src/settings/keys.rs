@@ -89,7 +89,7 @@ pub(crate) const DEBEZIUM_KEYS: &[ConfigKey] = &keys! {
     "interval.handling.mode": Choice(&["numeric", "string"]), Some("numeric"), Low;
     /// The replacement of characters in schema names, as in Debezium. With Avro, none means avro.
     "schema.name.adjustment.mode": Choice(NAME_MODES), Some("none"), Low;
-    /// The replacement of characters in field names, as in Debezium.
+    /// The replacement of characters in field names, as in Debezium. With Avro, none means avro.
     "field.name.adjustment.mode": Choice(NAME_MODES), Some("none"), Low;
 };
 

@@ -156,8 +156,10 @@ fn read_modes(config: &Config) -> Result<Option<ValueModes>, Problem> {
         if let Some(key) = [KEY_SCHEMAS, VALUE_SCHEMAS].iter().find(|key| config.flag(key)) {
             return Err(Problem::new(key, format!("applies only to JSON, without {REGISTRY_URL}")));
         }
-        if modes.schema_names == NameMode::None {
-            modes.schema_names = NameMode::Avro;
+        for names in [&mut modes.schema_names, &mut modes.field_names] {
+            if *names == NameMode::None {
+                *names = NameMode::Avro;
+            }
         }
     }
     Ok(Some(modes))
