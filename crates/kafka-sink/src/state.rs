@@ -85,6 +85,9 @@ pub(crate) struct TopicColumn {
     /// The column's names in records, from the present to the oldest.
     pub(crate) fields: Vec<String>,
     pub(crate) encoding: ValueEncoding,
+    /// Whether the schema of the records allows null.
+    #[serde(default)]
+    pub(crate) is_optional: bool,
 }
 
 /// The table of a topic, and the form of its records.

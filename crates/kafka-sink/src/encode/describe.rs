@@ -1,5 +1,7 @@
 //! Derives the layout of a table's records from its description. No I/O.
 
+use std::collections::BTreeMap;
+
 use highwater_cdc::apply::split_type;
 use highwater_cdc::encode::{Format, JsonEncoder, NameMode, TimeMode};
 use highwater_cdc::schema::described_types::{DescribedType, DescribedTypes};
@@ -13,7 +15,7 @@ use super::layout::TopicLayout;
 use super::source_block::SQL_SERVER;
 use crate::error::Result;
 use crate::settings::KafkaSinkSettings;
-use crate::state::{TopicColumn, TopicContent};
+use crate::state::{TopicColumn, TopicContent, TopicState};
 use crate::value_text::ValueEncoding;
 
 /// The facts that all layouts of a task share.
@@ -22,6 +24,7 @@ pub(super) struct LayoutContext<'a> {
     pub(super) format: &'a Format,
     pub(super) trail: &'a str,
     pub(super) database: &'a str,
+    pub(super) states: &'a BTreeMap<String, TopicState>,
 }
 
 impl LayoutContext<'_> {
@@ -41,12 +44,16 @@ impl LayoutContext<'_> {
         };
 
         let (typed, key) = DescribedTypes::schemas(&description);
-        let columns = description
+        let mut columns: Vec<_> = description
             .columns
             .iter()
             .zip(typed)
             .map(|(it, typed)| self.column(it, typed))
             .collect();
+        if let Some(state) = self.states.get(&topic) {
+            relax_new_fields(&mut columns, &key, &state.content);
+        }
+
         let record_key = if key.is_empty() { Key::None } else { Key::Columns(key.clone()) };
         // Debezium's adjustment keeps a digit after a dot, which Avro rejects.
         let needs_avro_name = self.settings.is_avro()
@@ -103,6 +110,7 @@ impl LayoutContext<'_> {
             name: described.name.clone(),
             source_name: self.source_name(&description.table, &described.name),
             fields: vec![field],
+            is_optional: column.is_optional,
             encoding: match types.column(described) {
                 DescribedType {
                     dialect: Dialect::Oracle, logical: LogicalType::Binary, ..
@@ -153,6 +161,22 @@ impl LayoutContext<'_> {
         let images: NullImages =
             serde_json::from_slice(&json.unwrap_or_default()).unwrap_or_default();
         images.after.into_iter().map(|(name, _)| name).collect()
+    }
+}
+
+/// Keeps a field from becoming required in a topic whose records have schemas. Without the column's
+/// default, a registry would reject such a schema, and a consumer could not add the column to its table.
+fn relax_new_fields(columns: &mut [ColumnSchema], key: &[usize], earlier: &TopicContent) {
+    if !earlier.is_avro && !earlier.has_value_schema {
+        return;
+    }
+
+    for (at, column) in columns.iter_mut().enumerate() {
+        let was_required =
+            earlier.columns.iter().any(|it| it.name == column.name && !it.is_optional);
+        if !was_required && !key.contains(&at) {
+            column.is_optional = true;
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod layout;
 mod source_block;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -30,6 +31,7 @@ use crate::author::{SINK_HEADER, signature};
 use crate::error::{CODES, Result, invalid_setting};
 use crate::settings::KafkaSinkSettings;
 use crate::settings::keys::FORMAT;
+use crate::state::TopicState;
 
 /// The header that has a record's identity, which a repeat of the record has too.
 const ID_HEADER: &str = "hw.id";
@@ -97,10 +99,11 @@ impl TopicEncoder {
         trail: &str,
         event: &ChangeEvent<'_>,
         table: TableDescription,
+        states: &BTreeMap<String, TopicState>,
     ) -> Result<TopicLayout> {
         let [database, ..] = event.name_parts();
         let database = database.unwrap_or_default();
-        LayoutContext { settings: &self.settings, format: &self.format, trail, database }
+        LayoutContext { settings: &self.settings, format: &self.format, trail, database, states }
             .layout(table)
     }
 

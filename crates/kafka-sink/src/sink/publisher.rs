@@ -91,6 +91,18 @@ fn encoding_error(subject: &str, error: DataError) -> ConnectorError {
     ConnectorError { remedy, ..CODES.interrupted(what) }
 }
 
+/// Returns the encoder in `slot`, and creates it for the source of `record` if there is none.
+fn encoder_in<'a>(
+    slot: &'a mut Option<TopicEncoder>,
+    topics: &TopicSet,
+    record: &LogRecord,
+) -> Result<&'a mut TopicEncoder> {
+    match slot {
+        Some(encoder) => Ok(encoder),
+        none => Ok(none.insert(TopicEncoder::new(&topics.settings, record)?)),
+    }
+}
+
 impl Publisher {
     pub(super) fn new(
         context: &Arc<dyn SinkContext>,
@@ -130,13 +142,6 @@ impl Publisher {
         }
     }
 
-    fn encoder(&mut self, record: &LogRecord) -> Result<&mut TopicEncoder> {
-        match &mut self.encoder {
-            Some(encoder) => Ok(encoder),
-            none => Ok(none.insert(TopicEncoder::new(&self.topics.settings, record)?)),
-        }
-    }
-
     async fn layout(
         &mut self,
         record: &LogRecord,
@@ -159,8 +164,9 @@ impl Publisher {
             return Ok(None);
         };
         let version = description.version;
-        let layout =
-            Arc::new(self.encoder(record)?.layout(&record.from.topic, event, description)?);
+        let encoder = encoder_in(&mut self.encoder, &self.topics, record)?;
+        let layout = encoder.layout(&record.from.topic, event, description, self.topics.states());
+        let layout = Arc::new(layout?);
         self.layouts.insert(table.to_owned(), (version, Arc::clone(&layout)));
         Ok(Some(layout))
     }
@@ -219,7 +225,8 @@ impl Publisher {
         let rows = layout
             .rows(event)
             .map_err(|reason| unreadable(record, &format!("in {table}, {reason}")))?;
-        let encoded = self.encoder(record)?.encode(layout, record, event, &rows).await;
+        let encoder = encoder_in(&mut self.encoder, &self.topics, record)?;
+        let encoded = encoder.encode(layout, record, event, &rows).await;
         let records = encoded.map_err(|error| encoding_error(&layout.subject(&rows), error))?;
 
         let limit = topic.remote.max_record_bytes;
