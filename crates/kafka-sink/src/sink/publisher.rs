@@ -29,6 +29,10 @@ use crate::state::{StateKey, TopicDefect};
 const BATCH_OVERHEAD: usize = 61 + 26;
 const HEADER_OVERHEAD: usize = 5;
 
+/// The size of a task's first batch, from which the next ones grow. A transaction can be split
+/// only between batches, and the first record of each table waits for its topic and its schemas.
+const FIRST_BATCH_RECORDS: usize = 16;
+
 const SKIP: &str = "exclude the table, or set errors.tolerance=all to skip the record";
 
 pub(crate) struct Publisher {
@@ -42,6 +46,7 @@ pub(crate) struct Publisher {
     pub(super) uncommitted: HashSet<Arc<str>>,
     pub(super) swept_rows: u64,
     rows: u64,
+    batch_limit: usize,
     encoder: Option<TopicEncoder>,
     /// The generation to which the cached versions belong.
     generation: Option<Generation>,
@@ -121,6 +126,7 @@ impl Publisher {
             uncommitted: HashSet::new(),
             swept_rows: 0,
             rows: 0,
+            batch_limit: FIRST_BATCH_RECORDS,
             encoder: None,
             generation: None,
             descriptions: Descriptions::default(),
@@ -298,8 +304,15 @@ impl Destination for Publisher {
             round.commit(self).await?;
         }
 
+        let is_limited = batch.len() > self.batch_limit;
+        let batch = &batch[..batch.len().min(self.batch_limit)];
+
         // A mark may have to commit, so it is a batch of its own. Earlier transactions commit first.
         let Some(mark) = batch.iter().position(|entry| entry.item == TrailItem::Mark) else {
+            if is_limited {
+                // With more growth, one batch could take the rest of the transaction's timeout.
+                self.batch_limit += self.batch_limit / 2;
+            }
             return Ok(batch.len());
         };
         Ok(batch[..mark]
