@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use highwater_net::Backoff;
+use highwater_net::{Backoff, Jitter};
 use highwater_protocol::records::BatchHeader;
 use highwater_protocol::{
     ErrorCode, InitProducerIdRequest, PartitionProduceData, PartitionProduceResponse,
@@ -32,6 +32,11 @@ pub(super) const PROPAGATION: Duration = Duration::from_secs(5);
 /// Interval at which the sender rechecks a partition whose batches cannot be sent yet, if no event
 /// wakes it earlier.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
+/// The retries of AddPartitionsToTxn. The first request of a transaction usually fails, because the
+/// coordinator needs a few milliseconds more for the markers of the previous one.
+const ENLISTMENT: Backoff =
+    Backoff::new(Duration::from_millis(2), Duration::from_secs(1)).with_jitter(Jitter::Half);
 
 /// The `acks` value that waits for all in-sync replicas (`acks=all`).
 const ALL: i16 = -1;
@@ -108,7 +113,7 @@ impl Sender {
             delivery_timeout,
             routes: Vec::new(),
             introduction: Backoff::default(),
-            enlistment: Backoff::default(),
+            enlistment: ENLISTMENT,
             enlisting: false,
             unknown: HashMap::new(),
             passed_over: None,
