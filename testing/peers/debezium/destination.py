@@ -21,22 +21,6 @@ SINK_KEYS = {
 # The differences that only the destination has.
 LISTED = [
     Listed(
-        case="*",
-        topic="*",
-        path="*.source.snapshot",
-        debezium='"first*|"last*',
-        highwater='"true"',
-        reason="A trail has records for the start and the end of a snapshot, and does not mark those rows.",
-    ),
-    Listed(
-        case="*",
-        topic="*",
-        path="*.source.txId",
-        debezium="0",
-        highwater="null",
-        reason="A trail's snapshot rows have no transaction.",
-    ),
-    Listed(
         case="defaults",
         topic="*.orders",
         path="count",
@@ -59,6 +43,7 @@ class KafkaDestination(Highwater):
         trail = f"trail-{name}"
         source = {key: value for key, value in config.items() if key.startswith(("database.", "slot.", "publication."))}
         source |= {"connector.class": "postgres", "topic.prefix": trail, "topic.routing": "trail"}
+        source["consumers.need.events"] = "true"  # As in a pipeline with a Kafka destination.
         self.api.rest("PUT", f"/connectors/{trail}/config", source)
 
         has_schemas = str("value.converter" not in config).lower()

@@ -222,6 +222,12 @@ impl Settings {
         })
     }
 
+    /// Returns true if the rows of the first snapshot have Debezium's `source.snapshot` and `txId`.
+    /// Copies need neither, and finding the last row costs queries.
+    pub(crate) fn marks_snapshot_rows(&self) -> bool {
+        self.options.has_defaults || self.needs_events
+    }
+
     /// Returns true if captured tables are added to an existing publication.
     pub(crate) const fn adds_tables(&self) -> bool {
         match self.autocreate {

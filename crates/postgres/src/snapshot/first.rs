@@ -201,7 +201,7 @@ impl FirstReader {
         let mut stamp = Stamp::new(exported.point, exported.time_us, SnapshotMark::True);
         stamp.is_exported = true;
         // Debezium's snapshot rows carry the next transaction id. These do too, without using up an id.
-        stamp.xid = settings.options.has_defaults.then_some(inventory.visibility.horizon.xmax);
+        stamp.xid = settings.marks_snapshot_rows().then_some(inventory.visibility.horizon.xmax);
         // After a loss, every reader needs the gap records and the rows that replace the changes.
         let is_direct = tracker.header().is_direct && !exported.has_lost_changes;
         let mut direct_sink = settings.direct_sink.clone().filter(|_| is_direct);
@@ -308,8 +308,8 @@ impl FirstReader {
 
     /// Appends the record for the next buffered snapshot row, if there is one.
     ///
-    /// `mark` is the record's `source.snapshot` value. Under `debezium.defaults`, the first row of
-    /// a table may be marked as such instead.
+    /// `mark` is the record's `source.snapshot` value. The first row of a table may be marked as
+    /// such instead.
     fn row(
         &mut self,
         mark: SnapshotMark,
@@ -320,7 +320,7 @@ impl FirstReader {
         let Some(line) = current.lines.pop_front() else { return Ok(()) };
         let is_first = current.rows == 0
             && !current.is_resumed
-            && delivery.output.settings.options.has_defaults;
+            && delivery.output.settings.marks_snapshot_rows();
         self.stamp.mark = match mark {
             SnapshotMark::True | SnapshotMark::LastOfTable if is_first && self.read == 0 => {
                 SnapshotMark::First

@@ -117,7 +117,7 @@ impl Planner {
     async fn tables(&mut self, tables: Vec<(Target, Option<Key>)>) -> Result<(), ConnectorError> {
         // Debezium's consumers recognise the end of a snapshot by the mark of its last row.
         let mut last = None;
-        for (target, _) in tables.iter().rev().filter(|_| self.settings.options.has_defaults) {
+        for (target, _) in tables.iter().rev().filter(|_| self.settings.marks_snapshot_rows()) {
             if self.has_rows(target, "true").await? {
                 last = Some(target.oid);
                 break;
@@ -277,7 +277,7 @@ impl Planner {
             self.catalog.chunk_end(target, order, &rest, self.settings.chunk_rows).await?;
         self.catalog.end().await?;
         // The last chunk must have the row that gets the mark.
-        let is_last = self.settings.options.has_defaults
+        let is_last = self.settings.marks_snapshot_rows()
             && through.is_some()
             && !self.has_rows(target, &order.range(through.as_ref(), None)).await?;
         Ok(through.filter(|_| !is_last))
