@@ -4,10 +4,13 @@
 # suite: only=through_kills test
 
 import json
+import time
 
 from testing.demos.replicate.engines import MySqlEngine
 from testing.e2e.kafka_sink.bus import BusTest
 from testing.peers.debezium.jdbc.jdbc_worker import start_registry
+from testing.support.server import Server, build
+from testing.support.waiting import wait_until
 
 WHOLE_ROWS = "".join(f"ALTER TABLE {table} REPLICA IDENTITY FULL;" for table in ("customers", "orders", "salaries"))
 LONG_TEXT = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 500) n)"
@@ -26,6 +29,10 @@ class Topics(BusTest):
         self.deliver({"kafka.topic.partitions": 3}, exclude_columns=["customers.card"])
         self.has("customers", "1|Ada")
         self.mirrors("orders")
+        self.mirrors("salaries")
+        sources = [json.loads(self.records(table)[0]["payload"])["source"] for table in ("customers", "salaries")]
+        self.assertEqual([source["snapshot"] for source in sources], ["first", "last"])
+        self.assertIsNotNone(sources[0]["txId"])
 
         self.sql("INSERT INTO orders VALUES (2, 'new'); UPDATE orders SET id = 3 WHERE id = 1")
         self.restart()
@@ -77,6 +84,35 @@ class Topics(BusTest):
 
         self.deliver({"kafka.adopted.topics": "bus.orders"})
         self.has("orders", "2|new")
+
+    def test_another_destinations_rows_stay_until_it_is_gone(self):
+        self.start_bus()
+        self.deliver()
+        self.mirrors("orders")
+
+        first = self.server
+        (self.folder / "second").mkdir()
+        self.server = Server(build(), self.folder / "second")
+        self.addCleanup(self.server.stop)
+        self.allow(f"kafka://{self.bootstrap}")
+        self.sql("CREATE TABLE orders (id int PRIMARY KEY, note text); INSERT INTO orders VALUES (7, 'a')", "other")
+        source = {"url": self.url("other"), "settings": {"slot.name": "second"}}
+        self.write({"bus": self.destination()}, **source)
+        self.assertIn("another Highwater server", self.apply("--yes", code=3))
+
+        settings = {"kafka.state.topic": "bus.second", "kafka.adopted.topics": "bus.orders"}
+        self.write({"bus": self.destination(settings)}, **source)
+        self.apply("--yes")
+        self.assertIn("rows of another destination", self.verify())
+        self.reports("delete its state topic bus.highwater-state.shop-bus")
+        self.sql("TRUNCATE orders; INSERT INTO orders VALUES (8, 'b')", "other")
+        self.has("orders", "1|old order", "8|b")
+
+        first.stop()
+        self.bus.run("highwater topic delete bus.highwater-state.shop-bus --yes").check_returncode()
+        self.highwater("snapshot", "shop", "public.orders")
+        self.has("orders", "8|b")
+        self.assertNotIn("another destination", self.verify())
 
     def test_the_guard_keeps_another_programs_rows_until_a_repair(self):
         self.start_bus()
@@ -155,6 +191,40 @@ class Topics(BusTest):
 
         self.sql("UPDATE typed SET b = b + 1")
         self.verify()
+
+    def test_avro_takes_any_name_and_a_new_required_column(self):
+        registry = start_registry()
+        self.addCleanup(registry.stop)
+        self.start_bus(registry.url)
+        self.sql('CREATE TABLE odd ("1st id" int PRIMARY KEY, "total$" int NOT NULL); INSERT INTO odd VALUES (1, 2)')
+        avro = {"kafka.schema.registry.url": registry.url}
+        forms = {name: self.destination(avro, format=name, topics=name + ".{table}") for name in ("debezium", "row")}
+        self.write(forms, tables=["odd"])
+        self.apply()
+        self.verify()
+
+        self.sql("ALTER TABLE odd ADD count int NOT NULL DEFAULT 5; INSERT INTO odd VALUES (3, 4)")
+        self.verify()
+        envelope = json.loads([schema for schema in registry.schemas if "Envelope" in schema][-1])
+        fields = envelope["fields"][0]["type"][1]["fields"]
+        # A backward-compatible schema has a default for each new field.
+        defaults = {field["name"]: "default" in field for field in fields}
+        self.assertEqual(defaults, {"_1st_id": False, "total_": False, "count": True})
+
+    def test_a_backlog_of_many_tables_outlasts_the_transaction_timeout(self):
+        registry = start_registry()
+        self.addCleanup(registry.stop)
+        self.start_bus(registry.url)
+        tables = [f"t{number}" for number in range(80)]
+        self.sql("".join(f"CREATE TABLE {table} (id int PRIMARY KEY);" for table in tables))
+        self.deliver({"kafka.schema.registry.url": registry.url, "kafka.transaction.timeout.ms": 12_000})
+        self.verify()
+
+        # The first row of each table needs two new schemas.
+        register = registry.register
+        registry.register = lambda schema: time.sleep(0.15) or register(schema)
+        self.sql("BEGIN;" + "".join(f"INSERT INTO {table} VALUES (1);" for table in tables) + "END")
+        wait_until("the last row arrives", lambda: self.records(tables[-1]), 120, 1, self.status)
 
     def test_mariadb(self):
         source = MySqlEngine()
