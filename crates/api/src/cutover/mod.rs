@@ -1,5 +1,7 @@
 //! The state of a pipeline's cut-over.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -44,4 +46,24 @@ pub struct CutoverState {
     pub source_lost: bool,
     /// Whether the applications have since gone back to the old database.
     pub returned: bool,
+    /// The sinks that were stopped when the other destinations moved.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub staying: Vec<StayingDestination>,
+    /// The source's generations that the move has ended without a lost or repeated change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ended_generations: Vec<String>,
+}
+
+/// A sink that selects something which the new database cannot supply.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct StayingDestination {
+    /// The name of its connector.
+    pub name: String,
+    /// The reason why it has not moved.
+    pub cause: String,
+    /// The columns that it must stop selecting, by table. An empty list stands for the whole table.
+    /// There is no entry if they are too many to store.
+    pub lacking: BTreeMap<String, Vec<String>>,
 }

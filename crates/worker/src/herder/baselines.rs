@@ -18,7 +18,7 @@ use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::text::shell_word;
-use highwater_connector::{ConnectorError, ErrorKind, Routing, schema_topic};
+use highwater_connector::{ConnectorError, ErrorKind, Generation, Routing, schema_topic};
 use highwater_kafka::{OffsetSpec, OutgoingRecord};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -30,6 +30,7 @@ use crate::plugins::silent;
 use crate::storage::{TrailScan, log_error};
 use crate::task::fill::SharedFill;
 use crate::task::hidden_history::{self, HiddenHistory};
+use crate::task::sink::has_handed_over;
 use crate::task::{SinkBaselines, table_descriptions};
 
 /// The time for reading a source's definitions, which grows with the number of tables.
@@ -439,6 +440,10 @@ impl SinkBaselines for Herder {
 
     fn follows_readers(&self, topic: &str) -> bool {
         self.source_writing(topic).is_some_and(|source| follows_readers(&source.given))
+    }
+
+    fn was_handed_over(&self, generation: Generation) -> bool {
+        self.configs().pipelines().values().any(|record| has_handed_over(record, generation))
     }
 
     fn direct_sink(&self, topic: &str) -> Option<String> {

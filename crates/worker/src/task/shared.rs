@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use highwater_cdc::baseline::Baselines;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::internal::{RebuildEdit, RebuildLedger, SourceReads};
-use highwater_connector::{ConnectorError, RestartHistory, SourceBarrier};
+use highwater_connector::{ConnectorError, Generation, RestartHistory, SourceBarrier};
 use highwater_kafka::{Journal, OutgoingRecord};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -127,6 +127,9 @@ pub(crate) trait SinkBaselines:
     /// Returns the sink that receives the source's first snapshot instead of the trail. The name is
     /// empty if the setting was cleared, possibly after such a copy.
     fn direct_sink(&self, topic: &str) -> Option<String>;
+
+    /// Returns true if a cut-over has ended this generation, so that the next one misses no change.
+    fn was_handed_over(&self, generation: Generation) -> bool;
 
     /// Returns the captured tables, once the source has listed them.
     async fn captured_tables(

@@ -26,3 +26,4 @@ pub(crate) mod startup;
 mod unconfirmed;
 
 pub(crate) use delivery::{log_record, sink_record};
+pub(crate) use source_moves::has_handed_over;

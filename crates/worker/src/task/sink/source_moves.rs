@@ -1,9 +1,13 @@
 //! Notices that the source of a webhook with a mode was moved, also while the webhook did not run.
 
 use std::collections::BTreeMap;
+use std::sync::Weak;
 
+use highwater_api::cutover::CutoverState;
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{Generation, LogRecord, TopicPartition};
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::poll_loop::RunningSink;
 use crate::plan::SinkPipeline;
@@ -31,6 +35,23 @@ pub(crate) type Generations = BTreeMap<TopicPartition, Generation>;
 /// The offsets before a start that are searched for a record. Transaction markers have offsets too.
 const LOOK_BACK: i64 = 4;
 
+/// The cut-overs in a pipeline's record.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RecordedCutovers {
+    cutover: Option<CutoverState>,
+    earlier_moves: Vec<CutoverState>,
+}
+
+/// Returns true if a cut-over in a pipeline's `record` has ended this generation of its source.
+pub(crate) fn has_handed_over(record: &Value, generation: Generation) -> bool {
+    let recorded = RecordedCutovers::deserialize(record).unwrap_or_default();
+    let generation = generation.to_string();
+
+    let mut states = recorded.earlier_moves.iter().chain(&recorded.cutover);
+    states.any(|state| state.ended_generations.contains(&generation))
+}
+
 impl RunningSink {
     /// Takes an unknown generation from the record before `position`, if the log still has it.
     pub(super) async fn recall_generation(&mut self, at: &TopicPartition, position: i64) {
@@ -48,13 +69,21 @@ impl RunningSink {
         }
     }
 
+    fn was_handed_over(&self, generation: Generation) -> bool {
+        let herder = self.context.herder.get().and_then(Weak::upgrade);
+        herder.is_some_and(|herder| herder.was_handed_over(generation))
+    }
+
     pub(super) fn note_moves(&mut self, records: &[LogRecord]) {
         let Some(mode) = self.webhook_mode else { return };
         for LogRecord { from, headers, .. } in records {
             let Some(hw) = hw_header(headers) else { continue };
             let earlier = self.generations.insert(from.clone(), hw.generation);
+            if earlier.is_none_or(|it| it == hw.generation || self.was_handed_over(it)) {
+                continue;
+            }
+
             let fact = match mode {
-                _ if earlier.is_none_or(|earlier| earlier == hw.generation) => continue,
                 WebhookMode::Events => "missed_changes",
                 // The source starts over with a snapshot.
                 WebhookMode::Copy if hw.lane.is_none() => continue,
