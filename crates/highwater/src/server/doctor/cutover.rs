@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_api::overview::{ConcernKind, PipelineOverview};
 use highwater_connector::{Finding, Severity};
 use highwater_control::kind::Kinds;
 use highwater_worker::Worker;
@@ -33,6 +34,25 @@ pub(super) async fn correct(findings: &mut [Finding], worker: &Worker, kinds: &K
             "to remove the pipeline, repeat the cut-over's command with --finish",
         );
         findings[at] = note.about(findings[at].subject.clone());
+    }
+}
+
+/// Replaces the advice to resume a sink that has stayed with the old database.
+pub(super) fn correct_staying(findings: &mut [Finding], pipelines: &[PipelineOverview]) {
+    let concerns = pipelines.iter().flat_map(|pipeline| &pipeline.concerns);
+    for concern in concerns.filter(|it| it.kind == ConcernKind::Change) {
+        let Some(name) = &concern.part else { continue };
+        let is_own = |it: &Finding| it.code == NOT_RUNNING && it.clone().of(name) == *it;
+        let Some(at) = findings.iter().position(is_own) else { continue };
+
+        let warning = Finding::new(
+            Severity::Warning,
+            NOT_RUNNING,
+            "the connector stays with the database that a cut-over has left",
+            concern.what.clone().unwrap_or_else(|| concern.sentence.clone()),
+            concern.remedy.clone().unwrap_or_default(),
+        );
+        findings[at] = warning.about(findings[at].subject.clone());
     }
 }
 

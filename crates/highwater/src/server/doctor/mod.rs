@@ -93,7 +93,9 @@ impl Doctor {
         for file in file_terms(&self.worker, pass) {
             findings.iter_mut().for_each(|finding| file.reword_finding(finding));
         }
-        conditions::add(&mut findings, &self.conditions.pipelines(pass).await);
+        let pipelines = self.conditions.pipelines(pass).await;
+        cutover::correct_staying(&mut findings, &pipelines);
+        conditions::add(&mut findings, &pipelines);
 
         // The server creates its data folder for its owner only, so a local server exposes no secret.
         let is_local = self.listeners.iter().all(|(_, address)| address.ip().is_loopback());

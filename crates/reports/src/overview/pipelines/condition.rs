@@ -12,7 +12,7 @@ use highwater_connector::remedy::Action;
 use highwater_control::text::shell_word;
 
 use super::concerns::{concern, worst};
-use super::cutover::of_cutover;
+use super::cutover::{of_cutover, of_staying};
 use super::declared::{DeclaredPipeline, RunningRecovery};
 
 /// The number of rejected objects that a concern names.
@@ -54,6 +54,9 @@ pub(super) fn judge(
 
     let mut concerns = Vec::new();
     for (name, declared) in asked {
+        for state in declared.earlier_moves.iter().chain(&declared.cutover) {
+            concerns.extend(of_staying(state, wiring, &mut of_steps));
+        }
         if let Some(state) = &declared.cutover {
             concerns.extend(of_cutover(name, state, wiring, &mut of_steps));
         }

@@ -1,7 +1,10 @@
 //! The concerns of a pipeline that is being cut over, or has been. No I/O.
 
-use highwater_api::cutover::{CutoverStage, CutoverState};
-use highwater_api::overview::{Concern, ConcernKind, Condition, PipelineOverview, Step, StepKind};
+use highwater_api::cutover::{CutoverStage, CutoverState, StayingDestination};
+use highwater_api::overview::{
+    Concern, ConcernKind, Condition, ConnectorHealth, PipelineOverview, Step, StepKind,
+};
+use highwater_connector::remedy::Action;
 use highwater_control::text::shell_word;
 
 use super::concerns::concern;
@@ -17,10 +20,10 @@ pub(super) fn of_cutover(
         return Vec::new();
     }
 
-    let is_fenced = |part: &str| part == state.sink || state.source_lost && part == name;
-    of_steps.retain(|it| {
-        it.condition != Condition::Paused || !it.part.as_deref().is_some_and(is_fenced)
-    });
+    remove_resume_advice(of_steps, &state.sink);
+    if state.source_lost {
+        remove_resume_advice(of_steps, name);
+    }
 
     let destination = &state.destination;
     let name = shell_word(name);
@@ -52,6 +55,64 @@ pub(super) fn of_cutover(
         concerns.push(advice(Condition::Paused, sentence, format!("to remove it: {removal}")));
     }
     concerns
+}
+
+/// Returns a concern for each sink that a cut-over has stopped when the other destinations moved.
+pub(super) fn of_staying(
+    state: &CutoverState,
+    wiring: &PipelineOverview,
+    of_steps: &mut Vec<Concern>,
+) -> Vec<Concern> {
+    let mut concerns = Vec::new();
+    for staying in &state.staying {
+        let is_own = |step: &&Step| step.kind == StepKind::Sink && step.name == staying.name;
+        if let Some(sink) = wiring.readers.iter().find(is_own) {
+            remove_resume_advice(of_steps, &sink.name);
+            concerns.push(stopped_behind(sink, staying));
+        }
+    }
+    concerns
+}
+
+/// Gives each destination that stays behind the condition of that concern, because it can be idle
+/// and without lag.
+pub(super) fn degrade_staying_steps(pipeline: &mut PipelineOverview) {
+    for concern in pipeline.concerns.iter().filter(|it| it.kind == ConcernKind::Change) {
+        for reader in &mut pipeline.readers {
+            if concern.part.as_ref() == Some(&reader.name) && concern.condition < reader.condition {
+                reader.condition = concern.condition.clone();
+            }
+        }
+    }
+}
+
+fn remove_resume_advice(of_steps: &mut Vec<Concern>, part: &str) {
+    of_steps.retain(|it| it.condition != Condition::Paused || it.part.as_deref() != Some(part));
+}
+
+fn stopped_behind(sink: &Step, staying: &StayingDestination) -> Concern {
+    let StayingDestination { name, cause, lacking, .. } = staying;
+    let is_stopped = ConnectorHealth::from(sink.state.as_str()) == ConnectorHealth::Stopped;
+    let sentence = if is_stopped {
+        format!(
+            "Destination {name} stays with the old database, and lacks the writes since the cut-over"
+        )
+    } else {
+        format!("Destination {name} selects data that has stayed with the old database")
+    };
+
+    let mut remedy = "remove it, and add it again".to_owned();
+    if !lacking.is_empty() {
+        remedy += "; or let it select only what the new database has";
+        if is_stopped {
+            remedy += &format!(", and then run {}", Action::Resume.of(name));
+        }
+    }
+
+    let mut found = advice(Condition::Degraded, sentence, remedy);
+    found.part = Some(name.clone());
+    found.what = Some(cause.clone());
+    found
 }
 
 fn advice(condition: Condition, sentence: String, remedy: String) -> Concern {

@@ -23,6 +23,7 @@ pub(crate) struct DeclaredPipeline {
     pub(super) held: Vec<PlanStep>,
     pub(super) recovery: Option<RunningRecovery>,
     pub(super) cutover: Option<CutoverState>,
+    pub(super) earlier_moves: Vec<CutoverState>,
     /// The sinks whose schemas are finished when their targets have caught up.
     pub(super) finishing: BTreeSet<String>,
     pub(super) schemas: BTreeMap<String, SchemaOutcome>,

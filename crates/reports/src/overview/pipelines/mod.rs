@@ -112,6 +112,7 @@ pub(super) fn assemble(mut parts: Parts<'_>) -> Vec<PipelineOverview> {
         pipeline.sentence = judged.sentence;
         pipeline.needs_attention = Some(judged.needs_attention);
         pipeline.concerns = judged.concerns;
+        cutover::degrade_staying_steps(pipeline);
     }
 
     pipelines.sort_by(|a, b| (&a.condition, &a.id).cmp(&(&b.condition, &b.id)));
