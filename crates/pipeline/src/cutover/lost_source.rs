@@ -163,7 +163,7 @@ impl CutoverRun<'_> {
                 let rejected = self.fallback_target()?.restore_suspended(pipeline).await?;
                 self.refuse_rejected(&rejected).await
             }
-            FallbackStep::ReturnDestinations => self.return_destinations(marker).await,
+            FallbackStep::ReturnDestinations => self.return_destinations(pipeline, marker).await,
             FallbackStep::Release => self.release(marker).await.map(drop),
         }
     }
@@ -211,17 +211,19 @@ impl CutoverRun<'_> {
     }
 
     /// Points the other destinations at the old database.
-    async fn return_destinations(&mut self, marker: &Marker) -> Result<()> {
+    async fn return_destinations(&mut self, pipeline: &Pipeline, marker: &Marker) -> Result<()> {
         let old = self.fallback_target()?.target_login();
-        let name = &marker.connector;
-        let returned = along::return_without_source(self.api, &self.kinds, self.log, name, &old);
-        let Err(error) = Box::pin(returned).await else { return Ok(()) };
-        if !self.log.accepts(STRANDED) {
-            return Err(or_accept(error, STRANDED));
+        let returned =
+            along::return_without_source(self.api, &self.kinds, self.log, pipeline, &old);
+        match Box::pin(returned).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(error) if self.log.accepts(STRANDED) => self.log.warn(&format!(
+                "the other destinations stay with the lost database: {}",
+                error.what
+            )),
+            Err(error) => return Err(or_accept(error, STRANDED)),
         }
-
-        self.log
-            .warn(&format!("the other destinations stay with the lost database: {}", error.what));
         self.announce_return(marker).await
     }
 }

@@ -9,7 +9,7 @@
 //! `by_hand` prints the steps for a source that is not supported.
 //! `rehearsal` does the slow work beforehand, and `trail` finds the rows that have changed since.
 //! `reverse` keeps the old database current afterwards. `lost_source` returns to it without the new
-//! one, once `drain` has applied the trail.
+//! one, once `drain` has applied the trail. `references` keeps passwords out of the new settings.
 
 mod along;
 pub(crate) mod by_hand;
@@ -20,6 +20,7 @@ mod finish;
 mod live_target;
 pub(crate) mod locate;
 mod lost_source;
+mod references;
 mod rehearsal;
 mod removal;
 mod reverse;

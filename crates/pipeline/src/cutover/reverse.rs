@@ -3,7 +3,7 @@
 //! The databases are equal and unused after the cut-over, so the new pipeline needs no snapshot.
 //! The forward pipeline is removed first, so that no change can return to its origin.
 
-use highwater_control::connector::{Connector, Pipeline};
+use highwater_control::connector::{Connector, PASSWORD, Pipeline};
 use highwater_control::error::CommandError;
 use highwater_control::internal::Client;
 use highwater_control::kind::{Marker, ReplicateOptions, Reversal, ReversalTarget, refused};
@@ -14,6 +14,7 @@ use highwater_control::text::shell_word;
 use http::Method;
 use serde_json::json;
 
+use super::references::{SINK_PASSWORD, sink_reference, source_reference};
 use super::rehearsal::RECHECK;
 use super::{Cutover, CutoverOptions, CutoverRun};
 use crate::membership::sink_name;
@@ -65,6 +66,14 @@ impl CutoverRun<'_> {
         plan.name = name_after(&pipeline.source.name);
         while connectors.iter().any(|it| it.name == plan.name || it.name == sink_name(&plan.name)) {
             plan.name = name_after(&plan.name);
+        }
+
+        let [new, old] = self.endpoints().await?;
+        if let Some(reference) = sink_reference(&pipeline.sink, &new) {
+            plan.source_settings.insert(PASSWORD.to_owned(), reference.into());
+        }
+        if let Some(reference) = source_reference(&pipeline.source, &old) {
+            plan.sink_settings.insert(SINK_PASSWORD.to_owned(), reference.into());
         }
 
         let mut trial = plan.clone();

@@ -21,7 +21,7 @@ pub(super) fn moves(marker: &Marker, name: &str) -> bool {
 }
 
 /// Returns true if the server is of an earlier release, or the user is no administrator.
-const fn is_unavailable(error: &CommandError) -> bool {
+pub(super) const fn is_unavailable(error: &CommandError) -> bool {
     matches!(error.exit, Exit::NotFound | Exit::Denied)
 }
 

@@ -4,16 +4,18 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use highwater_api::build;
-use highwater_api::cutover::{CutoverStage, CutoverState};
+use highwater_api::cutover::{CutoverStage, CutoverState, StayingDestination};
 use highwater_connector::mask_url_passwords;
 use highwater_control::error::CommandError;
 use highwater_control::internal::{Client, ConnectorState};
+use highwater_control::selection::internal::versions;
 use serde_json::{Value, json};
 
 use super::reservation::{is_reserved, reserve_within};
 use crate::model::Context;
 use crate::model::pipeline::Observed;
 use crate::model::record::{BACKGROUND_UPDATE, Record};
+use crate::model::staying::{can_continue, needs_of};
 use crate::observe::checks::resolve;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -39,7 +41,9 @@ pub async fn store_cutover_state(
     record.require_known(name)?;
 
     let earlier = record.cutover.take().unwrap_or_default();
-    if earlier.moves_source && earlier.sink != state.sink {
+    if earlier.sink == state.sink {
+        keep_handover(&mut state, &earlier);
+    } else if earlier.moves_source {
         record.earlier_moves.push(earlier.clone());
     }
 
@@ -64,7 +68,21 @@ pub async fn store_cutover_state(
     Ok(state)
 }
 
-/// Removes the states of cut-overs that an operator has abandoned, while `leads` returns true.
+/// Adds what only an `earlier` report of the same cut-over has.
+fn keep_handover(state: &mut CutoverState, earlier: &CutoverState) {
+    for staying in &earlier.staying {
+        if state.staying.iter().all(|it| it.name != staying.name) {
+            state.staying.push(staying.clone());
+        }
+    }
+
+    state.ended_generations.extend_from_slice(&earlier.ended_generations);
+    state.ended_generations.sort();
+    state.ended_generations.dedup();
+}
+
+/// Removes the states of cut-overs that an operator has abandoned, and the entries of sinks that no
+/// longer stay behind, while `leads` returns true.
 pub(crate) async fn clear_abandoned(context: Context<'_>, leads: impl Fn() -> bool) -> Infallible {
     loop {
         tokio::time::sleep(TICK).await;
@@ -75,9 +93,40 @@ pub(crate) async fn clear_abandoned(context: Context<'_>, leads: impl Fn() -> bo
         for (name, stored) in context.platform.records() {
             if let Some(record) = without_abandoned(context, &name, Record::read(&stored)).await {
                 replace(context, &name, &stored, &record).await;
+            } else if let Some(record) =
+                without_resolved(context, &name, Record::read(&stored)).await
+            {
+                replace(context, &name, &stored, &record).await;
             }
         }
     }
+}
+
+/// Returns the corrected record if a sink that has stayed behind is deleted or narrowed.
+async fn without_resolved(context: Context<'_>, name: &str, mut record: Record) -> Option<Record> {
+    let mut has_changed = false;
+    for state in record.earlier_moves.iter_mut().chain(&mut record.cutover) {
+        for staying in std::mem::take(&mut state.staying) {
+            if is_resolved(context, name, &staying).await {
+                has_changed = true;
+            } else {
+                state.staying.push(staying);
+            }
+        }
+    }
+    has_changed.then_some(record)
+}
+
+async fn is_resolved(context: Context<'_>, source: &str, staying: &StayingDestination) -> bool {
+    let connectors = context.platform.connectors();
+    let Some(sink) = connectors.iter().find(|it| it.name == staying.name) else { return true };
+
+    // Reading the descriptions is slow, and matters only if the sink selects by a former name.
+    if !can_continue(staying, &needs_of(&sink.config, &[])) {
+        return false;
+    }
+    let versions = versions(context.api, source).await;
+    versions.is_ok_and(|versions| can_continue(staying, &needs_of(&sink.config, &versions)))
 }
 
 /// Returns the corrected record if its source is deleted, or if its sink replicates again.

@@ -3,6 +3,7 @@
 //! `pipeline` is what exists, and `record` the stored progress of its last change or `recovery`.
 //! `intent` is what should exist under an entry point's `policy`, and `step` the way there.
 //! `selection` converts the lists of tables and columns. `platform` declares the server's part.
+//! `staying` tells what a destination needs from the database to which its source moves.
 
 pub(crate) mod intent;
 pub(crate) mod pipeline;
@@ -13,6 +14,7 @@ pub(crate) mod recovery;
 pub(crate) mod removal;
 pub(crate) mod schema_progress;
 pub(crate) mod selection;
+pub(crate) mod staying;
 pub(crate) mod step;
 
 use highwater_control::error::{CommandError, Exit};

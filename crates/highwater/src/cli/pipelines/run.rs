@@ -58,9 +58,7 @@ pub(crate) async fn run(
     let needs = spec.as_ref().map(|spec| needs(spec, registry)).unwrap_or_default();
     let needs_file = settings.apache.is_none().then(|| settings.data_dir.join(NEEDS_FILE));
     // A change may be held, and the stored pipeline must keep running meanwhile.
-    let earlier = needs_file
-        .as_ref()
-        .and_then(|file| serde_json::from_slice(&std::fs::read(file).ok()?).ok());
+    let earlier = needs_file.as_deref().and_then(remembered);
     flags.also_allowed = earlier.iter().chain([&needs]).flat_map(permissions).collect();
     if flags.check {
         return server::run(&flags, registry).await;
@@ -137,7 +135,15 @@ impl FileRun<'_> {
             }
             Ok(_) => {
                 if let Some((file, spec)) = self.needs_file.zip(spec) {
-                    remember(file, needs(&spec, self.registry), &request.text);
+                    let mut needs = needs(&spec, self.registry);
+                    // A way back has no file, and keeps the references of the file before the move.
+                    if let Some(earlier) = remembered(file)
+                        && running_way_back(self.api).await.is_some()
+                    {
+                        needs.variables.extend(earlier.variables);
+                        needs.paths.extend(earlier.paths);
+                    }
+                    remember(file, needs, &request.text);
                 }
                 return Ok(true);
             }
@@ -214,20 +220,24 @@ fn next_steps(api: &dyn Server, status: &PipelineStatus) -> String {
     facts(&lines)
 }
 
-/// Keeps the server running for a way back, which has no file. Without one, returns the file's `error`.
-async fn serve_way_back(api: &dyn Server, error: CommandError) -> Result<(), CommandError> {
-    let Ok(list) = fetch::<PipelineList>(api, PIPELINES).await else { return Err(error) };
+/// Returns the name of a way back that has not been cut over.
+async fn running_way_back(api: &dyn Server) -> Option<String> {
+    let list = fetch::<PipelineList>(api, PIPELINES).await.ok()?;
     let is_needed =
         |state: &CutoverState| state.way_back_of.is_some() && state.stage != CutoverStage::Complete;
-    let way_back = list.pipelines.iter().find(|it| it.cutover.as_ref().is_some_and(is_needed));
-    let Some(way_back) = way_back else { return Err(error) };
+    let mut pipelines = list.pipelines.into_iter();
+    pipelines.find(|it| it.cutover.as_ref().is_some_and(is_needed)).map(|it| it.name)
+}
 
-    let name = &way_back.name;
+/// Keeps the server running for a way back, which has no file. Without one, returns the file's `error`.
+async fn serve_way_back(api: &dyn Server, error: CommandError) -> Result<(), CommandError> {
+    let Some(name) = running_way_back(api).await else { return Err(error) };
+
     api.operator().warn(&safe(format!(
         "the file is not applied, and the way back {name} keeps running: {}",
         error.what
     )));
-    supervise(api, name).await;
+    supervise(api, &name).await;
     Ok(())
 }
 
@@ -274,6 +284,10 @@ fn permissions(needs: &References) -> Vec<Permission> {
     // The names live as long as the server.
     let variables = needs.variables.iter().map(|name| Permission::Variable(name.clone().leak()));
     paths.chain(variables).chain(needs.urls.iter().cloned().map(Permission::Url)).collect()
+}
+
+fn remembered(file: &Path) -> Option<References> {
+    serde_json::from_slice(&std::fs::read(file).ok()?).ok()
 }
 
 /// Stores what the pipeline file with this `text` needs.

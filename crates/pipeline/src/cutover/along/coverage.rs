@@ -23,21 +23,39 @@ pub(super) struct DatabaseCoverage {
     pub(super) excluded: BTreeMap<String, BTreeSet<String>>,
 }
 
+/// Something that a reader selects, and that the new database cannot supply as the old one has.
+pub(super) struct CoverageGap {
+    pub(super) table: String,
+    /// `None` if the gap concerns the whole table.
+    pub(super) column: Option<String>,
+    pub(super) cause: String,
+}
+
 impl DatabaseCoverage {
     /// Returns the reasons why a reader with these needs cannot move.
-    pub(super) fn gaps(&self, needs: &Narrowing) -> Vec<String> {
+    pub(super) fn gaps(&self, needs: &Narrowing) -> Vec<CoverageGap> {
         let tables: BTreeSet<_> = self.old.tables.keys().chain(self.new.tables.keys()).collect();
         let selected = tables.into_iter().filter(|table| needs.selects(table));
-        selected.filter_map(|table| self.gap_in(table, &needs.hidden_columns(table))).collect()
+        selected.flat_map(|table| self.gaps_in(table, &needs.hidden_columns(table))).collect()
     }
 
-    fn gap_in(&self, table: &str, hidden: &[String]) -> Option<String> {
+    fn gaps_in(&self, table: &str, hidden: &[String]) -> Vec<CoverageGap> {
+        let gap = |column: Option<&String>, cause: String| CoverageGap {
+            table: table.to_owned(),
+            column: column.cloned(),
+            cause,
+        };
+
         let Some(old) = self.old.tables.get(table) else {
-            return Some(format!("only the new database has table {table}"));
+            return vec![gap(None, format!("only the new database has table {table}"))];
         };
         let Some((new, lacking)) = self.new.tables.get(table).zip(self.copied.get(table)) else {
-            return Some(format!("the new database has no whole copy of {table} under that name"));
+            let cause = format!("the new database has no whole copy of {table} under that name");
+            return vec![gap(None, cause)];
         };
+        if let Some(cause) = self.lacking_old_rows(table) {
+            return vec![gap(None, cause)];
+        }
 
         let is_needed = |column: &&SourceColumn| {
             let name = &column.described.name;
@@ -45,20 +63,27 @@ impl DatabaseCoverage {
                 && !hidden.contains(name)
                 && self.excluded.get(table).is_none_or(|names| !names.contains(name))
         };
+        let mut gaps = Vec::new();
         for column in old.iter().filter(is_needed) {
             let name = &column.described.name;
-            let Some(copy) = namesake(new, column).filter(|_| !lacking.contains(name)) else {
-                return Some(format!("the new database lacks the values of {table}.{name}"));
+            let cause = match namesake(new, column) {
+                Some(copy) if !lacking.contains(name) && is_alike(column, copy) => continue,
+                Some(_) if !lacking.contains(name) => {
+                    format!("{table}.{name} has another type or key in the new database")
+                }
+                _ => format!("the new database lacks the values of {table}.{name}"),
             };
-            if !is_alike(column, copy) {
-                return Some(format!("{table}.{name} has another type or key in the new database"));
-            }
+            gaps.push(gap(Some(name), cause));
         }
 
-        if let Some(extra) = new.iter().filter(is_needed).find(|it| namesake(old, it).is_none()) {
-            return Some(format!("only the new database has {table}.{}", extra.described.name));
+        for extra in new.iter().filter(is_needed).filter(|it| namesake(old, it).is_none()) {
+            let name = &extra.described.name;
+            gaps.push(gap(Some(name), format!("only the new database has {table}.{name}")));
         }
+        gaps
+    }
 
+    fn lacking_old_rows(&self, table: &str) -> Option<String> {
         let unlogged = self.new.old_values.iter().find(|it| it.table == table)?;
         if self.old.old_values.iter().any(|it| it.table == table) {
             return None;
@@ -102,7 +127,7 @@ mod tests {
     #[test]
     fn a_column_matters_only_to_those_who_get_it() {
         let id = ("id", "bigint");
-        assert_eq!(coverage(&[("at", "date"), id]).gap_in("s.t", &[]), None);
+        assert!(coverage(&[("at", "date"), id]).gaps_in("s.t", &[]).is_empty());
 
         let mut emptied = coverage(&[id, ("at", "date")]);
         emptied.copied.insert("s.t".into(), ["at".to_owned()].into());
@@ -112,8 +137,11 @@ mod tests {
             (coverage(&[id, ("at", "text")]), "at"),
             (coverage(&[id, ("at", "date"), ("own", "text")]), "own"),
         ] {
-            assert!(coverage.gap_in("s.t", &[]).unwrap().contains(&format!("s.t.{column}")));
-            assert_eq!(coverage.gap_in("s.t", &[column.to_owned()]), None);
+            let gaps = coverage.gaps_in("s.t", &[]);
+            assert_eq!(gaps.len(), 1);
+            assert_eq!(gaps[0].column.as_deref(), Some(column));
+            assert!(gaps[0].cause.contains(&format!("s.t.{column}")));
+            assert!(coverage.gaps_in("s.t", &[column.to_owned()]).is_empty());
         }
     }
 

@@ -4,8 +4,10 @@
 //! up. One update then stores the new address with [`HANDOVER_KEY`], which is removed once the source
 //! has stored its new position. A repeated run therefore never resets that position.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use highwater_api::cutover::{CutoverState, StayingDestination};
+use highwater_api::lifecycle::PipelineStatus;
 use highwater_cdc::schema::internal::HANDOVER_KEY;
 use highwater_connector::{SourceObject, SourceOffset};
 use highwater_control::connector::{Connector, PASSWORD, adopts_position};
@@ -13,22 +15,26 @@ use highwater_control::endpoint::{Endpoint, invalid_url};
 use highwater_control::error::{CommandError, Exit, listed};
 use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::{CutoverLog, Kinds, Settings, setting};
-use highwater_control::server::Server;
+use highwater_control::server::{Server, fetch, post};
 use highwater_control::text::safe;
 use highwater_verify::Engine;
 use serde_json::json;
 
 use super::Result;
 use super::readers::{DEFINITIONS_PASSWORD, DEFINITIONS_URL, readers_of};
+use crate::cutover::state::is_unavailable;
 use crate::membership::reads;
 use crate::model::removal::SourceDatabase;
-use crate::model::settings_of;
+use crate::model::{route, settings_of};
 use crate::plan::moved_source::is_tied_to_database;
 use crate::plan::wanted::CLASS;
 use crate::recovery::{patch, resume, source_reached};
-use crate::waiting::catch_up::{SHORT_POLL_INTERVAL, through_outage};
+use crate::waiting::catch_up::{SHORT_POLL_INTERVAL, confirmed, through_outage};
 
 pub(super) const SLOT: &str = "slot.name";
+
+/// The time that a sink which stays behind gets for the old database's last changes, while writes wait.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct SourceHandover<'a> {
     pub(super) api: &'a dyn Server,
@@ -36,6 +42,10 @@ pub(super) struct SourceHandover<'a> {
     pub(super) log: &'a CutoverLog<'a>,
     /// The database from which the source continues, with its password.
     pub(super) target: &'a Endpoint,
+    /// The reference that is stored instead of that password.
+    pub(super) password_reference: Option<&'a str>,
+    /// The sinks that must not receive its changes.
+    pub(super) staying: &'a [StayingDestination],
 }
 
 impl SourceHandover<'_> {
@@ -58,6 +68,9 @@ impl SourceHandover<'_> {
         let client = Client::new(self.api);
         let source = client.connector(name).await?;
         let mut settings = settings_at(self.kinds, &settings_of(&source.config), self.target)?;
+        if let Some(reference) = self.password_reference {
+            settings.insert(PASSWORD.to_owned(), reference.to_owned());
+        }
 
         if !reads(&source, self.target) {
             self.leave(&source, old).await?;
@@ -83,10 +96,21 @@ impl SourceHandover<'_> {
     /// Stops the source at the end of the old database's log, and gives up its position there.
     async fn leave(&self, source: &Connector, old: Option<&Endpoint>) -> Result<()> {
         let name = &source.name;
+        let mut end = None;
         if old.is_some() && is_active(self.api, name).await? {
-            for stale in source_reached(self.api, name).await?.stale_tables {
+            let reached = source_reached(self.api, name).await?;
+            for stale in reached.stale_tables {
                 self.log.warn(&format!("the readers of {name} need a snapshot of {}", stale.table));
             }
+            end = Some(reached.offset);
+        }
+
+        match self.record(name, end.is_some()).await {
+            Err(error) if is_unavailable(&error) => {}
+            recorded => recorded?,
+        }
+        for sink in self.staying {
+            self.leave_behind(&sink.name, end).await?;
         }
         self.stop(name).await?;
 
@@ -103,6 +127,42 @@ impl SourceHandover<'_> {
             ));
         }
         Client::new(self.api).reset_offsets(name).await
+    }
+
+    /// Stores in the pipeline's state which sinks stay behind. If the trail `is_complete`, it also
+    /// stores the generation that ends, so that webhooks do not report missed changes.
+    async fn record(&self, name: &str, is_complete: bool) -> Result<()> {
+        let pipeline: PipelineStatus = fetch(self.api, &route(name, "status")).await?;
+        let Some(mut state) = pipeline.cutover else { return Ok(()) };
+
+        state.staying = self.staying.to_vec();
+        if is_complete {
+            let status = Client::new(self.api).status(name).await?;
+            let generations =
+                status.tasks.iter().filter_map(|task| task.highwater["generation"].as_str());
+            state.ended_generations.extend(generations.map(str::to_owned));
+        }
+        post::<CutoverState>(self.api, &route(name, "cutover"), &state).await.map(drop)
+    }
+
+    /// Stops a sink, if possible at the `end` of the old database's changes.
+    async fn leave_behind(&self, sink: &str, end: Option<u64>) -> Result<()> {
+        if Client::new(self.api).config(sink).await?.is_none() {
+            return Ok(());
+        }
+
+        if let Some(end) = end
+            && is_active(self.api, sink).await?
+        {
+            let drained = tokio::time::timeout(DRAIN_TIMEOUT, confirmed(self.api, sink, end)).await;
+            if !matches!(drained, Ok(Ok(()))) {
+                self.log.warn(&format!("{sink} may lack the last changes of the old database"));
+            }
+        }
+
+        self.stop(sink).await?;
+        self.log.say("destinations", &format!("connector {sink} is stopped, and stays behind"));
+        Ok(())
     }
 
     /// Drops the source's slot and publication. Returns the objects that remain.
@@ -141,7 +201,7 @@ impl SourceHandover<'_> {
         let readers = readers_of(self.api, &client.connectors().await?, source).await?;
         for mut copy in readers.into_iter().filter(|reader| reader.reads_definitions()) {
             copy.settings.insert(DEFINITIONS_URL.to_owned(), self.target.url(true));
-            match self.target.part("password") {
+            match self.password_reference.unwrap_or(self.target.part("password")) {
                 "" => copy.settings.remove(DEFINITIONS_PASSWORD),
                 own => copy.settings.insert(DEFINITIONS_PASSWORD.to_owned(), own.to_owned()),
             };

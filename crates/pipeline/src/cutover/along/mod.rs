@@ -1,32 +1,44 @@
 //! Lets a pipeline's other destinations continue from the database that a cut-over makes live.
 //!
 //! The source connector is pointed at that database and keeps its trail, so its readers keep their
-//! positions, and move all together or not at all. `readers` finds them, `survey` examines both
-//! databases, `coverage` decides whether a reader would lack something, and `handover` moves the source.
+//! positions. A sink that would lack something is stopped first. `readers` finds them, `survey`
+//! examines both databases, `coverage` decides what a reader would lack, and `handover` moves the
+//! source. `renames` decides whether a return without the new database could reveal hidden values.
 
 mod coverage;
 mod handover;
 mod readers;
+mod renames;
 mod survey;
 
+use highwater_api::build;
+use highwater_api::cutover::StayingDestination;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::CommandError;
 use highwater_control::internal::Client;
 use highwater_control::kind::{CutoverLog, Difference, Impact, Kinds, Marker, Relocation, refused};
 use highwater_control::remedy::RETRY;
+use highwater_control::selection::internal::{versions, with_present_names};
 use highwater_control::server::{Server, url_flag};
 use highwater_control::text::{safe, shell_word};
 use serde_json::json;
 
 use self::handover::SourceHandover;
-use self::readers::{TrailReader, moved_sources, readers_of};
+use self::readers::{TrailReader, can_move, moved_sources, readers_of};
+use self::renames::{ColumnNames, doubtful_rename};
+use self::survey::read_catalog;
 use super::CutoverRun;
 use super::changes::CHANGED;
+use super::references::sink_reference;
 use crate::membership::reads;
+use crate::model::settings_of;
 use crate::source::plan::TRAIL;
 
 type Result<T> = std::result::Result<T, CommandError>;
+
+/// The most bytes of a stored plan. The marker must fit MySQL's `text`.
+const STORED_BYTES: usize = 20_000;
 
 impl CutoverRun<'_> {
     /// Decides whether the other destinations move, and names each one that stays. Changes nothing.
@@ -37,38 +49,45 @@ impl CutoverRun<'_> {
         sources.extend(connectors.iter().find(|it| it.name == pipeline.source.name));
 
         let mut relocation = Relocation::default();
-        let mut all = Vec::new();
+        let mut moving = Vec::new();
+        let mut staying = Vec::new();
         for source in sources {
             let mut readers = readers_of(self.api, &connectors, source).await?;
             readers.retain(|reader| reader.is_stream || reader.name != pipeline.sink.name);
             if readers.is_empty() {
                 continue;
             }
-
-            if self.options.destination.is_some() {
-                Box::pin(self.find_obstacles(pipeline, source, &mut readers)).await?;
+            if self.options.destination.is_none() {
+                self.warn_of_released_command(&readers);
+                continue;
             }
-            relocation.sources.push(source.name.clone());
-            all.extend(readers);
+
+            Box::pin(self.find_obstacles(pipeline, source, &mut readers)).await?;
+            staying.extend(staying_behind(&readers));
+            if can_move(&readers) {
+                add_source(&mut relocation, &source.name, &readers);
+                moving.extend(readers.into_iter().filter(|reader| reader.obstacle.is_none()));
+            }
         }
 
-        if self.options.destination.is_none() {
-            for TrailReader { name, .. } in &all {
-                self.log.warn(&format!(
-                    "destination {name} stays with the old database, because only highwater \
-                     pipeline cutover moves other destinations"
-                ));
-            }
+        self.log.settle(&staying)?;
+        if moving.is_empty() {
             return Ok(None);
         }
 
-        let staying = staying_behind(&all);
-        if all.is_empty() || !staying.is_empty() {
-            return self.log.settle(&staying).map(|()| None);
-        }
-
-        self.log.say("destinations", &format!("{} can move along", names_of(&all).join(", ")));
+        let [new, _] = self.endpoints().await?;
+        relocation.password_reference = sink_reference(&pipeline.sink, &new);
+        self.log.say("destinations", &format!("{} can move along", names_of(&moving).join(", ")));
         Ok(Some(relocation))
+    }
+
+    fn warn_of_released_command(&self, readers: &[TrailReader]) {
+        for TrailReader { name, .. } in readers {
+            self.log.warn(&format!(
+                "destination {name} stays with the old database, because only highwater pipeline \
+                 cutover moves other destinations"
+            ));
+        }
     }
 
     /// Points the planned sources at the new database. The sink that filled it must be gone.
@@ -81,16 +100,22 @@ impl CutoverRun<'_> {
         }
 
         let [new, old] = self.endpoints().await?;
-        let handover =
-            SourceHandover { api: self.api, kinds: &self.kinds, log: self.log, target: &new };
         for source in &relocation.sources {
+            let handover = SourceHandover {
+                api: self.api,
+                kinds: &self.kinds,
+                log: self.log,
+                target: &new,
+                password_reference: relocation.password_reference.as_deref(),
+                staying: relocation.staying.get(source).map(Vec::as_slice).unwrap_or_default(),
+            };
             Box::pin(handover.run(source, Some(&old))).await.map_err(unfinished)?;
         }
         Ok(())
     }
 
     /// Returns the new and the old database, with their passwords.
-    async fn endpoints(&mut self) -> Result<[Endpoint; 2]> {
+    pub(super) async fn endpoints(&mut self) -> Result<[Endpoint; 2]> {
         let Some(databases) = self.databases.reversal() else {
             return Err(refused("this target cannot be a source", "use highwater cutover"));
         };
@@ -127,34 +152,75 @@ pub(super) async fn moved_destinations(api: &dyn Server, way_back: &str) -> Resu
     Ok(names)
 }
 
-/// Makes those destinations follow the `old` database again, and returns their names. They have read
-/// the lost server on their own, so they can differ from the old database in both directions.
+/// Makes those destinations follow the `old` database again. They have read the lost server on their
+/// own, so they can differ from the old database in both directions.
+///
+/// Returns false, and moves nothing, if they could then receive values that they hide.
 pub(super) async fn return_without_source(
     api: &dyn Server,
     kinds: &Kinds,
     log: &CutoverLog<'_>,
-    way_back: &str,
+    way_back: &Pipeline,
     old: &Endpoint,
-) -> Result<Vec<String>> {
+) -> Result<bool> {
     let mut target = old.clone();
     target.override_read_only();
-    let handover = SourceHandover { api, kinds, log, target: &target };
+    let reference = sink_reference(&way_back.sink, old);
+    let password_reference = reference.as_deref();
+    let handover =
+        SourceHandover { api, kinds, log, target: &target, password_reference, staying: &[] };
 
     let connectors = Client::new(api).connectors().await?;
-    let mut all = Vec::new();
-    for source in moved_sources(api, &connectors, way_back).await? {
-        Box::pin(handover.run(&source.name, None)).await.map_err(unfinished)?;
-
-        let names = names_of(&readers_of(api, &connectors, source).await?);
-        let arguments = shell_word(&source.name) + &url_flag(api);
-        log.warn(&format!(
-            "{} may be ahead of the old database, or lack the lost server's last changes. Compare \
-             the copies, and save the rows that only they have: highwater pipeline verify {arguments}",
-            names.join(", ")
-        ));
-        all.extend(names);
+    let mut sources = Vec::new();
+    for source in moved_sources(api, &connectors, &way_back.source.name).await? {
+        let readers = readers_of(api, &connectors, source).await?;
+        let names = names_of(&readers).join(", ");
+        let doubt = revealing_rename(&handover, source, &readers, &way_back.source.name);
+        if let Some(rename) = Box::pin(doubt).await? {
+            log.warn(&format!(
+                "{names} stay with the lost database, because only one of the pipelines {} and {} \
+                 has followed the rename of {rename}, so hidden values could be sent under the other \
+                 name. Add them to a new pipeline from the old database, and use its present names",
+                source.name, way_back.source.name
+            ));
+            return Ok(false);
+        }
+        sources.push((&source.name, names));
     }
-    Ok(all)
+
+    for (source, names) in sources {
+        Box::pin(handover.run(source, None)).await.map_err(unfinished)?;
+
+        let arguments = shell_word(source) + &url_flag(api);
+        log.warn(&format!(
+            "{names} may be ahead of the old database, or lack the lost server's last changes. Compare \
+             the copies, and save the rows that only they have: highwater pipeline verify {arguments}"
+        ));
+    }
+    Ok(true)
+}
+
+/// Describes a rename through which the handover of `source` could reveal a hidden value.
+async fn revealing_rename(
+    &SourceHandover { api, kinds, target, .. }: &SourceHandover<'_>,
+    source: &Connector,
+    readers: &[TrailReader],
+    way_back: &str,
+) -> Result<Option<String>> {
+    let own = versions(api, &source.name).await?;
+    let hides_values = own.iter().any(|table| !table.identity.hidden.is_empty())
+        || readers.iter().any(TrailReader::is_selective);
+    if !hides_values || reads(source, target) {
+        return Ok(None);
+    }
+
+    let present = with_present_names(api, &source.name, &source.config).await?;
+    let catalog = read_catalog(kinds, &settings_of(&present), target).await?;
+    let mut in_database = ColumnNames::new();
+    for (table, columns) in catalog.tables {
+        in_database.insert(table, columns.into_iter().map(|it| it.described.name).collect());
+    }
+    Ok(doubtful_rename(&own, &versions(api, way_back).await?, &in_database))
 }
 
 fn unfinished(error: CommandError) -> CommandError {
@@ -169,17 +235,31 @@ fn names_of(readers: &[TrailReader]) -> Vec<String> {
     readers.iter().map(|reader| safe(&reader.name)).collect()
 }
 
-/// Describes every reader if one of them cannot move.
-fn staying_behind(readers: &[TrailReader]) -> Vec<Difference> {
-    let Some(first) = readers.iter().find(|reader| reader.obstacle.is_some()) else {
-        return Vec::new();
-    };
+/// Plans the move of a source, and the stop of its sinks that have an obstacle.
+fn add_source(relocation: &mut Relocation, source: &str, readers: &[TrailReader]) {
+    relocation.sources.push(source.to_owned());
+    for TrailReader { name, obstacle, lacking, .. } in readers {
+        let Some(cause) = obstacle.clone() else { continue };
+        let mut staying = build!(StayingDestination { name: name.clone(), cause });
+        if json!([&*relocation, lacking]).to_string().len() <= STORED_BYTES {
+            staying.lacking.clone_from(lacking);
+        }
+        relocation.staying.entry(source.to_owned()).or_default().push(staying);
+    }
+}
 
-    let shared = format!("it can move only together with {}; narrow or remove that", first.name);
+/// Describes each reader of one source that cannot move.
+fn staying_behind(readers: &[TrailReader]) -> Vec<Difference> {
+    let stream = readers.iter().find(|reader| reader.is_stream && reader.obstacle.is_some());
+    let shared = stream.map(|TrailReader { name, .. }| {
+        format!("it can move only together with {name}, which is a stream; narrow or remove that")
+    });
+    let effect = if can_move(readers) { " and is stopped" } else { "" };
+
     let describe = |reader: &TrailReader| {
-        let cause = reader.obstacle.as_ref().unwrap_or(&shared);
-        let what = format!("stays with the old database, because {cause}");
-        Difference::new(&format!("destination {}", reader.name), what, Impact::Minor)
+        let cause = reader.obstacle.as_ref().or(shared.as_ref())?;
+        let what = format!("stays with the old database{effect}, because {cause}");
+        Some(Difference::new(&format!("destination {}", reader.name), what, Impact::Minor))
     };
-    readers.iter().map(describe).collect()
+    readers.iter().filter_map(describe).collect()
 }

@@ -1,26 +1,27 @@
 //! Finds the sources that a cut-over concerns, and the readers of their trails.
 
+use std::collections::BTreeMap;
+
 use highwater_api::lifecycle::PipelineStatus;
-use highwater_cdc::rules::shape::{self, ShapeSpec};
-use highwater_connector::TableDescription;
+use highwater_cdc::rules::shape;
 use highwater_control::connector::Connector;
 use highwater_control::error::Exit;
 use highwater_control::internal::{Client, TopicUser};
 use highwater_control::kind::{Settings, setting};
-use highwater_control::selection::Narrowing;
 use highwater_control::server::{Server, fetch};
 
 use super::Result;
 use crate::model::pipeline::attributes;
-use crate::model::selection::{Lists, STREAM_KEYS, WEBHOOK_KEYS, is_opaque};
+use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS, list_keys};
 use crate::model::{route, settings_of};
-use crate::source::plan::{EXCLUDED_COLUMNS, TRAIL};
+use crate::source::plan::TRAIL;
 
 /// The settings with which a SQL sink reads the definitions of the source's tables.
 pub(super) const DEFINITIONS_URL: &str = "schema.source.url";
 pub(super) const DEFINITIONS_PASSWORD: &str = "schema.source.password";
 
 /// A sink or a stream.
+#[derive(Default)]
 pub(super) struct TrailReader {
     pub(super) name: String,
     pub(super) is_stream: bool,
@@ -28,6 +29,8 @@ pub(super) struct TrailReader {
     pub(super) settings: Settings,
     /// The reason why it cannot move, as a clause.
     pub(super) obstacle: Option<String>,
+    /// The selected columns that cause it, by table. An empty list stands for the whole table.
+    pub(super) lacking: BTreeMap<String, Vec<String>>,
 }
 
 impl TrailReader {
@@ -35,23 +38,19 @@ impl TrailReader {
         !setting(&self.settings, DEFINITIONS_URL).is_empty()
     }
 
-    /// Returns at least the tables and columns that it needs.
-    pub(super) fn needs(&self, versions: &[TableDescription]) -> Narrowing {
-        let lists = Lists::of(&self.settings, None);
-        let mut config = lists.table_settings();
-        let mut spec =
-            ShapeSpec::parse(setting(&self.settings, shape::SETTING)).unwrap_or_default();
-
-        // A condition can test a column that is not delivered.
-        let has_rules =
-            [WEBHOOK_KEYS, STREAM_KEYS].iter().any(|[rules, _]| is_opaque(&self.settings, rules));
-        if !has_rules && !spec.has_filters() {
-            spec.0.values_mut().for_each(|table| table.mask.clear());
-            config[shape::SETTING] = spec.to_setting().into();
-            config[EXCLUDED_COLUMNS] = lists.columns.join(",").into();
-        }
-        Narrowing::new(&config, versions).unwrap_or_default()
+    /// Returns true if it may leave out or mask a table, a row or a column.
+    pub(super) fn is_selective(&self) -> bool {
+        let lists = list_keys(None).into_iter().chain([shape::SETTING]);
+        let mut keys = lists.chain(WEBHOOK_KEYS).chain(STREAM_KEYS);
+        keys.any(|key| !["", "[]", "{}", "null"].contains(&setting(&self.settings, key)))
     }
+}
+
+/// Returns true if a source with these readers moves. A sink with an obstacle is then stopped, but a
+/// stream cannot be.
+pub(super) fn can_move(readers: &[TrailReader]) -> bool {
+    readers.iter().any(|reader| reader.obstacle.is_none())
+        && !readers.iter().any(|reader| reader.is_stream && reader.obstacle.is_some())
 }
 
 /// Returns the sinks and streams that read a source's trail.
@@ -66,7 +65,7 @@ pub(super) async fn readers_of(
         let settings = settings_of(config);
         if TopicUser::connector(name, &settings).reads(trail) {
             let name = name.clone();
-            readers.push(TrailReader { name, is_stream: false, settings, obstacle: None });
+            readers.push(TrailReader { name, settings, ..TrailReader::default() });
         }
     }
 
@@ -78,7 +77,7 @@ pub(super) async fn readers_of(
         if TopicUser::stream(&stream.name, &stream.definition).reads(trail) {
             let settings = attributes(&stream.definition);
             let name = stream.name;
-            readers.push(TrailReader { name, is_stream: true, settings, obstacle: None });
+            readers.push(TrailReader { name, is_stream: true, settings, ..TrailReader::default() });
         }
     }
     Ok(readers)

@@ -7,7 +7,7 @@ use highwater_cdc::rules::shape::{self, ShapeSpec};
 use highwater_cdc::rules::{CATALOG_REPORT, SourceCatalog};
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::TableDescription;
-use highwater_control::connector::{Connector, Pipeline, adopts_position};
+use highwater_control::connector::{Connector, PASSWORD, Pipeline, adopts_position};
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::Client;
@@ -23,9 +23,11 @@ use serde_json::json;
 
 use super::coverage::DatabaseCoverage;
 use super::handover::{SLOT, is_active, local_source, settings_at};
-use super::readers::TrailReader;
+use super::readers::{TrailReader, can_move};
 use super::{Result, names_of};
 use crate::cutover::CutoverRun;
+use crate::cutover::references::sink_reference;
+use crate::model::staying::needs_of;
 use crate::model::{listed, settings_of};
 use crate::observe::row_rules::NoTopics;
 use crate::source::plan::TRAIL;
@@ -123,15 +125,20 @@ impl CutoverRun<'_> {
         add_hidden_columns(&mut coverage, &present, &versions);
 
         for reader in &mut *readers {
-            let gaps = coverage.gaps(&reader.needs(&versions));
-            reader.obstacle = (!gaps.is_empty()).then(|| listed(&gaps));
+            let mut causes = Vec::new();
+            for gap in coverage.gaps(&needs_of(&reader.settings, &versions)) {
+                reader.lacking.entry(gap.table).or_default().extend(gap.column);
+                causes.push(gap.cause);
+            }
+            reader.obstacle = (!causes.is_empty()).then(|| listed(&causes));
         }
-        if readers.iter().any(|reader| reader.obstacle.is_some()) {
+        if !can_move(readers) {
             return Ok(None);
         }
 
         let mut trial = settings_at(&self.kinds, &present, &new)?;
         trial.extend(["name", TRAIL].map(|key| (key.to_owned(), TRIAL.to_owned())));
+        trial.extend(sink_reference(&pipeline.sink, &new).map(|it| (PASSWORD.to_owned(), it)));
         // The handover drops the old slot first, which frees its name.
         if old_session.server == new_session.server && !adopts_position(&source.config) {
             trial.entry(SLOT.to_owned()).and_modify(|name| TRIAL.clone_into(name));
@@ -184,7 +191,7 @@ impl CutoverRun<'_> {
 }
 
 /// Reads the tables that a source with these settings would capture in a database.
-async fn read_catalog(
+pub(super) async fn read_catalog(
     kinds: &Kinds,
     settings: &Settings,
     database: &Endpoint,
