@@ -310,7 +310,8 @@ fn without_data(original: &TableDescription) -> serde_json::Value {
             name.truncate(name.find("('").unwrap_or(name.len()));
         }
 
-        let types = types.get_or_insert_with(|| DescribedTypes::new(described.dialect));
+        let types = types
+            .get_or_insert_with(|| described.database.map(DescribedTypes::new).unwrap_or_default());
         if is_domain {
             types.add_domain(&column.source_type, described.base);
         } else {

@@ -5,10 +5,11 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::catalog::SourceColumn;
-use super::comparison::{Comparison, text};
+use super::comparison::{Comparison, Family, text};
 use super::condition::Operand;
 use super::times::{NANOS_PER_DAY, instant, is_in_calendar, time_of_day, utc_offset};
-use super::value_type::{Family, type_name};
+use crate::schema::LogicalType;
+use crate::schema::described_types::DescribedType;
 
 /// The lowest OID of a PostgreSQL type that is not built in.
 const FIRST_USER_OID: u32 = 16_384;
@@ -60,9 +61,9 @@ fn require(holds: bool, doubt: Doubt) -> Result<(), Doubt> {
 }
 
 /// Returns true if only the catalog shows how the database compares the column.
-pub(super) fn needs_catalog(column: &Column) -> bool {
-    Family::of(column) == Family::Postgres
-        && (Comparison::of(column).is_textual() || is_user_defined(column))
+pub(super) fn needs_catalog(column: &Column, described: &DescribedType) -> bool {
+    Family::of(column, described) == Family::Postgres
+        && (Comparison::of(column, described).is_textual() || is_user_defined(column))
 }
 
 pub(super) fn is_user_defined(column: &Column) -> bool {
@@ -73,19 +74,23 @@ pub(super) fn is_user_defined(column: &Column) -> bool {
 /// Checks that a value of `columnValues` is one that the column can have.
 pub(super) fn check_listed(
     column: &Column,
+    described: &DescribedType,
     facts: Option<&SourceColumn>,
     value: &Value,
 ) -> Result<(), Doubt> {
     let Some(text) = text(value) else { return Ok(()) };
-    let test = |value| Test { column, facts, operand: Operand { value, is_bound: false } }.check();
+    let test = |value| {
+        Test { column, described, facts, operand: Operand { value, is_bound: false } }.check()
+    };
     let quoted = Value::from(text);
-    let checked = match (Comparison::of(column), column.json_type.as_str()) {
+    let checked = match (Comparison::of(column, described), column.json_type.as_str()) {
         (Comparison::Exact | Comparison::Float, _) => test(value),
         (_, "number") => require(text.parse::<f64>().is_ok(), NUMBER),
         (_, "boolean") => require(text.parse::<bool>().is_ok(), BOOLEAN),
         (Comparison::Bits, _) => require(
             text.bytes().all(|digit| matches!(digit, b'0' | b'1'))
-                && column.source_type.ends_with(&format!("({})", text.len())),
+                && i32::try_from(text.len())
+                    .is_ok_and(|it| described.logical == LogicalType::FixedBits(it)),
             Doubt::Operand("all of its binary digits, in double quotes"),
         ),
         // A number matches its own text.
@@ -102,6 +107,7 @@ pub(super) fn check_listed(
 #[derive(Clone, Copy)]
 pub(super) struct Test<'a> {
     pub(super) column: &'a Column,
+    pub(super) described: &'a DescribedType,
     /// `None` if the catalog was not read. Nothing is then doubted that it might confirm.
     pub(super) facts: Option<&'a SourceColumn>,
     pub(super) operand: Operand<'a>,
@@ -109,20 +115,20 @@ pub(super) struct Test<'a> {
 
 impl Test<'_> {
     pub(super) fn check(self) -> Result<(), Doubt> {
-        let Some(source_type) = self.facts.and_then(|facts| facts.base_type.clone()) else {
+        let Some(base) = self.facts.and_then(|facts| facts.base_type.as_deref()) else {
             return self.check_type();
         };
 
-        let base = Column { source_type, ..self.column.clone() };
-        Test { column: &base, ..self }.check_type()?;
-        if Comparison::of(self.column) != Comparison::Opaque {
+        let base = self.described.named(base);
+        Test { described: &base, ..self }.check_type()?;
+        if Comparison::of(self.column, self.described) != Comparison::Opaque {
             return Ok(());
         }
 
         // A description names only the domain, so its values are compared as text or as numbers.
         let is_canonical =
             || Uuid::try_parse(self.text()).is_ok_and(|it| it.to_string() == self.text());
-        match Comparison::of(&base) {
+        match Comparison::of(self.column, &base) {
             Comparison::Exact => require(self.operand.value.is_number(), NUMBER),
             _ if self.operand.is_bound => Err(Doubt::Order),
             Comparison::Text | Comparison::Opaque => Ok(()),
@@ -136,15 +142,15 @@ impl Test<'_> {
     }
 
     fn is_in(&self, family: Family) -> bool {
-        Family::of(self.column) == family
+        Family::of(self.column, self.described) == family
     }
 
-    fn has_type(&self, names: &[&str]) -> bool {
-        names.contains(&type_name(&self.column.source_type).as_str())
+    fn is_year(&self) -> bool {
+        self.is_in(Family::Collated) && self.described.has_name(&["year"])
     }
 
     fn check_type(self) -> Result<(), Doubt> {
-        let kind = Comparison::of(self.column);
+        let kind = Comparison::of(self.column, self.described);
         let value = self.operand.value;
         let is_comparable = || kind.order(&"0".into(), value).is_some();
         match kind {
@@ -176,23 +182,23 @@ impl Test<'_> {
     fn check_number(self, kind: Comparison) -> Result<(), Doubt> {
         let value = self.operand.value;
         if value.is_boolean() {
-            return require(self.is_in(Family::Collated) && !self.has_type(&["year"]), NUMBER);
+            return require(self.is_in(Family::Collated) && !self.is_year(), NUMBER);
         }
 
-        let is_money = self.has_type(&["money"]);
+        let is_money = self.described.has_name(&["money"]);
         let digits = self.text().replace(|letter| is_money && matches!(letter, '$' | ','), "");
         let number: f64 = digits.parse().map_err(|_| NUMBER)?;
         if !number.is_finite() {
             // MySQL reads NaN as zero.
             return require(!self.is_in(Family::Collated), NUMBER);
         }
-        if self.is_in(Family::Collated) && self.has_type(&["year"]) {
+        if self.is_year() {
             let is_year = number >= 100.0 && number.fract() == 0.0 || *value == 0;
             return require(is_year, Doubt::Operand("a year of four digits"));
         }
 
         // PostgreSQL rounds an amount to cents, and MySQL compares FLOAT(M,D) within its scale.
-        let scale = match self.column.source_type.split_once(',') {
+        let scale = match self.described.base.split_once(',') {
             Some((_, rest)) if kind == Comparison::Float => {
                 rest.split(')').next().and_then(|digits| digits.parse::<u8>().ok())
             }
@@ -200,7 +206,7 @@ impl Test<'_> {
         };
         let fits = |scale: u8| format!("{number:.*}", usize::from(scale)).parse() == Ok(number);
         require(scale.is_none_or(fits), Doubt::Operand("no more decimals than the type has"))?;
-        let is_double = scale.is_none() && self.has_type(&["double", "binary_double"]);
+        let is_double = scale.is_none() && self.described.logical == LogicalType::Float64;
         if kind != Comparison::Float || is_double {
             return Ok(());
         }
@@ -224,22 +230,27 @@ impl Test<'_> {
         }
         let nanos = instant(text).ok_or(valid)?;
         // PostgreSQL drops the time from an operand in quotes, but not from a timestamp.
-        let is_date = self.is_in(Family::Postgres) && self.has_type(&["date"]);
+        let is_date = self.is_in(Family::Postgres) && self.described.logical == LogicalType::Date;
         require(!is_date || nanos % NANOS_PER_DAY == 0, Doubt::Operand("a date without a time"))?;
         self.check_clock(nanos)
     }
 
     /// Rejects the parts of a time that one database ignores, and another converts or rounds.
     fn check_clock(self, nanos: i128) -> Result<(), Doubt> {
-        let declared = self.column.source_type.to_ascii_lowercase();
-        let has_zone = declared.contains(" with ")
-            || self.has_type(&["timestamptz", "timetz", "datetimeoffset"])
-            || self.is_in(Family::Collated) && self.has_type(&["timestamp"]);
+        use LogicalType as T;
+
+        let logical = &self.described.logical;
+        let has_zone = matches!(logical, T::ZonedTimestamp { .. } | T::ZonedTime);
         require(
             has_zone || utc_offset(self.text()) == 0,
             Doubt::Operand("no UTC offset, because the type has no time zone"),
         )?;
-        let has_nanos = ["(7)", "(8)", "(9)"].iter().any(|digits| declared.contains(digits));
+        let has_nanos = matches!(
+            logical,
+            T::Time { precision: 7.. }
+                | T::Timestamp { precision: 7.. }
+                | T::ZonedTimestamp { precision: 7.. }
+        );
         require(has_nanos || nanos % 1_000 == 0, Doubt::Operand("at most six decimals"))
     }
 
@@ -264,7 +275,7 @@ impl Test<'_> {
         }
 
         require(!is_bound, Doubt::Order)?;
-        let declared = &self.column.source_type;
+        let declared = &self.described.base;
         let is_declared = |label: &str| {
             let literal = label.replace('\\', r"\\").replace('\'', "''");
             ['(', ','].iter().any(|before| declared.contains(&format!("{before}'{literal}'")))

@@ -1,16 +1,18 @@
 //! The facts from a database's catalog with which rules are checked. Table descriptions lack
-//! collations, labels and the types of domains, and a new source has no descriptions yet.
+//! collations and labels, and a new source has no descriptions yet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_connector::{Column, TableDescription};
+use highwater_connector::{Column, Dialect, TableDescription};
 use serde::{Deserialize, Serialize};
 
 use super::lineage::{DescribedTable, Lineage};
 use super::warning::OldValues;
 use crate::columns::ColumnRules;
+use crate::schema::described_types::{DescribedTypes, database_name};
 use crate::schema::{ColumnSchema, LogicalType};
+use crate::types::dialect_of;
 
 /// The name of the source report that holds a [`SourceCatalog`].
 pub const CATALOG_REPORT: &str = "rule-catalog";
@@ -49,6 +51,9 @@ pub struct SourceColumn {
     /// Whether an update can lack the column's unchanged value, unless the old row is logged.
     #[serde(default)]
     pub may_be_omitted: bool,
+    /// The kind of database, as `source.connector` names it in records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database: Option<String>,
 }
 
 impl SourceColumn {
@@ -64,6 +69,11 @@ impl SourceColumn {
         Self { described, ..Self::default() }
     }
 
+    /// States the database that has the column's type.
+    pub fn set_database(&mut self, dialect: Dialect) {
+        self.database = Some(database_name(dialect).to_owned());
+    }
+
     /// Applies the source's exclusions and masks. `tables` names the table and its parents.
     pub fn apply(&mut self, rules: &ColumnRules, tables: &[String]) {
         let mut schema = ColumnSchema::new(&self.described.name, LogicalType::Text, true);
@@ -73,16 +83,31 @@ impl SourceColumn {
     }
 }
 
+/// Returns the description of a catalog's table, with its types.
+pub(super) fn describe_columns(table: &str, columns: &[SourceColumn]) -> TableDescription {
+    let database = columns.iter().find_map(|column| dialect_of(column.database.as_deref()?));
+    let mut types = database.map(DescribedTypes::new).unwrap_or_default();
+    for column in columns {
+        if let Some(base) = &column.base_type {
+            types.add_domain(&column.described.source_type, base.clone());
+        }
+    }
+
+    let mut description = TableDescription {
+        table: table.to_owned(),
+        columns: columns.iter().map(|column| column.described.clone()).collect(),
+        ..TableDescription::default()
+    };
+    types.store_in(&mut description);
+    description
+}
+
 impl SourceCatalog {
     /// Returns the tables as their source would first describe them.
     pub fn described(&self) -> Vec<DescribedTable> {
         let mut lineage = Lineage::default();
         for (table, columns) in &self.tables {
-            lineage.add(Arc::new(TableDescription {
-                table: table.clone(),
-                columns: columns.iter().map(|column| column.described.clone()).collect(),
-                ..TableDescription::default()
-            }));
+            lineage.add(Arc::new(describe_columns(table, columns)));
         }
         lineage.all()
     }

@@ -2,12 +2,39 @@
 
 use std::cmp::Ordering;
 
-use highwater_connector::Column;
+use highwater_connector::{Column, Dialect};
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::lineage::Aliases;
 use super::times::{instant, time_of_day};
-use super::value_type::{Family, ValueType, type_name};
+use crate::schema::LogicalType;
+use crate::schema::described_types::DescribedType;
+
+/// The types of text that their databases do not compare.
+const LARGE_TEXTS: [&str; 4] = ["clob", "nclob", "long", "ntext"];
+
+/// A group of databases that compare values alike.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Family {
+    Postgres,
+    Oracle,
+    /// MySQL, SQL Server and ServiceNow, whose usual collations ignore case.
+    Collated,
+    /// The description does not show the database.
+    Unknown,
+}
+
+impl Family {
+    pub(super) fn of(column: &Column, described: &DescribedType) -> Self {
+        match described.database {
+            Some(Dialect::Postgres) => Self::Postgres,
+            Some(Dialect::Oracle) => Self::Oracle,
+            None if column.type_id.is_empty() => Self::Unknown,
+            _ => Self::Collated,
+        }
+    }
+}
 
 /// The way in which a column's values are compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,25 +58,35 @@ pub(super) enum Comparison {
 }
 
 impl Comparison {
-    pub(super) fn of(column: &Column) -> Self {
-        let name = type_name(&column.source_type);
-        match (ValueType::of(&column.source_type), name.as_str()) {
-            _ if column.source_type.ends_with("[]") => Self::Opaque,
+    pub(super) fn of(column: &Column, described: &DescribedType) -> Self {
+        use LogicalType as T;
+
+        match described.logical {
+            _ if described.base.ends_with("[]") => Self::Opaque,
             _ if column.json_type == "boolean" => Self::Boolean,
-            (_, "float") if Family::of(column) == Family::Oracle => Self::Exact,
-            (_, "real" | "float" | "double" | "binary_float" | "binary_double") => Self::Float,
-            (_, "bit") if Family::of(column) == Family::Collated => Self::Bits,
-            (_, "uuid" | "uniqueidentifier") => Self::Uuid,
-            (_, "citext") => Self::CaselessText,
-            (ValueType::Boolean, _) => Self::Boolean,
-            (ValueType::Number | ValueType::Decimal, _) => Self::Exact,
-            (ValueType::Timestamp, _) => Self::Timestamp,
-            (ValueType::Time, _) => Self::Time,
+            T::Boolean => Self::Boolean,
+            T::Float32 | T::Float64 => Self::Float,
+            T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::PreciseInteger { .. } | T::Year => {
+                Self::Exact
+            }
+            T::Decimal { .. } | T::VariableDecimal | T::Money => Self::Exact,
+            T::FixedBits(_) if Family::of(column, described) == Family::Collated => Self::Bits,
+            T::Date | T::Timestamp { .. } | T::ZonedTimestamp { .. } => Self::Timestamp,
+            T::Time { .. } | T::SignedTime { .. } | T::ZonedTime => Self::Time,
+            T::Uuid => Self::Uuid,
             _ if column.json_type == "number" => Self::Exact,
-            (ValueType::Text, _) | (_, "name") => Self::Text,
-            (ValueType::PaddedText, _) | (_, "bpchar") => Self::PaddedText,
-            (ValueType::Json | ValueType::Other, _) => Self::Opaque,
+            T::Text if described.has_name(&LARGE_TEXTS) => Self::Opaque,
+            T::Text if described.has_name(&["citext"]) => Self::CaselessText,
+            T::Text if described.is_fixed_text() => Self::PaddedText,
+            T::Text => Self::Text,
+            _ => Self::Opaque,
         }
+    }
+
+    /// Returns the way in which a rule compares a column, if the table version has it.
+    pub(super) fn of_named(aliases: &Aliases, name: &str) -> Option<Self> {
+        let column = aliases.column(name)?;
+        Some(Self::of(column, &DescribedType::unresolved(aliases.description.as_ref()?, column)))
     }
 
     /// Returns true if two values with the same text are equal, even where they have no order.

@@ -218,8 +218,8 @@ impl<'a> RowValues<'a> {
         let test = |value: fn(&Self, &str) -> Option<&'a str>| {
             let results = conditions.iter().map(|(column, condition)| {
                 let name = self.current_name(column);
-                let column = self.aliases.and_then(|aliases| aliases.column(name));
-                let kind = column.map_or(Comparison::Text, Comparison::of);
+                let kind = self.aliases.and_then(|aliases| Comparison::of_named(aliases, name));
+                let kind = kind.unwrap_or(Comparison::Text);
                 let is_null =
                     assumes_null && self.aliases.is_some_and(|it| it.is_added_later(name));
                 condition.test(kind, value(self, name).or(is_null.then_some("null")))

@@ -563,7 +563,7 @@ impl Filter {
             });
             let value = value.and_then(|value| serde_json::from_str(value).ok());
             let Some(value) = value else { return Match::Perhaps };
-            let kind = aliases.and_then(|aliases| aliases.column(column)).map(Comparison::of);
+            let kind = aliases.and_then(|aliases| Comparison::of_named(aliases, column));
             let kind = kind.filter(|kind| kind.has_notations());
             let results =
                 wanted.iter().map(|it| match kind.and_then(|kind| kind.equal(&value, it)) {

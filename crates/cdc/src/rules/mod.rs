@@ -28,7 +28,6 @@ mod tested_columns;
 mod tests;
 mod times;
 mod typed;
-mod value_type;
 mod warning;
 mod whole_rows;
 
@@ -47,6 +46,7 @@ pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::typed::{typed_column_json_type, typed_column_value};
     pub use super::whole_rows::{
         LOB_MODE, PartialTables, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
     };

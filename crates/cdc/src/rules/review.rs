@@ -11,6 +11,7 @@ use super::lineage::DescribedTable;
 use super::masks::{Masks, SO_FAR, some_names};
 use super::warning::{Warning, newest};
 use crate::encode::ValueModes;
+use crate::schema::described_types::DescribedType;
 
 /// The result of checking rules and masks against tables.
 #[derive(Clone, Debug, Default)]
@@ -130,8 +131,10 @@ impl Review {
 
         let operands = filter.conditions.get(*name).into_iter().flat_map(|tests| tests.operands());
         let listed = filter.column_values.get(*name).filter(|_| !is_altered).into_iter().flatten();
-        let results = operands.map(|operand| Test { column, facts, operand }.check());
-        let results = results.chain(listed.map(|value| check_listed(column, facts, value)));
+        let described = &DescribedType::unresolved(description, column);
+        let results = operands.map(|operand| Test { column, described, facts, operand }.check());
+        let results =
+            results.chain(listed.map(|value| check_listed(column, described, facts, value)));
         let worst = results.filter_map(Result::err).max_by_key(|doubt| doubt.is_mistake());
         let Some(doubt) = worst else { return };
         let what = format!(
@@ -206,9 +209,10 @@ impl Rules {
             let compares =
                 tested.filter.conditions.get(tested.name).is_some_and(|it| it.compares());
             let lists = tested.filter.column_values.contains_key(tested.name);
-            tested
-                .columns()
-                .any(|(_, it)| compares && needs_catalog(it) || lists && is_user_defined(it))
+            tested.columns().any(|(table, column)| {
+                let described = DescribedType::unresolved(&table.description, column);
+                compares && needs_catalog(column, &described) || lists && is_user_defined(column)
+            })
         })
     }
 

@@ -5,6 +5,7 @@ use serde_json::value::RawValue;
 
 use super::lineage::Aliases;
 use super::masks::Masks;
+use super::typed::typed_column_value;
 use crate::decode::Image;
 
 /// The settings with which the rows and keys of one table version are rewritten.
@@ -46,7 +47,11 @@ impl RowFormat<'_> {
         if let Some(mask) = self.masks.find(self.table, self.aliases, column) {
             return Some(mask.apply(json).to_string());
         }
-        let column = self.aliases.filter(|_| self.typed_values)?.column(column)?;
-        super::typed_value(&column.source_type, json)
+        if !self.typed_values {
+            return None;
+        }
+
+        let aliases = self.aliases?;
+        typed_column_value(aliases.description.as_ref()?, aliases.column(column)?, json)
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of conditions, typed values and warnings.
 
-use highwater_connector::{Column, Generation, HW_HEADER, Hw, TableDescription};
+use highwater_connector::{Column, Dialect, Generation, HW_HEADER, Hw, TableDescription};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -8,7 +8,8 @@ use super::comparison::Comparison;
 use super::*;
 use crate::decode::ChangeEvent;
 use crate::generated::Inputs;
-use crate::schema::{ObservedColumns, SchemaHistory};
+use crate::schema::described_types::{DescribedType, DescribedTypes};
+use crate::schema::{LogicalType, ObservedColumns, SchemaHistory};
 
 /// Returns a table with the key `id` and a column `total` of this type.
 pub(super) fn orders(source_type: &str) -> DescribedTable {
@@ -89,6 +90,80 @@ fn comparisons_are_exact_and_follow_the_column_type() {
         let found = warnings(&rule("include", &filter), &Masks::default(), &[orders(source_type)]);
         assert_eq!(found.len(), usize::from(case[3].is_null()), "{case}");
     }
+}
+
+/// Describes a table with one column. Without `types`, it is the description of an earlier release.
+fn one_column(source_type: &str, type_id: &str, types: DescribedTypes) -> TableDescription {
+    let column =
+        Column { source_type: source_type.into(), type_id: type_id.into(), ..Column::default() };
+    let mut table = TableDescription { columns: vec![column], ..Default::default() };
+    types.store_in(&mut table);
+    table
+}
+
+fn comparison_of(table: &TableDescription) -> Comparison {
+    let column = &table.columns[0];
+    Comparison::of(column, &DescribedType::unresolved(table, column))
+}
+
+#[test]
+fn descriptions_with_and_without_types_are_compared_alike() {
+    use Comparison::{Bits, CaselessText, Exact, Float, Opaque, PaddedText, Text, Time, Timestamp};
+    use Dialect::{MySql, Oracle, Postgres, SqlServer};
+
+    for (dialect, source_type, expected) in [
+        (Postgres, "oid", Exact),
+        (Postgres, "money", Exact),
+        (Postgres, "double precision", Float),
+        (Postgres, "bit(3)", Opaque),
+        (Postgres, "name", Text),
+        (Postgres, "bpchar", PaddedText),
+        (Postgres, "public.citext", CaselessText),
+        (Postgres, "public.citext[]", Opaque),
+        (Postgres, "time(3) with time zone", Time),
+        (Postgres, "interval", Opaque),
+        (MySql, "bigint(20) unsigned", Exact),
+        (MySql, "year(4)", Exact),
+        (MySql, "float(7,2) unsigned", Float),
+        (MySql, "bit(3)", Bits),
+        (MySql, "char(3)", PaddedText),
+        (MySql, "longtext", Text),
+        (MySql, "time(6)", Time),
+        (MySql, "enum('a')", Opaque),
+        (SqlServer, "smallmoney", Exact),
+        (SqlServer, "nchar(3)", PaddedText),
+        (SqlServer, "nvarchar(max)", Text),
+        (SqlServer, "ntext", Opaque),
+        (SqlServer, "datetimeoffset(7)", Timestamp),
+        (SqlServer, "uniqueidentifier", Comparison::Uuid),
+        (Oracle, "FLOAT(126)", Exact),
+        (Oracle, "NUMBER(9)", Exact),
+        (Oracle, "BINARY_FLOAT", Float),
+        (Oracle, "VARCHAR2(9 CHAR)", Text),
+        (Oracle, "CLOB", Opaque),
+        (Oracle, "TIMESTAMP(6) WITH LOCAL TIME ZONE", Timestamp),
+    ] {
+        let type_id = if dialect == Postgres { "1:-1" } else { source_type };
+        for types in [DescribedTypes::default(), DescribedTypes::new(dialect)] {
+            let table = one_column(source_type, type_id, types);
+            assert_eq!(comparison_of(&table), expected, "{table:?}");
+        }
+    }
+}
+
+#[test]
+fn rules_follow_the_stated_type_but_resolve_no_domain() {
+    let mut types = DescribedTypes::default();
+    types.add("moment", LogicalType::Timestamp { precision: 0 });
+    let table = one_column("moment", "moment", types);
+    assert_eq!(comparison_of(&table), Comparison::Timestamp);
+    let typed = internal::typed_column_value(&table, &table.columns[0], r#""2024-02-29 09:30:00""#);
+    assert_eq!(typed.as_deref(), Some(r#""2024-02-29T09:30:00""#));
+
+    let mut types = DescribedTypes::new(Dialect::Postgres);
+    types.add_domain("document", "jsonb".into());
+    let table = one_column("document", "16400:-1", types);
+    assert_eq!(internal::typed_column_value(&table, &table.columns[0], r#""{}""#), None);
 }
 
 #[test]

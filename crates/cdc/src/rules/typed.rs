@@ -3,10 +3,12 @@
 //! Every conversion rearranges text, so no digit is lost. A value that the new form cannot express
 //! keeps the source's text.
 
+use highwater_connector::{Column, TableDescription};
 use serde_json::{Number, Value};
 
 use super::times::{clock, timestamp};
-use super::value_type::ValueType;
+use crate::schema::LogicalType;
+use crate::schema::described_types::{logical_type_of_name, unresolved_logical_type};
 
 /// The JSON type of a column that can hold any JSON value.
 pub const ANY_JSON: &str = "json";
@@ -16,20 +18,49 @@ const MAX_DEPTH: usize = 64;
 
 /// Returns the JSON type of a column's typed values, if the conversion changes it.
 pub fn typed_json_type(source_type: &str) -> Option<&'static str> {
+    converted_json_type(source_type, &logical_type_of_name(source_type))
+}
+
+/// Does what [`typed_json_type`] does, with the type that a table's description states.
+pub fn typed_column_json_type(table: &TableDescription, column: &Column) -> Option<&'static str> {
+    converted_json_type(&column.source_type, &unresolved_logical_type(table, column))
+}
+
+fn converted_json_type(source_type: &str, kind: &LogicalType) -> Option<&'static str> {
     match element_type(source_type) {
         Some(_) => Some("array"),
-        None => (ValueType::of(source_type) == ValueType::Json).then_some(ANY_JSON),
+        None => (*kind == LogicalType::Json).then_some(ANY_JSON),
     }
 }
 
 /// Converts the JSON text of a column's value. Returns `None` if the value stays as it is.
 pub fn typed_value(source_type: &str, json: &str) -> Option<String> {
+    converted(source_type, &logical_type_of_name(source_type), json)
+}
+
+/// Does what [`typed_value`] does, with the type that a table's description states.
+pub fn typed_column_value(table: &TableDescription, column: &Column, json: &str) -> Option<String> {
+    // Only strings are converted, so other values need no look-up.
+    if !json.starts_with('"') {
+        return None;
+    }
+    converted(&column.source_type, &unresolved_logical_type(table, column), json)
+}
+
+fn converted(source_type: &str, kind: &LogicalType, json: &str) -> Option<String> {
+    use LogicalType as T;
+
     let text = || serde_json::from_str::<String>(json).ok();
     if let Some(element) = element_type(source_type) {
-        return array(ValueType::of(element), &text()?);
+        return array(&logical_type_of_name(element), &text()?);
     }
-    match ValueType::of(source_type) {
-        kind @ (ValueType::Json | ValueType::Timestamp | ValueType::Time) => scalar(kind, &text()?),
+    match kind {
+        T::Json
+        | T::Timestamp { .. }
+        | T::ZonedTimestamp { .. }
+        | T::Time { .. }
+        | T::SignedTime { .. }
+        | T::ZonedTime => scalar(kind, &text()?),
         _ => None,
     }
 }
@@ -41,21 +72,27 @@ fn element_type(source_type: &str) -> Option<&str> {
     (!matches!(name, "box" | "geometry" | "geography")).then_some(element)
 }
 
-fn scalar(kind: ValueType, text: &str) -> Option<String> {
+fn scalar(kind: &LogicalType, text: &str) -> Option<String> {
+    use LogicalType as T;
+
     match kind {
-        ValueType::Boolean => matches!(text, "t" | "f").then(|| (text == "t").to_string()),
-        ValueType::Number => text.parse::<Number>().ok().map(|_| text.to_owned()),
-        ValueType::Json => {
+        T::Boolean => matches!(text, "t" | "f").then(|| (text == "t").to_string()),
+        T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::Float32 | T::Float64 => {
+            text.parse::<Number>().ok().map(|_| text.to_owned())
+        }
+        T::Json => {
             let fits = depth(&serde_json::from_str(text).ok()?) <= MAX_DEPTH;
             // A line break in JSON is always whitespace. Records must fit on one line.
             fits.then(|| text.trim().replace(['\n', '\r'], " "))
         }
-        ValueType::Timestamp => {
+        T::Timestamp { .. } | T::ZonedTimestamp { .. } => {
             timestamp(text)?;
             let (date, time) = text.split_once(' ').filter(|(date, _)| date.len() == 10)?;
             Some(Value::from(format!("{date}T{}", rfc_3339_time(time)?)).to_string())
         }
-        ValueType::Time => Some(Value::from(rfc_3339_time(text)?).to_string()),
+        T::Time { .. } | T::SignedTime { .. } | T::ZonedTime => {
+            Some(Value::from(rfc_3339_time(text)?).to_string())
+        }
         _ => None,
     }
 }
@@ -80,14 +117,14 @@ fn rfc_3339_time(text: &str) -> Option<String> {
 }
 
 /// Converts a PostgreSQL array. One with explicit bounds, such as `[0:1]={7,8}`, is not converted.
-fn array(kind: ValueType, text: &str) -> Option<String> {
+fn array(kind: &LogicalType, text: &str) -> Option<String> {
     let mut out = String::with_capacity(text.len());
     dimension(kind, text, MAX_DEPTH, &mut out)?.is_empty().then_some(out)
 }
 
 /// Converts the list in braces at the start of `text`, and returns the remaining text.
 fn dimension<'a>(
-    kind: ValueType,
+    kind: &LogicalType,
     text: &'a str,
     levels: usize,
     out: &mut String,
@@ -110,7 +147,7 @@ fn dimension<'a>(
     rest.strip_prefix('}')
 }
 
-fn element<'a>(kind: ValueType, text: &'a str, out: &mut String) -> Option<&'a str> {
+fn element<'a>(kind: &LogicalType, text: &'a str, out: &mut String) -> Option<&'a str> {
     let (value, rest) = if text.starts_with('"') {
         crate::encode::composite::item(text)?
     } else {

@@ -2,7 +2,7 @@
 //!
 //! They are warnings and not errors, because tables change after a configuration is stored.
 
-use highwater_connector::{Column, name_parts};
+use highwater_connector::{Column, Dialect, name_parts};
 use serde::{Deserialize, Serialize};
 
 use super::catalog::SourceCatalog;
@@ -11,9 +11,10 @@ use super::filter::{Filter, Rules};
 use super::lineage::{Aliases, DescribedTable};
 use super::masks::Masks;
 use super::review::Review;
-use super::value_type::ValueType;
 use crate::decode::{ChangeEvent, Operation};
 use crate::encode::{DecimalMode, TimeMode, ValueModes};
+use crate::schema::LogicalType;
+use crate::schema::described_types::DescribedType;
 
 /// The name of the source report that lists [`OldValues`].
 pub const OLD_VALUES_REPORT: &str = "old-values";
@@ -86,36 +87,53 @@ pub(super) fn newest(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
     newest
 }
 
-/// Returns the remedy if these modes encode a column, so that it differs from the database's text.
-fn encoding_remedy(column: &Column, modes: &ValueModes) -> Option<&'static str> {
-    const ENCODED: [&str; 12] = [
-        "bytea",
-        "binary",
-        "varbinary",
-        "raw",
-        "blob",
-        "bit",
-        "interval",
-        "hstore",
-        "point",
-        "geometry",
-        "geography",
-        "vector",
-    ];
-    let source_type = column.source_type.to_ascii_lowercase();
-    let name = source_type.split(['(', ' ']).next()?.rsplit('.').next()?;
-    let is_encoded = ENCODED.contains(&name) || source_type.ends_with("[]");
-    match (ValueType::of(&source_type), column.json_type.as_str()) {
-        (ValueType::Decimal, "string") if modes.decimal == DecimalMode::Precise => {
-            Some("test another column, or set decimal.handling.mode=string on the source")
-        }
-        (ValueType::Timestamp | ValueType::Time, "number") if modes.time != TimeMode::Iso => {
-            Some("test another column, or set time.precision.mode=isostring on the source")
-        }
-        (ValueType::Number, "string") => Some("test another column"),
-        (ValueType::Other, "string" | "number") if is_encoded => Some("test another column"),
-        _ => None,
+/// Returns true if `decimal.handling.mode` can apply to a type.
+fn is_decimal(described: &DescribedType) -> bool {
+    use LogicalType as T;
+
+    match described.logical {
+        T::Decimal { .. } => !described.is_wide_integer(),
+        T::VariableDecimal | T::Money => true,
+        // Oracle's integers are of the type NUMBER.
+        T::Int16 | T::Int32 | T::Int64 => described.dialect == Dialect::Oracle,
+        _ => false,
     }
+}
+
+/// Returns the remedy if these modes encode a column, so that it differs from the database's text.
+fn encoding_remedy(
+    column: &Column,
+    described: &DescribedType,
+    modes: &ValueModes,
+) -> Option<&'static str> {
+    use LogicalType as T;
+
+    if is_decimal(described) {
+        let is_encoded = column.json_type == "string" && modes.decimal == DecimalMode::Precise;
+        return is_encoded
+            .then_some("test another column, or set decimal.handling.mode=string on the source");
+    }
+
+    let is_encoded = match described.logical {
+        T::Date
+        | T::Time { .. }
+        | T::SignedTime { .. }
+        | T::Timestamp { .. }
+        | T::ZonedTime
+        | T::ZonedTimestamp { .. } => {
+            let is_encoded = column.json_type == "number" && modes.time != TimeMode::Iso;
+            return is_encoded.then_some(
+                "test another column, or set time.precision.mode=isostring on the source",
+            );
+        }
+        T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::Decimal { .. } | T::Float32 | T::Float64 => {
+            column.json_type == "string"
+        }
+        T::Binary | T::FixedBits(_) | T::Interval | T::Spatial { .. } => true,
+        _ => described.is_structured(),
+    };
+    let has_encoding = matches!(column.json_type.as_str(), "string" | "number");
+    (is_encoded && has_encoding).then_some("test another column")
 }
 
 impl Rules {
@@ -136,11 +154,12 @@ impl Rules {
                 // A list can have other encoded values as they appear in rows.
                 let decimals = filter.column_values.keys().filter(|name| {
                     let column = aliases.column(aliases.current_name(name));
-                    column.is_some_and(|it| ValueType::of(&it.source_type) == ValueType::Decimal)
+                    column.is_some_and(|it| is_decimal(&DescribedType::unresolved(description, it)))
                 });
                 for name in compared.map(|(name, _)| name).chain(decimals) {
                     let Some(column) = aliases.column(aliases.current_name(name)) else { continue };
-                    let Some(remedy) = encoding_remedy(column, modes) else { continue };
+                    let described = DescribedType::unresolved(description, column);
+                    let Some(remedy) = encoding_remedy(column, &described, modes) else { continue };
                     let what = format!(
                         "rule {number} compares column {} of {}, which the source encodes in \
                          Debezium's format, so the rule can pass or drop the wrong rows; {remedy}",

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{ColumnSchema, LogicalType};
-use crate::types::{ColumnType, SqlType, dialect_of};
+use crate::types::{ColumnType, SqlType, dialect_of, split_type};
 
 const MEMBER: &str = "types";
 
@@ -53,7 +53,10 @@ struct NotedType {
 /// The type of a described column.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedType {
-    /// The source's database.
+    /// The source's database. `None` for a source that only borrows the names of a database's types,
+    /// and in an earlier release's description of a MySQL or SQL Server table.
+    pub database: Option<Dialect>,
+    /// The dialect in which the type's name is read.
     pub dialect: Dialect,
     /// The meaning of the database's text. An enumeration has no labels, because they can change.
     pub logical: LogicalType,
@@ -65,16 +68,133 @@ pub struct DescribedType {
     pub is_padded: bool,
 }
 
+impl DescribedType {
+    /// Returns the type of one of a table's columns.
+    pub fn of(table: &TableDescription, column: &Column) -> Self {
+        ColumnNote::of(table, column).described()
+    }
+
+    /// Does the same, but treats a domain as an unknown type, as the `rules` of streams do.
+    pub(crate) fn unresolved(table: &TableDescription, column: &Column) -> Self {
+        ColumnNote::of(table, column).without_domain().described()
+    }
+
+    /// Returns another type of the same database.
+    pub(crate) fn named(&self, declared: &str) -> Self {
+        ColumnNote { declared, database: self.database, noted: None }.described()
+    }
+
+    /// Returns true if the type's first word is one of `names`, in any case and in any schema. It
+    /// tells apart the types that share a logical type, such as `text` and `citext`.
+    pub fn has_name(&self, names: &[&str]) -> bool {
+        let word = self.base.split(['(', ' ']).next().unwrap_or_default();
+        let word = word.rsplit('.').next().unwrap_or_default();
+        names.iter().any(|name| name.eq_ignore_ascii_case(word))
+    }
+
+    /// Returns true for text whose trailing spaces do not count. MySQL removes them from its records.
+    pub fn is_fixed_text(&self) -> bool {
+        self.logical == LogicalType::Text && (self.is_padded || self.has_name(&["char"]))
+    }
+
+    /// Returns true for MySQL's `BIGINT UNSIGNED`, an integer that only a decimal can hold.
+    pub fn is_wide_integer(&self) -> bool {
+        matches!(self.logical, LogicalType::Decimal { .. }) && self.has_name(&["bigint"])
+    }
+
+    /// Returns true for a type without a logical type of its own that Debezium's formats encode.
+    pub(crate) fn is_structured(&self) -> bool {
+        const NAMES: [&str; 7] =
+            ["bit", "interval", "hstore", "point", "geometry", "geography", "vector"];
+        self.logical == LogicalType::Other && (self.base.ends_with("[]") || self.has_name(&NAMES))
+    }
+}
+
+/// Returns the logical type of [`DescribedType::unresolved`], at less cost.
+pub(crate) fn unresolved_logical_type(table: &TableDescription, column: &Column) -> LogicalType {
+    let note = ColumnNote::of(table, column).without_domain();
+    note.stated().unwrap_or_else(|| classify(note.dialect(), note.declared))
+}
+
+/// Returns the logical type of a name whose database is unknown.
+pub(crate) fn logical_type_of_name(declared: &str) -> LogicalType {
+    classify(infer_dialect(declared), declared)
+}
+
+/// What a description states about the type of one column.
+struct ColumnNote<'a> {
+    declared: &'a str,
+    database: Option<Dialect>,
+    noted: Option<NotedType>,
+}
+
+impl<'a> ColumnNote<'a> {
+    fn new(column: &'a Column, database: Option<&str>, noted: Option<NotedType>) -> Self {
+        let database = database.and_then(dialect_of).or_else(|| dialect_of_type_id(column));
+        Self { declared: &column.source_type, database, noted }
+    }
+
+    /// Decodes only this column's part of the notes, because rules do so for each record.
+    fn of(table: &TableDescription, column: &'a Column) -> Self {
+        let types = table.notes.as_ref().and_then(|notes| notes.get(MEMBER));
+        let database = types.and_then(|it| it.get("database")?.as_str());
+        let noted = types.and_then(|it| it.get("declared")?.get(&column.source_type));
+        Self::new(column, database, noted.and_then(|it| NotedType::deserialize(it).ok()))
+    }
+
+    fn without_domain(mut self) -> Self {
+        self.noted.take_if(|noted| noted.base.is_some());
+        self
+    }
+
+    fn base(&self) -> &str {
+        self.noted.as_ref().and_then(|noted| noted.base.as_deref()).unwrap_or(self.declared)
+    }
+
+    fn dialect(&self) -> Dialect {
+        self.database.unwrap_or_else(|| infer_dialect(self.base()))
+    }
+
+    /// Returns the noted logical type, unless an earlier classifier may have lacked the type.
+    fn stated(&self) -> Option<LogicalType> {
+        let logical = &self.noted.as_ref()?.logical;
+        (*logical != LogicalType::Other || self.database.is_none()).then(|| logical.clone())
+    }
+
+    fn described(&self) -> DescribedType {
+        let base = self.base();
+        let dialect = self.dialect();
+        let parsed = ColumnType::parse(dialect, base);
+        let length = match parsed.kind {
+            SqlType::Text(length) | SqlType::Binary(length) => length.map(|it| it as usize),
+            _ => None,
+        };
+
+        DescribedType {
+            database: self.database,
+            dialect,
+            logical: self.stated().unwrap_or_else(|| classify_parsed(dialect, base, parsed.kind)),
+            base: base.to_owned(),
+            length,
+            is_padded: parsed.is_padded || base.starts_with("binary("),
+        }
+    }
+}
+
+/// Returns the name under which a database is stored, which [`dialect_of`] reads.
+pub(crate) const fn database_name(dialect: Dialect) -> &'static str {
+    match dialect {
+        Dialect::Postgres => "postgresql",
+        Dialect::MySql => "mysql",
+        Dialect::SqlServer => "sqlserver",
+        Dialect::Oracle => "oracle",
+    }
+}
+
 impl DescribedTypes {
     /// Starts the types of a table in this database.
     pub fn new(dialect: Dialect) -> Self {
-        let database = match dialect {
-            Dialect::Postgres => "postgresql",
-            Dialect::MySql => "mysql",
-            Dialect::SqlServer => "sqlserver",
-            Dialect::Oracle => "oracle",
-        };
-        Self { database: Some(database.to_owned()), ..Self::default() }
+        Self { database: Some(database_name(dialect).to_owned()), ..Self::default() }
     }
 
     /// Reads the types that a description carries, if any.
@@ -185,28 +305,13 @@ impl DescribedTypes {
 
     /// Returns a column's type.
     pub fn column(&self, column: &Column) -> DescribedType {
-        let stated = self.database.as_deref().and_then(dialect_of);
-        let dialect = stated.unwrap_or_else(|| infer_dialect(column));
-        let noted = self.declared.get(&column.source_type);
-        let base = noted.and_then(|it| it.base.as_ref()).unwrap_or(&column.source_type).clone();
-
-        let parsed = ColumnType::parse(dialect, &base);
-        let length = match parsed.kind {
-            SqlType::Text(length) | SqlType::Binary(length) => length.map(|it| it as usize),
-            _ => None,
-        };
-        DescribedType {
-            dialect,
-            logical: noted.map_or_else(|| classify(dialect, &base), |it| it.logical.clone()),
-            length,
-            is_padded: parsed.is_padded || base.starts_with("binary("),
-            base,
-        }
+        let noted = self.declared.get(&column.source_type).cloned();
+        ColumnNote::new(column, self.database.as_deref(), noted).described()
     }
 }
 
-/// Recognizes the two databases whose sources identify types in a way of their own.
-pub(crate) fn dialect_of_type_id(column: &Column) -> Option<Dialect> {
+/// Recognizes two databases in a description that names none, by the form of their type ids.
+fn dialect_of_type_id(column: &Column) -> Option<Dialect> {
     match column.type_id.chars().next()? {
         '0'..='9' => Some(Dialect::Postgres),
         'A'..='Z' => Some(Dialect::Oracle),
@@ -214,23 +319,25 @@ pub(crate) fn dialect_of_type_id(column: &Column) -> Option<Dialect> {
     }
 }
 
-fn infer_dialect(column: &Column) -> Dialect {
-    let knows = |dialect: &Dialect| classify(*dialect, &column.source_type) != LogicalType::Other;
-    dialect_of_type_id(column).unwrap_or_else(|| {
-        // MySQL always states the number of bits.
-        if column.source_type == "bit" {
-            return Dialect::SqlServer;
-        }
-        let candidates = [Dialect::MySql, Dialect::SqlServer, Dialect::Postgres];
-        candidates.into_iter().find(knows).unwrap_or(Dialect::MySql)
-    })
+fn infer_dialect(declared: &str) -> Dialect {
+    // MySQL always states the number of bits.
+    if declared == "bit" {
+        return Dialect::SqlServer;
+    }
+
+    let knows = |dialect: &Dialect| classify(*dialect, declared) != LogicalType::Other;
+    let candidates = [Dialect::MySql, Dialect::SqlServer, Dialect::Postgres, Dialect::Oracle];
+    candidates.into_iter().find(knows).unwrap_or(Dialect::MySql)
 }
 
 fn classify(dialect: Dialect, declared: &str) -> LogicalType {
+    classify_parsed(dialect, declared, ColumnType::parse(dialect, declared).kind)
+}
+
+fn classify_parsed(dialect: Dialect, declared: &str, kind: SqlType) -> LogicalType {
     use LogicalType as T;
 
-    let unqualified = declared.rsplit('.').next().unwrap_or_default();
-    match ColumnType::parse(dialect, declared).kind {
+    match kind {
         SqlType::Boolean => T::Boolean,
         SqlType::Integer(..=8) => T::Int8,
         SqlType::Integer(9..=16) => T::Int16,
@@ -261,12 +368,24 @@ fn classify(dialect: Dialect, declared: &str) -> LogicalType {
         SqlType::Uuid => T::Uuid,
         SqlType::Json => T::Json,
         SqlType::Bits(length) => T::FixedBits(length as i32),
-        SqlType::Other | SqlType::Unknown => match (dialect, unqualified) {
-            (Dialect::Postgres, "citext") => T::Text,
-            (Dialect::Postgres, "money") => T::Money,
-            (Dialect::MySql, "uuid") => T::Uuid,
-            (Dialect::MySql, _) if declared.starts_with("enum(") => T::Enum(Vec::new()),
-            _ => T::Other,
-        },
+        SqlType::Other | SqlType::Unknown => classify_unparsed(dialect, declared),
+    }
+}
+
+/// Classifies the types that sinks copy as text.
+fn classify_unparsed(dialect: Dialect, declared: &str) -> LogicalType {
+    use LogicalType as T;
+
+    let (words, ..) = split_type(&declared.to_ascii_lowercase());
+    match (dialect, words.as_str()) {
+        (_, "json") => T::Json,
+        (Dialect::Postgres, "name") => T::Text,
+        (Dialect::Postgres, name) if name.rsplit('.').next() == Some("citext") => T::Text,
+        (Dialect::Postgres, "money") => T::Money,
+        (Dialect::Postgres, "time with time zone" | "timetz") => T::ZonedTime,
+        (Dialect::Postgres, "timestamptz") => T::ZonedTimestamp { precision: 6 },
+        (Dialect::MySql, "uuid") => T::Uuid,
+        (Dialect::MySql, _) if declared.starts_with("enum(") => T::Enum(Vec::new()),
+        _ => T::Other,
     }
 }

@@ -3,6 +3,7 @@
 use highwater_cdc::encode::json_type;
 use highwater_cdc::rules::{OldValues, SourceCatalog, SourceColumn};
 use highwater_cdc::source::Name as _;
+use highwater_connector::Dialect;
 
 use crate::catalog::{self, DictionaryLookup, Variables};
 use crate::error::Result;
@@ -29,6 +30,7 @@ pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
             rules.types.apply(&[name.plain()], &mut schema, || own.declared_type());
             let mut column =
                 SourceColumn::new(&own.name, &own.sql_type, table.key.contains(&own.name));
+            column.set_database(Dialect::MySql);
             column.described.json_type =
                 json_type(&schema.logical_type, settings.shared.modes.as_ref()).into();
             column.may_be_omitted = row_image != "NOBLOB" || is_stored_as_blob(&own.sql_type);

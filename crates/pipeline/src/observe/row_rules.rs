@@ -13,8 +13,8 @@ use highwater_cdc::rules::internal::{
 use highwater_cdc::rules::{
     CATALOG_REPORT, Masks, Review, Rules, SourceCatalog, SourceColumn, Warning,
 };
-use highwater_connector::definitions::{Column, Delivery, Detail, Table};
-use highwater_connector::{ConnectorError, OwnRecord, SideTopics};
+use highwater_connector::definitions::{Column, Definitions, Delivery, Detail};
+use highwater_connector::{ConnectorError, Dialect, OwnRecord, SideTopics};
 use highwater_control::error::{CommandError, Exit, listed};
 use highwater_control::kind::{Settings, setting};
 use highwater_control::remedy;
@@ -76,11 +76,15 @@ fn with_stored_selection(source: &Change) -> Option<Settings> {
     (settings != source.after).then_some(settings)
 }
 
-fn catalog_of(tables: &[Table]) -> SourceCatalog {
+fn catalog_of(listing: &Definitions) -> SourceCatalog {
     let mut catalog = SourceCatalog::default();
-    for table in tables {
+    for table in &listing.tables {
         let column = |Column { name, declared, delivery, .. }: &Column| {
             let mut column = SourceColumn::new(name, declared, table.key.contains(name));
+            // ServiceNow's listing has PostgreSQL's type names, but not its comparisons.
+            if listing.dialect != Dialect::Postgres {
+                column.set_database(listing.dialect);
+            }
             column.is_excluded = matches!(delivery, Delivery::Excluded | Delivery::Uncaptured);
             column.is_masked = *delivery == Delivery::Masked;
             column
@@ -194,7 +198,7 @@ impl Checks<'_> {
         if let Some(reader) = self.listing(config)? {
             let read =
                 reader.read(self.context.api.operator(), &json!(config), Detail::Columns).await;
-            return Ok(Some(catalog_of(&read.map_err(located)?.tables)));
+            return Ok(Some(catalog_of(&read.map_err(located)?)));
         }
         let Some(source) = self.context.kinds.source_of_class(setting(config, CLASS)) else {
             return Ok(None);

@@ -1,7 +1,7 @@
 //! Queries how the database compares each column's values, for the check of rules.
 
 use highwater_cdc::rules::SourceColumn;
-use highwater_connector::ConnectorError;
+use highwater_connector::{ConnectorError, Dialect};
 use tokio_postgres::Row;
 
 use super::Catalog;
@@ -49,6 +49,7 @@ impl Catalog {
 
 fn column(row: &Row) -> SourceColumn {
     let mut column = SourceColumn::new(row.get(1), row.get(2), row.get(3));
+    column.set_database(Dialect::Postgres);
     column.described.type_id = type_id(row.get(4), row.get(5));
     column.described.json_type = json_type(row.get(6)).into();
     column.base_type = row.get(7);

@@ -4,7 +4,7 @@
 //! text, so no digit is lost.
 
 use highwater_cdc::schema::LogicalType;
-use highwater_cdc::schema::described_types::DescribedTypes;
+use highwater_cdc::schema::described_types::DescribedType;
 use highwater_connector::{Column, Dialect, TableDescription};
 use highwater_control::error::{CommandError, Exit};
 use jiff::SignedDuration;
@@ -32,7 +32,7 @@ impl KeyType {
     pub(super) fn of(table: &TableDescription, column: &Column) -> Self {
         use LogicalType as T;
 
-        let described = DescribedTypes::of(table).column(column);
+        let described = DescribedType::of(table, column);
         let is_oracle = described.dialect == Dialect::Oracle;
         match described.logical {
             _ if column.json_type == "number" => Self::Number,
@@ -46,10 +46,7 @@ impl KeyType {
             T::Date | T::Timestamp { .. } => Self::Timestamp,
             T::ZonedTimestamp { .. } => Self::ZonedTimestamp,
             T::Time { .. } | T::SignedTime { .. } => Self::Time,
-            // MySQL removes the padding from its records, but a search may have it.
-            T::Text if described.is_padded || described.base.starts_with("char(") => {
-                Self::PaddedText
-            }
+            T::Text if described.is_fixed_text() => Self::PaddedText,
             _ => Self::Text,
         }
     }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
-use highwater_cdc::rules::{Aliases, typed_value};
+use highwater_cdc::rules::Aliases;
+use highwater_cdc::rules::internal::typed_column_value;
 use highwater_connector::{Column, TableDescription};
 use jiff::Timestamp;
 use serde_json::value::RawValue;
@@ -340,7 +341,7 @@ impl DataRecord<'_> {
             return None;
         }
         let table = self.table.or_else(|| self.aliases?.description.as_deref())?;
-        typed_value(&table.columns.iter().find(|column| column.name == name)?.source_type, json)
+        typed_column_value(table, table.columns.iter().find(|column| column.name == name)?, json)
     }
 
     /// Returns true if the column has a large type, such as `text`, so that its values may be

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use highwater_access::Sight;
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::{Aliases, Masks, typed_json_type};
+use highwater_cdc::rules::internal::typed_column_json_type;
+use highwater_cdc::rules::{Aliases, Masks};
 use highwater_connector::{Column, TableDescription};
 
 /// The read permissions (grants) and column masks that apply to a connection. The default value
@@ -61,7 +62,7 @@ impl Redaction {
         for (at, column) in table.columns.iter().enumerate() {
             let json_type = match self.masks.find(Some(&table.table), aliases, &column.name) {
                 Some(_) => Some("string"),
-                None if typed_values => typed_json_type(&column.source_type),
+                None if typed_values => typed_column_json_type(table, column),
                 None => None,
             };
             if let Some(json_type) = json_type {

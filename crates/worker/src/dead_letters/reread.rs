@@ -3,17 +3,15 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
-use highwater_connector::{Column, Dialect, TableDescription};
+use highwater_cdc::schema::LogicalType;
+use highwater_cdc::schema::described_types::DescribedType;
+use highwater_connector::{Dialect, TableDescription};
 use serde_json::Value;
 
 use super::LetterId;
 
 /// The length limit of a snapshot's condition, in bytes.
 const MAX_CONDITION_BYTES: usize = 4_000;
-
-const INTEGER_TYPES: [&str; 6] = ["tinyint", "smallint", "mediumint", "int", "integer", "bigint"];
-const TEXT_TYPES: [&str; 8] =
-    ["text", "character", "char", "varchar", "varchar2", "nvarchar", "uuid", "uniqueidentifier"];
 
 /// The rows of a table that replace a dead letter.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -87,7 +85,7 @@ fn condition(
             None => new.name == old.name,
         })?;
         let is_masked = then.identity.hidden.iter().any(|hidden| hidden.name == old.name);
-        let value = literal(new, json, dialect)
+        let value = literal(&DescribedType::of(now, new), json, dialect)
             .filter(|_| !is_masked && new.source_type == old.source_type)?;
         Some(format!("{} = {value}", dialect.quote(&new.name)))
     });
@@ -97,15 +95,24 @@ fn condition(
 
 /// Writes a value as SQL. Returns `None` for types whose JSON form depends on the source's settings,
 /// and for text that a session's settings could make the database read differently.
-fn literal(column: &Column, json: &str, dialect: Dialect) -> Option<String> {
-    let declared = column.source_type.to_lowercase();
-    let name = declared.split(['(', ' ']).next().filter(|_| !declared.ends_with(']'))?;
-    if INTEGER_TYPES.contains(&name) {
-        // A large unsigned number can be encoded as a negative one, or in base64.
-        let number = json.parse::<i128>().ok()?;
-        return (number >= 0 || !declared.contains("unsigned")).then(|| number.to_string());
+fn literal(described: &DescribedType, json: &str, dialect: Dialect) -> Option<String> {
+    use LogicalType as T;
+
+    if matches!(described.logical, T::Int8 | T::Int16 | T::Int32 | T::Int64) {
+        return json.parse::<i64>().ok().map(|number| number.to_string());
     }
-    let text: String = serde_json::from_str(json).ok().filter(|_| TEXT_TYPES.contains(&name))?;
+    if described.is_wide_integer() {
+        // A large unsigned number can be encoded as a negative one, or in base64.
+        return json.parse::<u64>().ok().map(|number| number.to_string());
+    }
+
+    // Oracle reads a literal in the database's character set, which can lack national characters.
+    let is_national = dialect == Dialect::Oracle && described.has_name(&["nchar", "nvarchar2"]);
+    if is_national || !matches!(described.logical, T::Text | T::Uuid) {
+        return None;
+    }
+
+    let text: String = serde_json::from_str(json).ok()?;
     let is_plain =
         !text.chars().any(|letter| letter.is_control() || "\\$'\u{fffd}".contains(letter));
     let prefix = if dialect == Dialect::SqlServer { "N" } else { "" };
@@ -178,6 +185,7 @@ pub(crate) fn state(accepted: &Value, report: &Value) -> ReadState {
 #[cfg(test)]
 mod tests {
     use highwater_cdc::snapshot::check_condition;
+    use highwater_connector::Column;
 
     use super::*;
 

@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_connector::{Dialect, HiddenColumn, Parent, TableDescription, nearest};
+use highwater_connector::{HiddenColumn, Parent, TableDescription, nearest};
 
 use super::binding::unknown_column;
 use super::error::{ShapeError, ShapeRule};
 use super::parser::{CompareOperator, RowCondition, SqlLiteral};
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use super::table::TableShape;
-use crate::rules::comparison::Comparison;
+use crate::rules::catalog::describe_columns;
+use crate::rules::comparison::{Comparison, Family};
 use crate::rules::{Lineage, SourceCatalog, SourceColumn};
 use crate::schema::LogicalType;
-use crate::schema::described_types::DescribedTypes;
+use crate::schema::described_types::DescribedType;
 
 /// A mistake in a rule, or something that its author should know.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -153,17 +154,12 @@ fn only_table<'a>(
 
 /// Returns a table as its source would describe it.
 fn describe(catalog: &SourceCatalog, name: &str, columns: &[SourceColumn]) -> TableDescription {
-    let mut table = TableDescription { table: name.to_owned(), ..TableDescription::default() };
+    let mut table = describe_columns(name, columns);
     for parent in catalog.parents.get(name).into_iter().flatten() {
         table.identity.parents.push(Parent { table: parent.clone(), ..Parent::default() });
     }
 
-    let mut types = DescribedTypes::default();
     for (at, column) in columns.iter().enumerate() {
-        table.columns.push(column.described.clone());
-        if let Some(base) = &column.base_type {
-            types.add_domain(&column.described.source_type, base.clone());
-        }
         if column.is_excluded || column.is_masked {
             table.identity.hidden.push(HiddenColumn {
                 name: column.described.name.clone(),
@@ -173,8 +169,6 @@ fn describe(catalog: &SourceCatalog, name: &str, columns: &[SourceColumn]) -> Ta
             });
         }
     }
-
-    types.store_in(&mut table);
     table
 }
 
@@ -224,9 +218,9 @@ impl TableShape {
         };
         let Some(column) = self.position(name).and_then(|at| facts.get(at)) else { return };
 
-        let described = DescribedTypes::of(&self.source).column(&column.described);
-        let is_collated = matches!(described.dialect, Dialect::MySql | Dialect::SqlServer)
-            || Comparison::of(&column.described) == Comparison::CaselessText
+        let described = DescribedType::of(&self.source, &column.described);
+        let is_collated = Family::of(&column.described, &described) == Family::Collated
+            || Comparison::of(&column.described, &described) == Comparison::CaselessText
             || column.has_own_equality
             || column.has_own_order
                 && !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);

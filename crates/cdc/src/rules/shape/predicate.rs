@@ -87,12 +87,11 @@ impl ValueTest {
             return Err("write IS NULL, because Oracle has no empty string".to_owned());
         }
 
-        let base = Column { source_type: described.base.clone(), ..column.clone() };
-        let kind = match Comparison::of(&base) {
+        let kind = match Comparison::of(column, described) {
             Comparison::CaselessText => Comparison::Text,
             kind => kind,
         };
-        let is_domain = base.source_type != column.source_type;
+        let is_domain = described.base != column.source_type;
         if matches!(kind, Comparison::Text | Comparison::PaddedText) && !operand.is_string() {
             return Err("write a string in single quotes".to_owned());
         }
@@ -101,12 +100,13 @@ impl ValueTest {
         let is_bound = !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);
         // A comparison gets its descriptions over REST, which withholds MySQL's labels.
         let is_label =
-            matches!(&*base.source_type, "enum" | "set") && operand.is_string() && !is_bound;
+            matches!(&*described.base, "enum" | "set") && operand.is_string() && !is_bound;
         if !is_text && !is_label {
             // A plan accepts only what also works where an older description names just the domain.
-            let column = if facts.is_some() { column } else { &base };
+            let domain = described.named(&column.source_type);
+            let described = if is_domain && facts.is_some() { &domain } else { described };
             let operand = Operand { value: &operand, is_bound };
-            Test { column, facts, operand }.check().map_err(remedy)?;
+            Test { column, described, facts, operand }.check().map_err(remedy)?;
         }
 
         let rounded = match kind {
