@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::apply::{Applied, PartitionState};
-use highwater_cdc::decode::{TABLE_HEADER, hw_header};
+use highwater_cdc::decode::TABLE_HEADER;
 use highwater_connector::{Hw, LogRecord, SinkOffsets, SinkRecord, TopicPartition};
 
 use crate::{CommitPolicy, Decoded, Entry, ErrorCodes, Reader, Result};
@@ -49,6 +49,7 @@ impl Sequencer {
         &mut self,
         reader: &mut R,
         record: &SinkRecord,
+        mut hw: Option<Hw>,
         is_selected: bool,
         entries: &mut Vec<Entry<R::Item>>,
     ) -> Result<()> {
@@ -59,7 +60,6 @@ impl Sequencer {
                 .interrupted(format!("partition {} is not open", original.from)));
         };
 
-        let mut hw = hw_header(&original.headers);
         let is_applied =
             state.is_applied(original).map_err(|lost| self.errors.position_lost(lost))?;
         let is_repeat = !is_applied && hw.as_ref().is_some_and(|hw| state.is_repeat(hw));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::apply::PartitionState;
+use highwater_cdc::decode::hw_header;
 use highwater_connector::{
     Begin, Fact, Hw, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord,
     SinkTask, TopicPartition, schema_topic,
@@ -55,14 +56,18 @@ impl<T: Default> Run<T> {
             Box::pin(self.rebuilds.observe(&record.original)).await?;
         }
 
+        let hw = hw_header(&record.original.headers);
         let Some(narrower) = &mut self.narrower else {
-            return self.sequencer.admit(reader, record, true, entries).await;
+            return self.sequencer.admit(reader, record, hw, true, entries).await;
         };
 
-        let narrowed = narrower.narrow(record).await?;
+        let narrowed = match hw.as_ref().and_then(|hw| narrower.narrow_known(record, hw)) {
+            Some(narrowed) => narrowed,
+            None => narrower.narrow(record).await?,
+        };
         let earlier = entries.len();
         let record = narrowed.record.as_ref().unwrap_or(record);
-        self.sequencer.admit(reader, record, narrowed.is_written(), entries).await?;
+        self.sequencer.admit(reader, record, hw, narrowed.is_written(), entries).await?;
         // An applied record has no entry, and a repeat has no position.
         if let Some(entry) = entries[earlier..].last_mut().filter(|entry| entry.hw.is_some()) {
             entry.omissions = narrower.queued(&narrowed, entry.record.offset);

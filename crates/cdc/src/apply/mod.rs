@@ -9,6 +9,7 @@ mod checkpoint;
 mod history;
 mod number;
 mod partition;
+mod pattern;
 mod record;
 mod row;
 
@@ -17,7 +18,14 @@ pub use checkpoint::{Applied, LastRecord, StoredMarks};
 pub use history::{HISTORY_COLUMNS, HistoryEntry};
 pub use number::significant;
 pub use partition::{PartitionState, PositionLost};
+pub(crate) use record::row_id_of;
 pub use record::{Descriptions, ROW_ID, has_source_text, is_source_envelope, row_id};
 pub use row::{Cell, Images, InvalidImage, Members, decode_binary, join_keys, key_text};
 
 pub use crate::types::{ColumnType, SqlType, dialect_of, split_type};
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::pattern::{EnvelopePatterns, EnvelopeRows};
+}

@@ -31,7 +31,11 @@ pub fn has_source_text(value: &[u8]) -> bool {
 
 /// Returns the record's key if it is Oracle's ROWID, which the row images lack.
 pub fn row_id<'a>(event: &ChangeEvent<'a>) -> Option<&'a RawValue> {
-    event.key.filter(|key| key.starts_with(br#"{"ROWID":"#)).and_then(key_columns)
+    event.key.and_then(row_id_of)
+}
+
+pub(crate) fn row_id_of(key: &[u8]) -> Option<&RawValue> {
+    if key.starts_with(br#"{"ROWID":"#) { key_columns(key) } else { None }
 }
 
 /// A cache of the table descriptions in schema topics. Discard it when the source's generation

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_cdc::apply::internal::EnvelopePatterns;
 use highwater_cdc::apply::is_source_envelope;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
@@ -10,7 +11,7 @@ use highwater_cdc::rules::shape::{self, ShapeError};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Fact, Generation, LogRecord, SinkContext, SinkRecord,
+    ConnectorError, ErrorKind, Fact, Generation, Hw, LogRecord, SinkContext, SinkRecord,
     TopicPartition, schema_topic,
 };
 use parking_lot::Mutex;
@@ -64,6 +65,14 @@ impl Narrowed {
     }
 }
 
+/// The decision about the records of one table version and operation, apart from their rows.
+#[derive(Clone)]
+struct KnownDecision {
+    verdict: Arc<Verdict>,
+    operation: Operation,
+    is_selected: bool,
+}
+
 /// The selection of one run of a task.
 pub(crate) struct Narrower {
     selector: Arc<Mutex<Selector>>,
@@ -87,6 +96,16 @@ pub(crate) struct Narrower {
     refusals: BTreeMap<String, String>,
     warnings: Vec<String>,
     stops: ShapeStops,
+    /// The decisions of this generation and of the selector's state `steps`.
+    known: EnvelopePatterns<KnownDecision>,
+}
+
+/// Returns true for a record in the default format that has no header but `hw`.
+fn is_usual(record: &SinkRecord) -> bool {
+    let LogRecord { value, headers, .. } = &record.original;
+    headers.len() == 1
+        && record.is_raw()
+        && value.as_deref().is_some_and(|it| is_source_envelope(stated_format(headers), it))
 }
 
 fn invalid(what: String, remedy: String) -> ConnectorError {
@@ -143,6 +162,7 @@ impl Narrower {
             warnings: Vec::new(),
             stops: ShapeStops::default(),
             outdated: BTreeSet::new(),
+            known: EnvelopePatterns::default(),
         };
         narrower.reload().await?;
         narrower.review();
@@ -175,6 +195,7 @@ impl Narrower {
         if self.steps.replace(selector.steps) == Some(selector.steps) {
             return;
         }
+        self.known = EnvelopePatterns::default();
         self.stops.review(&selector);
         self.refusals = selector.refusals();
         self.warnings = selector.warnings();
@@ -214,6 +235,60 @@ impl Narrower {
         }
     }
 
+    /// Decides about a record that resembles an earlier one, without parsing its envelope. Returns
+    /// `None` if [`Self::narrow`] must decide.
+    pub(crate) fn narrow_known(&mut self, record: &SinkRecord, hw: &Hw) -> Option<Narrowed> {
+        if self.generation != Some(hw.generation) || !is_usual(record) {
+            return None;
+        }
+
+        self.review();
+        let (known, rows) = self.known.find(&record.original, hw)?;
+        let KnownDecision { verdict, operation, is_selected } = known.clone();
+        if is_selected && self.is_stopped(&verdict, operation) {
+            return None;
+        }
+
+        let mut narrowed = Narrowed::whole(is_selected);
+        if is_selected && let Some(shape) = verdict.bound_shape() {
+            match shape.apply_to_rows(&record.original, operation, rows).ok()? {
+                Some(shaped) => narrowed.record = Some(SinkRecord::raw(shaped)),
+                None => narrowed.admission = Admission::Filtered,
+            }
+        }
+        narrowed.subject = Some((verdict, operation));
+        Some(narrowed)
+    }
+
+    /// Stores the decision about a record, if [`Self::narrow_known`] can repeat it for similar ones.
+    fn remember(
+        &mut self,
+        record: &SinkRecord,
+        event: &ChangeEvent<'_>,
+        verdict: &Arc<Verdict>,
+        narrowed: &Narrowed,
+    ) {
+        let is_selected = match narrowed.admission {
+            Admission::Written | Admission::Filtered => true,
+            Admission::Unselected => false,
+            Admission::Stopped | Admission::Failed(_) => return,
+        };
+        // Without a shape, only `narrow` removes columns and statements.
+        let is_edited = narrowed.record.is_some() && verdict.shape.is_none();
+        // Each row of a journal can belong to another field.
+        let is_journal = event.qualified_table() == Some(JournalField::TABLE);
+        if is_edited || is_journal || !is_usual(record) {
+            return;
+        }
+
+        let operation = event.operation;
+        self.known.add(&record.original, event, || KnownDecision {
+            verdict: Arc::clone(verdict),
+            operation,
+            is_selected,
+        });
+    }
+
     /// Decides about a record. It fails rather than let a value pass that may be hidden.
     pub(crate) async fn narrow(&mut self, record: &SinkRecord) -> Result<Narrowed> {
         let original = &record.original;
@@ -230,6 +305,7 @@ impl Narrower {
         if self.generation != Some(event.hw.generation) {
             self.reload().await?;
             self.generation = Some(event.hw.generation);
+            self.known = EnvelopePatterns::default();
         }
         let Some(table) = change.as_ref().map(|it| it.table.as_str()).or(event.qualified_table())
         else {
@@ -282,6 +358,8 @@ impl Narrower {
                 }
             }
         }
+
+        self.remember(record, &event, &verdict, &narrowed);
 
         // The record of a direct copy stands for rows, which lack the hidden columns too.
         let is_direct = event.operation == Operation::Gap

@@ -11,6 +11,7 @@ use crate::rules::SourceColumn;
 use crate::rules::agreement::{Doubt, Test};
 use crate::rules::comparison::{Comparison, text};
 use crate::rules::condition::{Match, Operand};
+use crate::rules::times::instant;
 use crate::schema::described_types::DescribedType;
 
 /// A condition whose columns are indexes. [`Match::Perhaps`] is SQL's UNKNOWN.
@@ -67,6 +68,8 @@ pub(super) struct ValueTest {
     operand: Value,
     /// The nearest double, if numbers are compared.
     rounded: Option<f64>,
+    /// The operand's place in time, if dates or timestamps are compared.
+    instant: Option<i128>,
 }
 
 impl ValueTest {
@@ -113,7 +116,11 @@ impl ValueTest {
             Comparison::Exact | Comparison::Float => text(&operand).and_then(|it| it.parse().ok()),
             _ => None,
         };
-        Ok(Self { kind, operator, operand, rounded })
+        let instant = match kind {
+            Comparison::Timestamp => text(&operand).and_then(instant),
+            _ => None,
+        };
+        Ok(Self { kind, operator, operand, rounded, instant })
     }
 
     fn holds(&self, value: &str) -> Option<bool> {
@@ -129,10 +136,14 @@ impl ValueTest {
     }
 
     fn order(&self, value: &str) -> Option<Ordering> {
+        if let Some(operand) = self.instant {
+            return Some(instant(value)?.cmp(&operand));
+        }
+
         // Rounding keeps the order, so only numbers that round alike need their digits compared.
         let rough =
             self.rounded.and_then(|operand| value.parse::<f64>().ok()?.partial_cmp(&operand));
-        if rough.is_some_and(Ordering::is_ne) {
+        if rough.is_some_and(|order| order.is_ne() || text(&self.operand) == Some(value)) {
             return rough;
         }
 

@@ -11,13 +11,22 @@ use serde_json::value::RawValue;
 use super::error::ShapeError;
 use super::rows::RowImages;
 use super::table::TableShape;
-use crate::apply::{is_source_envelope, row_id};
+use crate::apply::internal::EnvelopeRows;
+use crate::apply::{is_source_envelope, row_id_of};
 use crate::decode::{ChangeEvent, Image, Operation, stated_format};
 use crate::header_names;
 use crate::schema::{SchemaAction, SchemaChange};
 
 /// The members of `source` that hold the application's statement, with its values.
 const STATEMENTS: [&str; 3] = ["query", "redo_sql", "undo_sql"];
+
+/// The parts of the source's record, apart from its rows, that decide how it is rewritten.
+struct OriginalParts<'a> {
+    operation: Operation,
+    states: &'a ColumnStates,
+    /// The part of the envelope that follows its rows.
+    rest: &'a str,
+}
 
 impl TableShape {
     /// Returns the record as the destination gets it, or `None` if its row does not match. `event`
@@ -58,7 +67,7 @@ impl TableShape {
             images = selected;
         }
 
-        let mut shaped = self.rewrite(record, event, &images)?;
+        let mut shaped = self.rewrite(record, &self.parts(record, event)?, &images)?;
         if event.operation == Operation::Ddl {
             let change = change.map(|change| self.shape_change(change)).transpose()?;
             let value = edit_envelope(&shaped, |name, _| match name {
@@ -72,12 +81,32 @@ impl TableShape {
         Ok(Some(shaped))
     }
 
+    /// Does what [`Self::apply`] does without parsing the envelope, for a record that matches the
+    /// pattern of an earlier one and has no header but `hw`.
+    ///
+    /// # Errors
+    /// If the record is unusual, or the rules cannot be applied. [`Self::apply`] then decides.
+    pub fn apply_to_rows(
+        &self,
+        record: &LogRecord,
+        operation: Operation,
+        rows: EnvelopeRows<'_>,
+    ) -> Result<Option<LogRecord>, ShapeError> {
+        let images = self.scan_images(operation, rows).ok_or_else(|| self.unreadable())?;
+        let Some(images) = self.select(images, record.key.is_some())? else { return Ok(None) };
+
+        let rest = record.value.as_deref().and_then(|value| value.get(rows.0.len()..));
+        let rest = rest.and_then(|it| str::from_utf8(it).ok()).ok_or_else(|| self.unreadable())?;
+        let original = OriginalParts { operation, states: &ColumnStates::default(), rest };
+        self.rewrite(record, &original, &images).map(Some)
+    }
+
     /// Returns a delete that has only the key of a snapshot row. Returns `None` if it has no key.
     pub fn removal(&self, record: &LogRecord, event: &ChangeEvent<'_>) -> Option<LogRecord> {
         event.key?;
         let old = self.key_only(self.images(event).ok()?.new?);
         let images = RowImages { operation: Operation::Delete, old: Some(old), new: None };
-        self.rewrite(record, event, &images).ok()
+        self.rewrite(record, &self.parts(record, event).ok()?, &images).ok()
     }
 
     pub(super) fn unreadable(&self) -> ShapeError {
@@ -85,21 +114,29 @@ impl TableShape {
         self.error("a record is not in the default format of a trail", remedy)
     }
 
+    fn parts<'a>(
+        &self,
+        record: &'a LogRecord,
+        event: &'a ChangeEvent<'_>,
+    ) -> Result<OriginalParts<'a>, ShapeError> {
+        let value = record.value.as_deref().unwrap_or_default();
+        let rest = after_images(value, event).ok_or_else(|| self.unreadable())?;
+        Ok(OriginalParts { operation: event.operation, states: &event.states, rest })
+    }
+
     fn rewrite(
         &self,
         record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        original: &OriginalParts<'_>,
         images: &RowImages<'_>,
     ) -> Result<LogRecord, ShapeError> {
-        let original = record.value.as_deref().unwrap_or_default();
-        let rest = after_images(original, event).ok_or_else(|| self.unreadable())?;
-
         // The other members keep their bytes, because the sinks' parsers rely on them.
-        let mut value = Vec::with_capacity(original.len() + 64);
+        let rest = original.rest;
+        let mut value = Vec::with_capacity(record.value.as_ref().map_or(0, Bytes::len) + 64);
         self.write_images(images, &mut value);
         let rest_start = value.len();
         value.extend_from_slice(rest.as_bytes());
-        if images.operation != event.operation {
+        if images.operation != original.operation {
             const MEMBER: &str = r#","op":""#;
             let at = rest.rfind(MEMBER).ok_or_else(|| self.unreadable())?;
             value[rest_start + at + MEMBER.len()] = if images.new.is_some() { b'c' } else { b'd' };
@@ -107,9 +144,9 @@ impl TableShape {
 
         let shaped = LogRecord {
             from: record.from.clone(),
-            key: record.key.as_ref().map(|key| self.key(key, event, images)).transpose()?,
+            key: record.key.as_ref().map(|key| self.key(key, original, images)).transpose()?,
             value: Some(value.into()),
-            headers: self.headers(record, event, images)?,
+            headers: self.headers(record, original, images)?,
             ..*record
         };
         if has_statement(rest) {
@@ -121,13 +158,13 @@ impl TableShape {
     fn key(
         &self,
         key: &Bytes,
-        event: &ChangeEvent<'_>,
+        original: &OriginalParts<'_>,
         images: &RowImages<'_>,
     ) -> Result<Bytes, ShapeError> {
         // A row that stops matching is deleted under the key that it had.
-        let old = if images.operation == event.operation { None } else { images.old.as_ref() };
+        let old = if images.operation == original.operation { None } else { images.old.as_ref() };
         let text = str::from_utf8(key).map_err(|_| self.unreadable())?;
-        if old.is_none() && self.keeps_key(text) || row_id(event).is_some() {
+        if old.is_none() && self.keeps_key(text) || row_id_of(key).is_some() {
             return Ok(key.clone());
         }
 
@@ -146,7 +183,7 @@ impl TableShape {
         }
 
         let mut shaped = Vec::with_capacity(key.len());
-        self.write_row(cells.into_iter(), &mut shaped);
+        self.write_row(cells.into_iter(), &mut Vec::new(), &mut shaped);
         Ok(shaped.into())
     }
 
@@ -163,14 +200,14 @@ impl TableShape {
     fn headers(
         &self,
         record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        original: &OriginalParts<'_>,
         images: &RowImages<'_>,
     ) -> Result<Vec<(String, Bytes)>, ShapeError> {
         let mut headers = Vec::with_capacity(record.headers.len());
         for (name, value) in &record.headers {
             let value = match name.as_str() {
                 HW_HEADER => value.clone(),
-                header_names::DEFAULTS if event.operation == Operation::Ddl => {
+                header_names::DEFAULTS if original.operation == Operation::Ddl => {
                     self.defaults(value)?
                 }
                 STATES_HEADER | header_names::REPAIR_REMOVAL => continue,
@@ -181,22 +218,22 @@ impl TableShape {
             headers.push((name.clone(), value));
         }
 
-        if !event.states.is_empty() {
-            let states = self.states(event, images);
+        if !original.states.is_empty() {
+            let states = self.states(original.states, images);
             if !states.is_empty() {
                 headers.push((STATES_HEADER.to_owned(), states.encode().into()));
             }
         }
 
         // The row still exists in the source, and so do its children.
-        if images.operation == Operation::Delete && event.operation != Operation::Delete {
+        if images.operation == Operation::Delete && original.operation != Operation::Delete {
             headers.push((NO_CASCADE_HEADER.to_owned(), Bytes::from_static(b"1")));
         }
         Ok(headers)
     }
 
     /// Returns the states of the columns that the last of the sent rows still lacks.
-    fn states(&self, event: &ChangeEvent<'_>, images: &RowImages<'_>) -> ColumnStates {
+    fn states(&self, original: &ColumnStates, images: &RowImages<'_>) -> ColumnStates {
         let row = images.new.as_ref().or(images.old.as_ref());
         let lacking = |names: &[String]| {
             let columns = self.columns.iter().zip(row.into_iter().flatten());
@@ -204,8 +241,8 @@ impl TableShape {
             columns.filter_map(|(column, _)| column.target.clone()).collect()
         };
         ColumnStates {
-            unchanged: lacking(&event.states.unchanged),
-            unavailable: lacking(&event.states.unavailable),
+            unchanged: lacking(&original.unchanged),
+            unavailable: lacking(&original.unavailable),
         }
     }
 

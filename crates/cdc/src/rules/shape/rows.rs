@@ -1,14 +1,16 @@
 //! Reads a record's rows, decides what a destination gets of them, and writes them again.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use highwater_connector::{JsonScanner, KeyAction};
+use highwater_connector::{ColumnStates, JsonScanner, KeyAction};
 
 use super::definition::REREAD;
 use super::error::ShapeError;
 use super::table::TableShape;
+use crate::apply::internal::EnvelopeRows;
 use crate::decode::{ChangeEvent, Image, Operation};
 
 /// The default texts that sources send in place of a value.
@@ -25,6 +27,13 @@ pub(super) struct RowImages<'a> {
     pub(super) operation: Operation,
     pub(super) old: Option<JsonCells<'a>>,
     pub(super) new: Option<JsonCells<'a>>,
+}
+
+/// A masked value that has been written. The two rows of an update mostly share it.
+pub(super) struct MaskedCell<'a> {
+    column: usize,
+    original: &'a str,
+    written: Range<usize>,
 }
 
 /// Returns the text of a JSON value, or `None` for null.
@@ -47,8 +56,20 @@ fn is_placeholder(json: &str) -> bool {
 impl TableShape {
     /// Splits a row. A member that the description lacks is dropped, because no rule has seen it.
     pub(super) fn cells<'a>(&self, row: &'a str) -> Option<JsonCells<'a>> {
-        // Sources write compact JSON in the order of the columns.
-        let mut input = JsonScanner(row.strip_prefix('{')?);
+        let mut input = JsonScanner(row);
+        if let Some(cells) = self.scan_cells(&mut input)
+            && input.0.is_empty()
+        {
+            return Some(cells);
+        }
+
+        let image: Image<'a> = serde_json::from_str(row).ok()?;
+        Some(self.columns.iter().map(|column| image.value(&column.source)).collect())
+    }
+
+    /// Splits a row as sources write it: compact, and in the order of the columns.
+    fn scan_cells<'a>(&self, input: &mut JsonScanner<'a>) -> Option<JsonCells<'a>> {
+        input.expect("{")?;
         let mut cells = Vec::with_capacity(self.members.len());
         for member in &self.members {
             cells.push(input.after(&member.source, |input| {
@@ -59,12 +80,20 @@ impl TableShape {
                 Some(json.trim_ascii_start())
             }));
         }
-        if input.0 == "}" {
-            return Some(cells);
-        }
+        input.expect("}")?;
+        Some(cells)
+    }
 
-        let image: Image<'a> = serde_json::from_str(row).ok()?;
-        Some(self.columns.iter().map(|column| image.value(&column.source)).collect())
+    /// Does what [`Self::images`] does, for a record without placeholders that has not been parsed.
+    pub(super) fn scan_images<'a>(
+        &self,
+        operation: Operation,
+        rows: EnvelopeRows<'a>,
+    ) -> Option<RowImages<'a>> {
+        let (old, new) = rows.read(|input| self.scan_cells(input))?;
+        let mut images = RowImages { operation, old, new };
+        self.fill_unchanged(&ColumnStates::default(), &mut images);
+        Some(images)
     }
 
     /// Reads the rows of an event, without placeholders and with the values that did not change.
@@ -76,18 +105,21 @@ impl TableShape {
         if !event.states.is_empty() {
             self.remove_placeholders(event, &mut images)?;
         }
+        self.fill_unchanged(&event.states, &mut images);
+        Ok(images)
+    }
 
+    fn fill_unchanged(&self, states: &ColumnStates, images: &mut RowImages<'_>) {
         if let (Some(old), Some(new)) = (&images.old, &mut images.new) {
             for (at, cell) in new.iter_mut().enumerate().filter(|(_, cell)| cell.is_none()) {
                 // An old row that has only its key can have NULL in place of a large value.
                 let name = &self.columns[at].source;
-                let is_filler = old[at] == Some("null") && event.lacks(name);
-                if !is_filler && !event.states.unavailable.contains(name) {
+                let is_filler = old[at] == Some("null") && states.unchanged.contains(name);
+                if !is_filler && !states.unavailable.contains(name) {
                     *cell = old[at];
                 }
             }
         }
-        Ok(images)
     }
 
     /// The header `hw.states` lists a column once for each row that lacks it, but names no row.
@@ -235,6 +267,7 @@ impl TableShape {
     pub(super) fn write_row<'a>(
         &self,
         row: impl Iterator<Item = (usize, &'a str)>,
+        masked: &mut Vec<MaskedCell<'a>>,
         out: &mut Vec<u8>,
     ) {
         out.push(b'{');
@@ -246,9 +279,17 @@ impl TableShape {
             }
 
             out.extend_from_slice(member.as_bytes());
-            match &self.columns[at].mask {
-                Some(mask) => mask.write(json, out),
-                None => out.extend_from_slice(json.as_bytes()),
+            let Some(mask) = &self.columns[at].mask else {
+                out.extend_from_slice(json.as_bytes());
+                continue;
+            };
+
+            if let Some(same) = masked.iter().find(|it| it.column == at && it.original == json) {
+                out.extend_from_within(same.written.clone());
+            } else {
+                let start = out.len();
+                mask.write(json, out);
+                masked.push(MaskedCell { column: at, original: json, written: start..out.len() });
             }
         }
         out.push(b'}');
@@ -256,12 +297,13 @@ impl TableShape {
 
     /// Appends the start of an envelope, up to the end of its `after` member.
     pub(super) fn write_images(&self, images: &RowImages<'_>, out: &mut Vec<u8>) {
+        let mut masked = Vec::new();
         for (member, row) in [(r#"{"before":"#, &images.old), (r#","after":"#, &images.new)] {
             out.extend_from_slice(member.as_bytes());
             match row {
                 Some(row) => {
                     let present = row.iter().enumerate().filter_map(|(at, it)| Some((at, (*it)?)));
-                    self.write_row(present, out);
+                    self.write_row(present, &mut masked, out);
                 }
                 None => out.extend_from_slice(b"null"),
             }

@@ -6,7 +6,8 @@ use highwater_connector::{Column, Dialect, LogRecord, TableDescription, TopicPar
 use serde_json::{Value, json};
 
 use super::*;
-use crate::decode::ChangeEvent;
+use crate::apply::internal::{EnvelopePatterns, EnvelopeRows};
+use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
 use crate::rules::Lineage;
 use crate::schema::described_types::DescribedTypes;
@@ -66,7 +67,17 @@ fn record(op: &str, before: &Value, after: &Value, more: &str) -> LogRecord {
 fn sent(shape: &TableShape, record: &LogRecord) -> Result<Value, ShapeError> {
     let LogRecord { key, value, headers, .. } = record;
     let event = ChangeEvent::decode(0, key.as_deref(), value.as_deref(), headers).unwrap();
-    let Some(shaped) = shape.apply(record, &event)? else { return Ok(Value::Null) };
+    let result = shape.apply(record, &event);
+
+    // The path without a parser must give the same record, or none.
+    let mut patterns = EnvelopePatterns::default();
+    patterns.add(record, &event, || ());
+    if let Some((_, rows)) = patterns.find(record, &event.hw) {
+        let quick = shape.apply_to_rows(record, event.operation, rows);
+        assert!(quick == result || quick == Err(shape.unreadable()), "{quick:?}");
+    }
+
+    let Some(shaped) = result? else { return Ok(Value::Null) };
     assert!(!format!("{shaped:?}").contains("SECRET"), "{shaped:?}");
 
     let [key, value] = [shaped.key, shaped.value]
@@ -146,6 +157,23 @@ fn an_unchanged_large_value_comes_from_the_old_row_and_its_placeholder_is_never_
 
     let masked = bind(&json!({"mask": {"note": "hash"}}), &[people()], 0).unwrap();
     assert_eq!(sent(&masked, &update(Value::Null)).unwrap()[3], json!({"id": 1, "region": "eu"}));
+}
+
+#[test]
+fn a_usual_update_needs_no_parser_and_each_of_its_rows_has_its_own_hashes() {
+    let rules = json!({"where": "id = 1", "mask": {"region": "hash", "note": "hash"}});
+    let shape = bind(&rules, &[people()], 0).unwrap();
+    let rows = concat!(
+        r#"{"before":{"id":1,"region":"Hi There","note":"a\"b"},"#,
+        r#""after":{"id":1,"region":"Hi There","note":"Hi There"}"#
+    );
+    let mut update = record("u", &Value::Null, &json!({"id": 1}), "");
+    update.value = Some(format!(r#"{rows},"source":{{"table":"t"}},"op":"u"}}"#).into());
+    assert!(shape.apply_to_rows(&update, Operation::Update, EnvelopeRows(rows)).is_ok());
+
+    let shaped = sent(&shape, &update).unwrap();
+    assert_eq!(shaped[3], json!({"id": 1, "region": HASH, "note": HASH}));
+    assert!(shaped[2]["region"] == HASH && shaped[2]["note"] != HASH);
 }
 
 #[test]

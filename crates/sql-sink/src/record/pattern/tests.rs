@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use highwater_cdc::decode::hw_header;
-use highwater_connector::{SinkRecord, TopicPartition};
+use highwater_connector::{STATES_HEADER, SinkRecord, TopicPartition};
 use proptest::prelude::*;
 
 use super::*;
@@ -93,23 +93,16 @@ fn the_topic_the_version_the_states_and_a_row_id_rule_out_a_pattern() {
 }
 
 #[test]
-fn the_decoder_keeps_one_pattern_for_like_records_except_those_of_oracle() {
-    for (connector, patterns) in [("postgresql", 1), ("oracle", 0)] {
+fn the_decoder_keeps_a_pattern_for_like_records_except_those_of_oracle() {
+    for (connector, is_kept) in [("postgresql", true), ("oracle", false)] {
         let text = UPDATE.replace("postgresql", connector).replace(r#"x\"y\\\né"#, "AAAA");
         let mut decoder = Decoder::default();
-        decode_with(&mut decoder, &[record(&text), record(&text.replace("17", "18"))]).unwrap();
-        assert_eq!(decoder.patterns.recent.len(), patterns, "{connector}");
-    }
-}
+        decode_with(&mut decoder, &[record(&text)]).unwrap();
 
-#[test]
-fn patterns_pause_while_most_records_miss() {
-    let unlike = |number| record(&UPDATE.replace("d1", &format!("d{number}")));
-    let mut decoder = Decoder::default();
-    decode_with(&mut decoder, &Vec::from_iter((0..MAX_MISSES).map(unlike))).unwrap();
-    assert_eq!((decoder.patterns.recent.len(), decoder.patterns.paused_for), (MAX_PATTERNS, 0));
-    decode_with(&mut decoder, &[unlike(MAX_MISSES)]).unwrap();
-    assert_eq!(decoder.patterns.paused_for, PAUSE_RECORDS);
+        let like = record(&text.replace("17", "18"));
+        let decoded = decoder.patterns.decode(&like, &hw_header(&like.headers).unwrap());
+        assert_eq!(decoded.is_some(), is_kept, "{connector}");
+    }
 }
 
 proptest! {
