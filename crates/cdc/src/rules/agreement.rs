@@ -270,7 +270,9 @@ impl Test<'_> {
 
     fn check_opaque(self) -> Result<(), Doubt> {
         let Operand { value, is_bound } = self.operand;
-        if self.facts.is_none() && is_user_defined(self.column) {
+        let is_unknown =
+            matches!(self.described.logical, LogicalType::Other | LogicalType::Enum(_));
+        if self.facts.is_none() && is_unknown && is_user_defined(self.column) {
             return require(!is_bound || value.is_number(), Doubt::Order);
         }
 

@@ -51,6 +51,9 @@ pub struct SourceColumn {
     /// Whether an update can lack the column's unchanged value, unless the old row is logged.
     #[serde(default)]
     pub may_be_omitted: bool,
+    /// Whether `IS NULL` also accepts values, such as a row of NULLs or a zero date.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_null_like_values: bool,
     /// The kind of database, as `source.connector` names it in records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,

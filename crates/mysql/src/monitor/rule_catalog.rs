@@ -2,6 +2,7 @@
 
 use highwater_cdc::encode::json_type;
 use highwater_cdc::rules::{OldValues, SourceCatalog, SourceColumn};
+use highwater_cdc::schema::LogicalType;
 use highwater_cdc::source::Name as _;
 use highwater_connector::Dialect;
 
@@ -27,12 +28,15 @@ pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
         let DictionaryLookup::Table(table) = lookup else { continue };
         let columns = table.visible().map(|own| {
             let mut schema = own.schema(settings.is_bigint_precise);
+            let is_date =
+                matches!(schema.logical_type, LogicalType::Date | LogicalType::Timestamp { .. });
             rules.types.apply(&[name.plain()], &mut schema, || own.declared_type());
             let mut column =
                 SourceColumn::new(&own.name, &own.sql_type, table.key.contains(&own.name));
             column.set_database(Dialect::MySql);
             column.described.json_type =
                 json_type(&schema.logical_type, settings.shared.modes.as_ref()).into();
+            column.has_null_like_values = is_date && !own.is_nullable;
             column.may_be_omitted = row_image != "NOBLOB" || is_stored_as_blob(&own.sql_type);
             column.apply(rules, &[name.plain()]);
             column

@@ -14,23 +14,26 @@ use crate::schema::column_type::{json_type, type_id};
 /// Only a value of variable length moves to a TOAST table, which a table of short rows lacks. A
 /// partitioned table has none either, but its partitions may.
 const COLUMNS: &str = "
-    WITH RECURSIVE base(domain, oid) AS (
-        SELECT oid, typbasetype FROM pg_type WHERE typtype = 'd'
-        UNION ALL SELECT domain, typbasetype FROM base JOIN pg_type USING (oid) WHERE typtype = 'd'),
+    WITH RECURSIVE base(domain, oid, modifier) AS (
+        SELECT oid, typbasetype, typtypmod FROM pg_type WHERE typtype = 'd'
+        UNION ALL SELECT domain, typbasetype, typtypmod FROM base JOIN pg_type USING (oid)
+                  WHERE typtype = 'd'),
     own AS MATERIALIZED (
         SELECT coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') AS provider, datcollate::text AS locale
         FROM pg_database d WHERE datname = current_database())
     SELECT a.attrelid, a.attname::text, format_type(a.atttypid, a.atttypmod),
         EXISTS (SELECT FROM pg_index WHERE indrelid = a.attrelid AND (indisprimary OR indisreplident)
                 AND a.attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])),
-        a.atttypid, a.atttypmod, coalesce(b.oid, a.atttypid), format_type(b.oid, NULL),
+        a.atttypid, a.atttypmod, coalesce(b.oid, a.atttypid),
+        format_type(b.oid, nullif(b.modifier, -1)),
         ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = coalesce(b.oid, a.atttypid)),
         ((CASE c.collprovider WHEN 'd' THEN own.provider || ':' || own.locale
           ELSE concat(c.collprovider::text, ':', c.collcollate) END) ~* '^(b:|c:(C|POSIX|C[.]UTF-?8)$)'
          AND getdatabaseencoding() IN ('UTF8', 'SQL_ASCII', 'LATIN1')) IS NOT TRUE,
         c.collisdeterministic IS FALSE,
         a.attlen = -1 AND EXISTS (SELECT FROM pg_class t WHERE t.oid = a.attrelid
-                                  AND (t.reltoastrelid <> 0 OR t.relkind = 'p'))
+                                  AND (t.reltoastrelid <> 0 OR t.relkind = 'p')),
+        EXISTS (SELECT FROM pg_type WHERE oid = coalesce(b.oid, a.atttypid) AND typtype = 'c')
     FROM pg_attribute a CROSS JOIN own LEFT JOIN pg_collation c ON c.oid = a.attcollation
     LEFT JOIN (SELECT base.* FROM base JOIN pg_type USING (oid) WHERE typtype <> 'd') b
            ON b.domain = a.atttypid
@@ -57,5 +60,6 @@ fn column(row: &Row) -> SourceColumn {
     column.has_own_order = row.get(9);
     column.has_own_equality = row.get(10);
     column.may_be_omitted = row.get(11);
+    column.has_null_like_values = row.get(12);
     column
 }

@@ -225,9 +225,14 @@ impl<'a> ShapeBinder<'a> {
         for entry in &entries {
             let Some(mut condition) = entry.condition.clone() else { continue };
             for holders in condition.columns().into_iter().map(|name| self.holders(name)) {
-                tested.extend(holders.first().copied());
-                if let [present, _, ..] = holders[..] {
-                    contested.push(self.columns[present].source.clone());
+                let Some(&present) = holders.first() else { continue };
+                tested.push(present);
+
+                // A name also finds a column in another case, until one has it exactly.
+                let name = &self.columns[present].source;
+                let alike = self.columns.iter().filter(|it| is_same_name(&it.source, name));
+                if holders.len() > 1 || alike.count() > 1 {
+                    contested.push(name.clone());
                 }
             }
             predicates.push(self.predicate(entry, &mut condition)?);

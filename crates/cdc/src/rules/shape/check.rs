@@ -7,14 +7,10 @@ use highwater_connector::{HiddenColumn, Parent, TableDescription, nearest};
 
 use super::binding::unknown_column;
 use super::error::{ShapeError, ShapeRule};
-use super::parser::{CompareOperator, RowCondition, SqlLiteral};
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use super::table::TableShape;
 use crate::rules::catalog::describe_columns;
-use crate::rules::comparison::{Comparison, Family};
 use crate::rules::{Lineage, SourceCatalog, SourceColumn};
-use crate::schema::LogicalType;
-use crate::schema::described_types::DescribedType;
 
 /// A mistake in a rule, or something that its author should know.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -118,9 +114,13 @@ impl DestinationShape {
 
         let shape = self.bind_alone(lineage, &table, &[], facts)?;
         self.check_target_name(lineage, &table)?;
+        if let Some(written) = &entry.condition {
+            shape.check_tested_names(written)?;
+        }
+
         let mut findings = Vec::from_iter(shape.check_old_rows(catalog, facts));
         if let Some(condition) = shape.condition() {
-            shape.warn_of_differences(condition, facts, &mut findings);
+            shape.find_differences(condition, facts, &mut findings);
         }
         Ok(findings)
     }
@@ -197,49 +197,4 @@ impl TableShape {
         let error = self.error(what, &remedy);
         Some(ShapeFinding { error, is_warning: tests_only_keys, sql: partial.sql.clone() })
     }
-
-    /// Warns where a session of the source could read a test differently.
-    fn warn_of_differences(
-        &self,
-        condition: &RowCondition,
-        facts: &[SourceColumn],
-        findings: &mut Vec<ShapeFinding>,
-    ) {
-        let (name, operator, values) = match condition {
-            RowCondition::And(terms) | RowCondition::Or(terms) => {
-                return terms.iter().for_each(|it| self.warn_of_differences(it, facts, findings));
-            }
-            RowCondition::Not(term) => return self.warn_of_differences(term, facts, findings),
-            RowCondition::IsNull(_) => return,
-            RowCondition::Compare(name, operator, value) => {
-                (name, *operator, std::slice::from_ref(value))
-            }
-            RowCondition::In(name, values) => (name, CompareOperator::Eq, values.as_slice()),
-        };
-        let Some(column) = self.position(name).and_then(|at| facts.get(at)) else { return };
-
-        let described = DescribedType::of(&self.source, &column.described);
-        let is_collated = Family::of(&column.described, &described) == Family::Collated
-            || Comparison::of(&column.described, &described) == Comparison::CaselessText
-            || column.has_own_equality
-            || column.has_own_order
-                && !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);
-        let error = match described.logical {
-            LogicalType::Text if is_collated => self.error(
-                format!("column {name} is compared by code points, which its collation may not do"),
-                "mind case, accents and trailing spaces",
-            ),
-            LogicalType::ZonedTimestamp { .. } if values.iter().any(lacks_offset) => self.error(
-                format!("the time that is compared with column {name} is read as UTC"),
-                "add an offset, as in '2026-07-13 06:00:00+00'",
-            ),
-            _ => return,
-        };
-        findings.push(ShapeFinding { error: error.at(name), is_warning: true, sql: None });
-    }
-}
-
-fn lacks_offset(time: &SqlLiteral) -> bool {
-    let SqlLiteral::Text(text) = time else { return false };
-    !text.split_once(':').is_some_and(|(_, rest)| rest.contains(['+', '-', 'Z']))
 }

@@ -100,7 +100,7 @@ impl ColumnMask {
     }
 
     fn hash(&self, key: &hmac::Key, value: &str) -> String {
-        let DescribedType { dialect, logical, length, is_padded, .. } = &self.described;
+        let DescribedType { dialect, logical, length, .. } = &self.described;
         let room = length.unwrap_or(usize::MAX);
         let digest = |bytes: &[u8]| -> [u8; HASH_BYTES] {
             hmac::sign(key, bytes).as_ref().first_chunk().copied().unwrap_or_default()
@@ -118,7 +118,8 @@ impl ColumnMask {
                 binary_text(hash[..room.min(HASH_BYTES)].to_vec(), &self.described)
             }
             _ => {
-                let value = if *is_padded { value.trim_end_matches(' ') } else { value };
+                let is_fixed = self.described.is_fixed_text();
+                let value = if is_fixed { value.trim_end_matches(' ') } else { value };
                 let mut digits = base16ct::lower::encode_string(&digest(value.as_bytes()));
                 digits.truncate(room);
                 padded_text(digits, &self.described)

@@ -2,14 +2,15 @@
 //!
 //! `spec` is the stored form, and `parser` reads a condition. `binding` resolves the rules against
 //! one table version, with `predicate` and `mask` for its types. The resulting [`TableShape`]
-//! rewrites records (`record`, `rows`) and table definitions (`definition`). `check` serves plans,
-//! and `shaper` webhooks and streams.
+//! rewrites records (`record`, `rows`) and table definitions (`definition`). `check` and `differences`
+//! serve plans, and `shaper` webhooks and streams.
 //!
 //! Unlike [`Rules`](super::Rules), a shape fails closed: whatever it cannot decide is an error.
 
 mod binding;
 mod check;
 mod definition;
+mod differences;
 mod error;
 mod mask;
 mod parser;

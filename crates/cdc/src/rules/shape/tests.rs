@@ -9,7 +9,7 @@ use super::*;
 use crate::apply::internal::{EnvelopePatterns, EnvelopeRows};
 use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
-use crate::rules::Lineage;
+use crate::rules::{Lineage, SourceCatalog, SourceColumn};
 use crate::schema::described_types::DescribedTypes;
 use crate::schema::{LogicalType, ObservedColumns, SchemaChange, SchemaHistory};
 
@@ -117,6 +117,114 @@ fn conditions_have_the_logic_and_the_precision_of_sql() {
         let result = shape.matches(|name| (name == "id").then_some("9007199254740993"));
         assert_eq!(result, Ok(expected), "{condition}");
     }
+}
+
+/// Returns the numbers of errors and of warnings that a plan finds in a condition.
+fn planned(condition: &str, columns: Vec<SourceColumn>) -> [usize; 2] {
+    let catalog =
+        SourceCatalog { tables: [("s.t".to_owned(), columns)].into(), ..SourceCatalog::default() };
+    let spec = ShapeSpec::parse(&json!({"t": {"where": condition}}).to_string()).unwrap();
+    let findings = DestinationShape::new(spec, None).unwrap().check(&catalog);
+    [false, true].map(|is_warning| findings.iter().filter(|it| it.is_warning == is_warning).count())
+}
+
+fn catalog_column(dialect: Dialect, name: &str, declared: &str) -> SourceColumn {
+    let mut column = SourceColumn::new(name, declared, false);
+    column.set_database(dialect);
+    column
+}
+
+#[test]
+fn a_plan_rejects_a_value_that_the_source_would_convert() {
+    use Dialect::{MySql, Oracle, Postgres, SqlServer};
+
+    for (dialect, declared, condition, expected) in [
+        (MySql, "decimal(30,20)", "a = '0.1'", [1, 0]),
+        (MySql, "decimal(30,20)", "a = 0.1", [0, 0]),
+        (MySql, "tinyint(1)", "a = true", [0, 0]),
+        (MySql, "varchar(9)", r"a = 'x\\y'", [0, 2]),
+        (Postgres, "numeric", "a = '0.1'", [0, 0]),
+        (Postgres, "time with time zone", "a < '09:30'", [0, 1]),
+        (Postgres, "timestamp with time zone", "a < 'infinity'", [0, 0]),
+        (SqlServer, "date", "a < '2026-07-13 06:00'", [1, 0]),
+        (SqlServer, "date", "a < '2026-07-13'", [0, 0]),
+        (SqlServer, "datetime", "a <= '2026-07-13 23:59:59.999'", [1, 0]),
+        (SqlServer, "datetime2(3)", "a <= '2026-07-13 23:59:59.999'", [0, 0]),
+        (SqlServer, "smalldatetime", "a = '2026-07-13 06:00:20'", [1, 0]),
+        (SqlServer, "timestamp", "a > '2026-07-13'", [1, 0]),
+        (SqlServer, "float", "a > 0.1", [0, 0]),
+        (Oracle, "VARCHAR2(9)", "a = ''", [1, 0]),
+        (Oracle, "CLOB", "a = 'x'", [1, 0]),
+    ] {
+        let found = planned(condition, vec![catalog_column(dialect, "a", declared)]);
+        assert_eq!(found, expected, "{declared}: {condition}");
+    }
+
+    let mut bit = catalog_column(MySql, "a", "bit(1)");
+    bit.described.json_type = "boolean".into();
+    assert_eq!(planned("a = 'true'", vec![bit]), [1, 0]);
+
+    let mut domain = catalog_column(Postgres, "a", "public.email");
+    domain.base_type = Some("public.citext".into());
+    assert_eq!(planned("a = 'x'", vec![domain]), [0, 1]);
+}
+
+#[test]
+fn a_plan_rejects_a_null_test_that_also_finds_values() {
+    for (dialect, declared, condition, errors) in [
+        (Dialect::Postgres, "public.address", "a is null", 1),
+        (Dialect::Postgres, "public.address", "a is not null", 1),
+        (Dialect::MySql, "date", "a is null", 1),
+        (Dialect::MySql, "date", "a is not null", 0),
+        (Dialect::MySql, "date", "a = '0000-00-00'", 0),
+    ] {
+        let mut column = catalog_column(dialect, "a", declared);
+        column.has_null_like_values = true;
+        assert_eq!(planned(condition, vec![column]), [errors, 0], "{declared}: {condition}");
+    }
+}
+
+#[test]
+fn a_tested_name_never_passes_to_a_column_in_another_case() {
+    for (dialect, names, condition, errors) in [
+        (Dialect::Postgres, ["Id", "ID"], "id is null", 1),
+        (Dialect::Postgres, ["Id", "id"], "ID is null", 0),
+        (Dialect::Oracle, ["id", "ID"], "ID is null", 1),
+        (Dialect::Oracle, ["id", "ID"], r#""ID" is null"#, 0),
+    ] {
+        let columns = names.map(|name| catalog_column(dialect, name, "integer"));
+        assert_eq!(planned(condition, columns.into()), [errors, 0], "{names:?}: {condition}");
+    }
+
+    let versions = [
+        table(1, &["1 id integer", "2 Region text"]),
+        table(2, &["1 id integer", "2 Region text", "3 region text"]),
+    ];
+    let change = json!(SchemaChange::between(Some(&versions[0]), &versions[1]));
+    let ddl = record("ddl", &Value::Null, &Value::Null, &format!(r#","schema_change":{change}"#));
+    assert!(sent(&bind(&json!({"where": "region = 'eu'"}), &versions, 1).unwrap(), &ddl).is_err());
+}
+
+#[test]
+fn a_domain_is_tested_only_if_its_base_type_can_be() {
+    for (base, is_tested) in [("text", true), ("jsonb", false), ("interval", false)] {
+        let mut version = table(1, &["1 id integer", "2 a public.own"]);
+        version.columns[1].type_id = "16400:-1".into();
+        let mut types = DescribedTypes::new(Dialect::Postgres);
+        types.add_domain("public.own", base.into());
+        types.store_in(&mut version);
+
+        assert_eq!(bind(&json!({"where": "a = '1'"}), &[version], 0).is_ok(), is_tested, "{base}");
+    }
+}
+
+#[test]
+fn padding_does_not_change_a_hash_in_a_description_without_its_database() {
+    let mut version = table(1, &["1 id integer", "2 a char(40)"]);
+    version.columns[1].type_id = "char(40)".into();
+    let shape = bind(&json!({"mask": {"a": "hash"}}), &[version], 0).unwrap();
+    let mask = shape.columns()[1].mask.as_ref().unwrap();
+    assert_eq!(mask.apply(Some("Hi There   ")).as_deref(), Some(HASH));
 }
 
 #[test]

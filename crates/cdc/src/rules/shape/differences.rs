@@ -1,0 +1,191 @@
+//! Finds the tests that the source's database could answer differently. Only a plan does so, which
+//! has the catalog.
+
+use highwater_connector::Dialect;
+
+use super::check::ShapeFinding;
+use super::error::ShapeError;
+use super::parser::{CompareOperator, RowCondition, SqlLiteral};
+use super::spec::is_same_name;
+use super::table::TableShape;
+use crate::rules::SourceColumn;
+use crate::rules::comparison::{Comparison, Family};
+use crate::rules::times::{instant, time_of_day};
+use crate::schema::LogicalType;
+use crate::schema::described_types::DescribedType;
+
+const NANOS_PER_SECOND: i128 = 1_000_000_000;
+
+/// The comparison of one of the catalog's columns with one or more values.
+struct CatalogTest<'a> {
+    column: &'a SourceColumn,
+    described: DescribedType,
+    operator: CompareOperator,
+    values: &'a [SqlLiteral],
+}
+
+impl TableShape {
+    /// Fails if a name in the condition, as it was written, could mean another column in the source.
+    pub(super) fn check_tested_names(&self, written: &RowCondition) -> Result<(), ShapeError> {
+        for name in written.columns() {
+            let columns = self.source.columns.iter();
+            let alike: Vec<_> = columns.filter(|it| is_same_name(&it.name, name)).collect();
+            let [one, other, ..] = alike[..] else { continue };
+
+            // The parser folds a bare name to lower case, but Oracle folds it to upper case.
+            let is_folded_up = DescribedType::of(&self.source, one).dialect == Dialect::Oracle
+                && name == name.to_ascii_lowercase();
+            if is_folded_up || alike.iter().all(|column| column.name != name) {
+                let what = format!("{name} can mean column {} or {}", one.name, other.name);
+                let remedy = "write the name in double quotes, in its own case";
+                return Err(self.error(what, remedy).at(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds an error for each test whose answer differs, and a warning where that depends on a
+    /// collation or a session.
+    pub(super) fn find_differences(
+        &self,
+        condition: &RowCondition,
+        facts: &[SourceColumn],
+        findings: &mut Vec<ShapeFinding>,
+    ) {
+        let (name, operator, values) = match condition {
+            RowCondition::And(terms) | RowCondition::Or(terms) => {
+                return terms.iter().for_each(|it| self.find_differences(it, facts, findings));
+            }
+            RowCondition::Not(term) => {
+                return match &**term {
+                    RowCondition::IsNull(name) => {
+                        findings.extend(self.null_difference(name, true, facts));
+                    }
+                    term => self.find_differences(term, facts, findings),
+                };
+            }
+            RowCondition::IsNull(name) => {
+                return findings.extend(self.null_difference(name, false, facts));
+            }
+            RowCondition::Compare(name, operator, value) => {
+                (name, *operator, std::slice::from_ref(value))
+            }
+            RowCondition::In(name, values) => (name, CompareOperator::Eq, values.as_slice()),
+        };
+        let Some(column) = self.position(name).and_then(|at| facts.get(at)) else { return };
+
+        let described = DescribedType::of(&self.source, &column.described);
+        let test = CatalogTest { column, described, operator, values };
+        if let Some(remedy) = test.conversion_remedy() {
+            let what = format!("the source would convert the value that is compared with {name}");
+            findings.push(self.error(what, remedy).at(name).into());
+        }
+        for (what, remedy) in test.warnings() {
+            let error = self.error(what, remedy).at(name);
+            findings.push(ShapeFinding { error, is_warning: true, sql: None });
+        }
+    }
+
+    fn null_difference(
+        &self,
+        name: &str,
+        is_negated: bool,
+        facts: &[SourceColumn],
+    ) -> Option<ShapeFinding> {
+        let column = facts.get(self.position(name)?).filter(|it| it.has_null_like_values)?;
+        let (values, remedy) = match DescribedType::of(&self.source, &column.described).dialect {
+            // For MySQL, a zero date is both NULL and not NULL.
+            Dialect::MySql if is_negated => return None,
+            Dialect::MySql => ("zero dates", "compare it with '0000-00-00'"),
+            _ => ("NULL fields", "test another column"),
+        };
+
+        let what = format!("the source's IS NULL also looks for {values} in column {name}");
+        Some(self.error(what, remedy).at(name).into())
+    }
+}
+
+impl CatalogTest<'_> {
+    fn texts(&self) -> impl Iterator<Item = &str> {
+        self.values.iter().filter_map(|value| match value {
+            SqlLiteral::Text(text) => Some(text.as_str()),
+            SqlLiteral::Number(_) | SqlLiteral::Boolean(_) => None,
+        })
+    }
+
+    /// Returns the remedy if the database converts a string with a loss before it compares.
+    fn conversion_remedy(&self) -> Option<&'static str> {
+        self.texts().next()?;
+        let kind = Comparison::of(&self.column.described, &self.described);
+        match (self.described.database?, kind) {
+            // MySQL reads the string as a double, and a word such as 'true' as zero.
+            (Dialect::MySql, Comparison::Exact) => Some("write a number, without quotes"),
+            (Dialect::MySql, Comparison::Boolean) => Some("write true or false, without quotes"),
+            (Dialect::SqlServer, Comparison::Timestamp | Comparison::Time) => {
+                let step = sql_server_step(&self.described);
+                let nanos = |text: &str| instant(text).or_else(|| Some(time_of_day(text)?.0));
+                let is_rounded = self.texts().filter_map(nanos).any(|nanos| nanos % step != 0);
+                is_rounded.then_some("write a value that the column's type holds exactly")
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the cause and the remedy of each warning.
+    fn warnings(&self) -> Vec<(String, &'static str)> {
+        let Self { column, described, operator, .. } = self;
+        let name = &column.described.name;
+        let mut warnings = Vec::new();
+
+        let is_collated = Family::of(&column.described, described) == Family::Collated
+            || Comparison::of(&column.described, described) == Comparison::CaselessText
+            || column.has_own_equality
+            || column.has_own_order
+                && !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);
+        if described.logical == LogicalType::Text && is_collated {
+            warnings.push((
+                format!("column {name} is compared by code points, which its collation may not do"),
+                "mind case, accents and trailing spaces",
+            ));
+        }
+
+        let has_zone = matches!(
+            described.logical,
+            LogicalType::ZonedTimestamp { .. } | LogicalType::ZonedTime
+        );
+        if has_zone && self.texts().any(lacks_offset) {
+            warnings.push((
+                format!("the time that is compared with column {name} is read as UTC"),
+                "add an offset, as in '2026-07-13 06:00:00+00'",
+            ));
+        }
+
+        if described.database == Some(Dialect::MySql) && self.texts().any(|it| it.contains('\\')) {
+            warnings.push((
+                format!("a backslash in the test of column {name} begins no escape sequence"),
+                "write each character as it is stored",
+            ));
+        }
+        warnings
+    }
+}
+
+/// Returns the nanoseconds to whose multiples SQL Server may round a string for a column.
+fn sql_server_step(described: &DescribedType) -> i128 {
+    use LogicalType as T;
+
+    match described.logical {
+        _ if described.has_name(&["smalldatetime"]) => 60 * NANOS_PER_SECOND,
+        // The type counts in 300ths of a second.
+        _ if described.has_name(&["datetime"]) => NANOS_PER_SECOND / 100,
+        T::Time { precision } | T::Timestamp { precision } | T::ZonedTimestamp { precision } => {
+            NANOS_PER_SECOND / 10_i128.pow(precision.min(9) as u32)
+        }
+        _ => 86_400 * NANOS_PER_SECOND,
+    }
+}
+
+fn lacks_offset(time: &str) -> bool {
+    !time.ends_with("infinity")
+        && !time.split_once(':').is_some_and(|(_, rest)| rest.contains(['+', '-', 'Z']))
+}
