@@ -9,6 +9,7 @@ has the medians, the targets and whether they are met: `{"bench":"sink","figures
 Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no figures.
 
 Environment:
+  HW_ONLY=shaping    runs only `highwater` and `highwater_shaped`, which need no JVM, and judges only their CPU
   HW_RUNS=n          runs of each contender (default 3)
   HW_TRANSACTIONS=n  transactions of 1,000 inserts, and as many of 1,000 updates (default 500)
 """
@@ -32,6 +33,7 @@ from testing.benchmarks.verdict import main, report, say
 from testing.demos.collect import end_of
 from testing.demos.replicate.engines import PostgresEngine
 from testing.peers.debezium.jdbc.jdbc_worker import JDBC_SINK, JdbcWorker, failure, start_registry
+from testing.simulators.registry import Registry
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
@@ -40,8 +42,8 @@ TARGETS = {
     "rate_of_debezium": ("at least", 3.0),
     "rate_of_psql": ("at least", 0.5),
     "peak_mb": ("below", 150.0),
-    "shaped_cpu_of_plain": ("at most", 1.25),
 }
+SHAPING_TARGETS = {"shaped_cpu_of_plain": ("at most", 1.25)}
 TIMEOUT = 1800
 # The heap and the collector of Kafka Connect's start script.
 JAVA = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]
@@ -133,6 +135,14 @@ def rates(samples: list[tuple[float, int]], rows: int) -> tuple[float, float]:
     return (at_middle - at_begin) / (middle - begin), (at_end - at_middle) / (end - middle)
 
 
+@dataclass
+class Peers:
+    """The servers of the comparison with Debezium."""
+
+    connect: JdbcWorker
+    registry: Registry
+
+
 class Bench:
     """One benchmark, from the empty folder to the figures."""
 
@@ -146,8 +156,10 @@ class Bench:
             self.folder / "target", wal_level="replica", max_wal_size="16GB", shared_buffers="512MB"
         )
         self.highwater = Server(None, folder)
-        self.connect = JdbcWorker(self.folder, self.highwater.kafka, JAVA)
-        self.registry = start_registry()
+        only = os.environ.get("HW_ONLY", "")
+        if only not in ("", "shaping"):
+            raise RuntimeError("HW_ONLY must be shaping, or not set")
+        self.peers = None if only else Peers(JdbcWorker(self.folder, self.highwater.kafka, JAVA), start_registry())
         self.checksum = ""
         self.shaped_checksum = ""
         self.sinks = 0
@@ -159,17 +171,13 @@ class Bench:
         self.fill()
         self.target.start()
         self.target.run(CREATE.partition("CREATE PUBLICATION")[0] + PROGRESS)
-        self.connect.start()
-        debezium = DEBEZIUM | self.registry.converter("debezium")
-        say("Warming up Kafka Connect's JVM")
-        self.write(self.connect, debezium, min(WARM_UP_CHANGES, 2 * self.rows))
         contenders: dict[str, Callable[[], Run]] = {
-            "psql": self.run_psql,
-            "debezium": partial(self.run_sink, self.connect, debezium),
             "highwater": partial(self.run_sink, self.highwater, PLAIN),
             "highwater_shaped": partial(self.run_sink, self.highwater, SHAPED),
-            "highwater_avro": partial(self.run_sink, self.highwater, DEBEZIUM | self.registry.converter("highwater")),
         }
+        if self.peers:
+            contenders |= self.start_peers(self.peers)
+
         runs: dict[str, list[Run]] = {name: [] for name in contenders}
         for number in range(self.runs):
             names = list(contenders)
@@ -180,12 +188,28 @@ class Bench:
                 expected = self.shaped_checksum if name == "highwater_shaped" else self.checksum
                 if (checksum := self.target.run(CHECKSUM)) != expected:
                     raise RuntimeError(f"the table of {name} has {checksum}, and the source's has {expected}")
+
         middle = {name: medians(each) for name, each in runs.items()}
         ours = middle["highwater"]
-        judged = {f"rate_of_{it}": ours["rows_per_s"] / middle[it]["rows_per_s"] for it in ("debezium", "psql")}
-        judged["shaped_cpu_of_plain"] = middle["highwater_shaped"]["cpu_us"] / ours["cpu_us"]
+        judged = {"shaped_cpu_of_plain": middle["highwater_shaped"]["cpu_us"] / ours["cpu_us"]}
+        targets = SHAPING_TARGETS
+        if self.peers:
+            judged |= {f"rate_of_{it}": ours["rows_per_s"] / middle[it]["rows_per_s"] for it in ("debezium", "psql")}
+            targets = TARGETS | SHAPING_TARGETS
         sizes = {"peak_mb": max(run.peak_mb for run in runs["highwater"]), "rows": self.rows, "runs": self.runs}
-        return int(report("sink", judged | sizes | middle, TARGETS))
+        return int(report("sink", judged | sizes | middle, targets))
+
+    def start_peers(self, peers: Peers) -> dict[str, Callable[[], Run]]:
+        """Starts Kafka Connect, and returns the contenders of the comparison with Debezium and psql."""
+        peers.connect.start()
+        debezium = DEBEZIUM | peers.registry.converter("debezium")
+        say("Warming up Kafka Connect's JVM")
+        self.write(peers.connect, debezium, min(WARM_UP_CHANGES, 2 * self.rows))
+        return {
+            "psql": self.run_psql,
+            "debezium": partial(self.run_sink, peers.connect, debezium),
+            "highwater_avro": partial(self.run_sink, self.highwater, DEBEZIUM | peers.registry.converter("highwater")),
+        }
 
     def fill(self) -> None:
         """Writes the changes to a trail, to a topic in Debezium's format with Avro, and to psql's files."""
@@ -196,14 +220,17 @@ class Bench:
             "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
             "debezium.defaults": "true",
         }
-        sources = {"trail": {}, "avro": debezium | self.registry.converter("highwater")}
+        sources: dict[str, dict[str, str]] = {"trail": {}}
+        if self.peers:
+            sources["avro"] = debezium | self.peers.registry.converter("highwater")
         for name in sources:
             self.source.run(f"SELECT pg_create_logical_replication_slot('{name}', 'pgoutput');")
         for name, sql in (("inserts", load(self.transactions)), ("updates", updates(self.transactions))):
             self.source.run(f"{sql}\n\\copy (SELECT * FROM {TABLE} ORDER BY id) TO '{self.folder / name}'")
         self.checksum = self.source.run(CHECKSUM)
         self.shaped_checksum = self.source.run(shaped_checksum())
-        for (name, settings), topic in zip(sources.items(), ("trail", DEBEZIUM["topics"]), strict=True):
+        for name, settings in sources.items():
+            topic = DEBEZIUM["topics"] if name == "avro" else name
             config = {
                 "connector.class": "postgres",
                 "database.hostname": "127.0.0.1",
@@ -275,8 +302,10 @@ class Bench:
 
     def stop(self) -> None:
         """Ends what still runs."""
-        self.connect.kill()
-        for server in (self.highwater, self.registry, self.source, self.target):
+        if self.peers:
+            self.peers.connect.kill()
+            self.peers.registry.stop()
+        for server in (self.highwater, self.source, self.target):
             server.stop()
 
 
