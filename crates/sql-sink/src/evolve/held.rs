@@ -32,6 +32,20 @@ impl fmt::Display for HeldDrop {
 }
 
 impl Mapping {
+    /// Returns the mapping of a table that keeps adopted rows of the table `name` until their drop has
+    /// consent. `occasion` must differ for each removal of rows.
+    pub(crate) fn held(name: &TableName, occasion: &str) -> Self {
+        let mut mapping = Self {
+            id: format!("{name} {occasion}"),
+            wanted: name.clone(),
+            is_dropped: true,
+            is_held: true,
+            ..Self::default()
+        };
+        mapping.table = mapping.aside_name();
+        mapping
+    }
+
     /// Records that the table and its mapped columns were there before the sink.
     pub(crate) fn mark_adopted(&mut self) {
         self.is_adopted = true;

@@ -132,7 +132,8 @@ impl Planner<'_> {
                     step.get_or_insert(Step::Inspect { name: column.name.clone(), id: source.id });
                     continue;
                 }
-                None => {}
+                // A detached partition gets its columns only now.
+                None => source.is_adopted = is_first && mapping.is_adopted,
                 // The source could not prove that this is the same column, so it reads the table again.
                 Some(old)
                     if old.state == ColumnState::Delivered

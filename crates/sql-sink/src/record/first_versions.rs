@@ -15,11 +15,10 @@ impl Shape {
     pub(crate) fn first_versions(
         &self,
         settings: &Settings,
+        generation: &str,
         descriptions: &[TableDescription],
     ) -> Result<Vec<Arc<Self>>> {
-        let (Some(identity), Some((trail, _))) = (&self.identity, &self.source) else {
-            return Ok(Vec::new());
-        };
+        let Some((trail, _)) = &self.source else { return Ok(Vec::new()) };
 
         // The target cannot show that a partition is new, because the sink creates it ahead of its records.
         let start = descriptions.iter().map(|it| &it.from_position).min();
@@ -37,7 +36,7 @@ impl Shape {
                 topic: trail,
                 source: self.source_names.with_table(&description.table),
                 provenance: None,
-                generation: identity.generation.clone(),
+                generation: generation.to_owned(),
                 is_trail: true,
                 has_row_id: false,
                 has_rows: false,

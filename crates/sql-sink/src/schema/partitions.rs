@@ -81,11 +81,12 @@ pub(super) fn partitioned(creation: &str, source: &Table) -> String {
 
 /// Returns the query for the statement that frees `name`, if a partition of `root` has it.
 ///
-/// An empty partition is detached, and becomes the copy of the table that has left. Otherwise its
-/// rows belong to other partitions of the source, and it stays under a spare name.
-pub(crate) fn departure(root: &TableName, name: &TableName) -> String {
+/// A partition that is empty, or that `keeps_rows`, is detached and becomes the copy of the table that
+/// has left. Otherwise its rows belong to other partitions of the source, and it stays under a spare name.
+pub(crate) fn departure(root: &TableName, name: &TableName, keeps_rows: bool) -> String {
     let body = format!(
-        "BEGIN LOCK %2$s; IF EXISTS (SELECT FROM %1$s) THEN ALTER TABLE %1$s RENAME TO {SPARE}%3$s;
+        "BEGIN LOCK %2$s; IF NOT {keeps_rows} AND EXISTS (SELECT FROM %1$s)
+         THEN ALTER TABLE %1$s RENAME TO {SPARE}%3$s;
          ELSE ALTER TABLE %2$s DETACH PARTITION %1$s; END IF; END"
     );
     format!(

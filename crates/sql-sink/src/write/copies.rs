@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use highwater_connector::Retry;
 use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::{Generation, Retry};
 
 use super::apply::Applier;
 use super::evolution::{Mode, Subject};
@@ -453,6 +453,12 @@ impl Applier {
                 .query(&format!("SELECT 1 FROM {} LIMIT 1", table.rows(engine)))
                 .await?
                 .is_empty();
+            // The rows of a table that has become a partition return only with its snapshot.
+            if mapping.is_adopted {
+                let held = Mapping::held(&mapping.wanted, &Generation::mint().to_string());
+                self.hold_rows(held, table, "TRUE").await?;
+            }
+
             let sql = format!("DROP TABLE {}", engine.qualified(&table.name));
             // A view can depend on the table.
             is_kept = !self.prepare_drop(mapping, table).await?

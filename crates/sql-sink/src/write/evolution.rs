@@ -368,6 +368,12 @@ impl Applier {
             _ => return Err(self.step_refused(planner, step, error, &sql).await),
         }
 
+        if mapping.is_adopted {
+            let occasion = format!("{} {}", mapping.id, planner.identity.revision);
+            let held = Mapping::held(&mapping.wanted, &occasion);
+            self.hold_rows(held, planner.table, "TRUE").await?;
+        }
+
         mapping.unfilled.push(mapping.id.clone());
         self.store(mapping).await?;
         let statements = match step.without_values(planner) {

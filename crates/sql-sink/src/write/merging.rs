@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use highwater_connector::Parent;
+use highwater_connector::{Generation, Parent};
 
 use super::apply::Applier;
 use super::evolution::{Mode, Placement, Subject};
@@ -12,7 +12,7 @@ use crate::evolve::{Mapping, Member, Scopes};
 use crate::record::{Action, Bound, Cell, Level, Membership, Partition, Shape};
 use crate::schema::Store;
 use crate::schema::partitions::departure;
-use crate::sql::{Binding, SnapshotKeys, Table, ValueList};
+use crate::sql::{Binding, Dialect as _, SnapshotKeys, Table, ValueList, literal};
 use crate::target::{CopyEvent, CopyName};
 use crate::types::Engine;
 
@@ -196,7 +196,8 @@ impl Applier {
                 return Ok(Placement::Due);
             }
             if let Some(adopted) = self.adopted_rows_within(&member, &table) {
-                self.hold_rows(&partition.name, &table, &adopted).await?;
+                let held = Mapping::held(&partition.name, &Generation::mint().to_string());
+                self.hold_rows(held, &table, &adopted).await?;
             }
             self.remove_rows(root, &table, &stale).await?;
         }
@@ -294,17 +295,22 @@ impl Applier {
         };
         let Some(scope) = self.scopes(&root.id, &table).and_then(|all| all.rows_of(member)) else {
             root.unfilled.push(root.id.clone());
-            self.free_name(shape, &table).await?;
+            self.free_name(shape, &table, false).await?;
             return self.store(&root).await.map(|()| true);
         };
 
-        let is_dropped = shape.identity.as_ref().is_some_and(|identity| identity.is_dropped);
-        if is_dropped && self.is_adopted(&member.partition.id) {
-            self.hold_rows(&member.partition.name, &table, &scope).await?;
+        // A partition whose records have the partitioned table's name has no mapping.
+        let is_adopted = self.mappings.get(&member.partition.id).unwrap_or(&root).is_adopted;
+        if is_adopted {
+            if self.can_leave_with_rows(shape, &table, &scope).await? {
+                self.free_name(shape, &table, true).await?;
+            }
+            let held = Mapping::held(&member.partition.name, &Generation::mint().to_string());
+            self.hold_rows(held, &table, &scope).await?;
         }
 
         let had_rows = self.remove_rows(shape, &table, &scope).await? > 0;
-        self.free_name(shape, &table).await?;
+        self.free_name(shape, &table, false).await?;
         let connector = &self.settings.connector;
         self.target.execute(SnapshotKeys::discard_named(connector, &member.partition.id)).await?;
         if let Some(list) = ValueList::of(connector, &member.partition) {
@@ -313,9 +319,37 @@ impl Applier {
         Ok(had_rows)
     }
 
+    /// Returns true if `shape` is a detached table, and the partition of `root` with its name has
+    /// exactly the rows within `scope`.
+    async fn can_leave_with_rows(
+        &mut self,
+        shape: &Shape,
+        root: &Table,
+        scope: &str,
+    ) -> Result<bool> {
+        let engine = self.settings.engine();
+        let is_detached =
+            shape.identity.as_ref().is_some_and(|own| !own.is_dropped && own.root.is_none());
+        if engine != Engine::Postgres
+            || !is_detached
+            || self.target.query(&departure(&root.name, &shape.table, true)).await?.is_empty()
+        {
+            return Ok(false);
+        }
+
+        let partition = engine.qualified(&shape.table);
+        let sql = format!(
+            "SELECT 1 FROM {partition} t WHERE ({scope}) IS NOT TRUE
+             UNION ALL SELECT 1 FROM {} t WHERE ({scope}) AND tableoid <> {}::regclass LIMIT 1",
+            root.rows(engine),
+            literal(&partition)
+        );
+        Ok(self.target.query(&sql).await?.is_empty())
+    }
+
     /// Takes a partition out of the target table `root`, if a table that has left the source's
     /// partitioned table needs its name. Its rows would otherwise be written into `root` again.
-    async fn free_name(&mut self, shape: &Shape, root: &Table) -> Result<()> {
+    async fn free_name(&mut self, shape: &Shape, root: &Table, keeps_rows: bool) -> Result<()> {
         let identity = shape.identity.as_ref().filter(|own| !own.is_dropped);
         let Some(identity) = identity.filter(|_| self.settings.engine() == Engine::Postgres) else {
             return Ok(());
@@ -330,7 +364,7 @@ impl Applier {
             true => Mapping::new(&identity.table_id, shape).aside_name(),
             false => name.clone(),
         };
-        for sql in self.target.query(&departure(&root.name, name)).await?.concat() {
+        for sql in self.target.query(&departure(&root.name, name, keeps_rows)).await?.concat() {
             if let Err(error) = self.alter(&sql).await {
                 return Err(self.not_altered(error, &sql));
             }

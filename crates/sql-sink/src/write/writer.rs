@@ -180,7 +180,36 @@ impl Writer {
                 self.report_held_drops().await?;
             }
         }
-        Ok(end)
+
+        if !self.applier.settings.adopts_tables {
+            return Ok(end);
+        }
+        Box::pin(self.hold_adopted_rows(&mut batch[..end], round)).await
+    }
+
+    /// Ends a batch before a mark that may remove adopted rows. Such a mark is a batch of its own,
+    /// for which the rows are saved first.
+    async fn hold_adopted_rows(
+        &mut self,
+        batch: &mut [Entry],
+        round: &mut Round,
+    ) -> Result<usize, ConnectorError> {
+        let position = batch.iter().position(|entry| self.applier.may_remove_adopted(entry));
+        if position != Some(0) {
+            return Ok(position.unwrap_or(batch.len()));
+        }
+
+        let mark = &mut batch[0];
+        if round.is_open() && self.applier.settings.engine() == Engine::MySql {
+            round.commit(self).await?;
+        }
+        if let Some(checkpoint) = self.checkpoints.get(&mark.record.from) {
+            self.applier.target.confirm(&mark.record.from, checkpoint).await?;
+        }
+
+        self.applier.hold_before_mark(mark, round.is_open()).await.map_err(untolerated)?;
+        self.report_held_drops().await?;
+        Ok(1)
     }
 
     /// Checks the deferred constraints of a PostgreSQL transaction that contains only `batch`.

@@ -9,12 +9,23 @@ use highwater_connector::schema_topic;
 
 use crate::error::Result;
 use crate::evolve::{Mapping, Member};
-use crate::record::{Partition, SOURCE_PARTITION, Shape};
+use crate::record::{Action, Partition, SOURCE_PARTITION, Shape};
 use crate::sql::{Dialect as _, ValueList};
 use crate::target::is_own_table;
 use crate::write::Entry;
 use crate::write::apply::Applier;
 use crate::write::tables::check_names;
+
+/// Returns the shape and the generation of a record that comes from a trail.
+fn trail_shape(entry: &Entry) -> Option<(&Shape, String)> {
+    let change = entry.change.as_ref()?;
+    let is_trail = match &change.shape.identity {
+        Some(identity) => identity.is_trail,
+        // The empty snapshot of a table that has left has no ids.
+        None => change.action == Action::SnapshotBegin,
+    };
+    is_trail.then_some((&*change.shape, entry.hw.as_ref()?.generation.to_string()))
+}
 
 impl Applier {
     /// Binds all tables in one transaction, unless the sink has a mapping already.
@@ -27,13 +38,11 @@ impl Applier {
             return Ok(());
         }
 
-        let mut shapes = batch.iter().filter_map(|entry| Some(&entry.change.as_ref()?.shape));
-        let first = shapes.find(|it| it.identity.as_ref().is_some_and(|own| own.is_trail));
-        let Some(first) = first else { return Ok(()) };
+        let Some((first, generation)) = batch.iter().find_map(trail_shape) else { return Ok(()) };
         let Some((trail, _)) = &first.source else { return Ok(()) };
 
         let descriptions = self.context.table_descriptions(&schema_topic(trail)).await?;
-        let mut shapes = first.first_versions(&self.settings, &descriptions)?;
+        let mut shapes = first.first_versions(&self.settings, &generation, &descriptions)?;
         shapes.retain(|shape| {
             !is_own_table(&shape.table.table) && check_names(self.settings.engine(), shape).is_ok()
         });

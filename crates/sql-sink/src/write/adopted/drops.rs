@@ -1,6 +1,6 @@
 //! Keeps the adopted tables and columns that the source has dropped, and drops them after consent.
 
-use highwater_connector::{Generation, Retry};
+use highwater_connector::Retry;
 
 use crate::error::Result;
 use crate::evolve::{HeldDrop, Mapping};
@@ -44,29 +44,29 @@ impl Applier {
         self.remove(&statements).await.map(drop)
     }
 
-    /// Saves the rows of a dropped `partition` in a held table, because they must leave `root`.
+    /// Saves the rows of `table` that meet `condition` in the table of `mapping`, before they are removed.
+    /// A second call with the same mapping does nothing.
     pub(in crate::write) async fn hold_rows(
         &mut self,
-        partition: &TableName,
-        root: &Table,
+        mut mapping: Mapping,
+        table: &Table,
         condition: &str,
     ) -> Result<()> {
         let engine = self.settings.engine();
-        let rows = format!("FROM {} t WHERE {condition}", root.rows(engine));
-        if self.target.query(&format!("SELECT 1 {rows} LIMIT 1")).await?.is_empty() {
+        let rows = format!("FROM {} t WHERE {condition}", table.rows(engine));
+        if self.mappings.contains_key(&mapping.id)
+            || self.target.query(&format!("SELECT 1 {rows} LIMIT 1")).await?.is_empty()
+        {
             return Ok(());
         }
 
-        let mut mapping = Mapping {
-            id: Generation::mint().to_string(),
-            wanted: partition.clone(),
-            is_dropped: true,
-            is_held: true,
-            ..Mapping::default()
-        };
-        mapping.table = mapping.aside_name();
-
-        let sql = format!("CREATE TABLE {} AS SELECT t.* {rows}", engine.qualified(&mapping.table));
+        // An asterisk would leave out MySQL's invisible columns.
+        let columns: Vec<_> = table.columns.iter().map(|it| engine.quoted(&it.name)).collect();
+        let sql = format!(
+            "CREATE TABLE IF NOT EXISTS {} AS SELECT {} {rows}",
+            engine.qualified(&mapping.table),
+            columns.join(", ")
+        );
         if let Err(error) = self.alter(&sql).await {
             return Err(self.not_altered(error, &sql));
         }
@@ -202,7 +202,7 @@ fn consent_request(connector: &str, waiting: &[HeldDrop]) -> String {
     };
 
     format!(
-        "the target keeps what the source has dropped until you consent: {}{more}; other changes are \
+        "the target keeps what the source has dropped or replaced until you consent: {}{more}; other changes are \
          still applied. To drop that data for good: highwater connector patch {connector} {DROP_CONSENT}={}",
         names.join(", "),
         codes.join(",")
