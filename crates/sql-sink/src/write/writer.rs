@@ -357,6 +357,8 @@ impl Destination for Writer {
             stopped = Some(error.into());
         }
 
+        self.applier.advance_sequences(batch).await.map_err(untolerated)?;
+
         let is_end = |entry: &Entry| matches!(entry.action(), Some((_, Action::SnapshotEnd)));
         self.has_snapshot_end =
             self.checkpoints.len() == 1 && (self.loaded.is_some() || batch.iter().any(is_end));

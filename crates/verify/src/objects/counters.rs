@@ -11,11 +11,11 @@ use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
 /// A query that lists each PostgreSQL sequence, with one row for each column that owns or uses it.
 ///
 /// An extension's sequence counts if `pg_dump` copies its value, or the rows that it numbers.
-/// The last field is true if the column stores the sequence's values unmodified.
+/// The last fields tell whether the column stores the sequence's values unmodified, and its type.
 const POSTGRES_SEQUENCES: &str = r"
     SELECT n.nspname, c.relname, seqincrement, seqmin, seqmax, tn.nspname, t.relname, attname,
            atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
-           AND (attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^nextval\([^()]*\)$')
+           AND (attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^nextval\([^()]*\)$'), atttypid::regtype
     FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid JOIN pg_namespace n ON n.oid = c.relnamespace
     LEFT JOIN (
         SELECT objid AS seq, refobjid AS rel, refobjsubid AS number FROM pg_depend
@@ -46,6 +46,21 @@ struct CounterColumn {
     /// Whether the column stores the sequence's values unmodified, rather than an expression
     /// computed from them.
     is_plain: bool,
+    /// The greatest value of an integer column.
+    limit: Option<i128>,
+}
+
+/// Returns the greatest value of an integer type of either engine.
+fn limit_of(declared: &str) -> Option<i128> {
+    let bits = match declared.split(['(', ' ']).next()? {
+        "tinyint" => 7,
+        "smallint" => 15,
+        "mediumint" => 23,
+        "int" | "integer" => 31,
+        "bigint" => 63,
+        _ => return None,
+    };
+    Some((1 << (bits + u32::from(declared.contains("unsigned")))) - 1)
 }
 
 /// A sequence, or the auto-increment counter of a MySQL table.
@@ -54,6 +69,8 @@ struct Counter {
     /// The name of the sequence or the table.
     name: TableName,
     is_sequence: bool,
+    /// Whether MySQL copies the table to set its counter, as it does outside InnoDB.
+    rebuilds_table: bool,
     columns: Vec<CounterColumn>,
     increment: i128,
     /// The lowest and the highest value of a PostgreSQL sequence.
@@ -65,7 +82,15 @@ struct Counter {
 
 impl Counter {
     fn new(name: TableName, is_sequence: bool) -> Self {
-        Self { name, is_sequence, columns: Vec::new(), increment: 1, bounds: None, next: None }
+        Self {
+            name,
+            is_sequence,
+            rebuilds_table: false,
+            columns: Vec::new(),
+            increment: 1,
+            bounds: None,
+            next: None,
+        }
     }
 
     fn label(&self) -> String {
@@ -93,6 +118,18 @@ impl Counter {
     /// one.
     fn furthest(&self, values: impl Iterator<Item = i128>) -> Option<i128> {
         if self.increment > 0 { values.max() } else { values.min() }
+    }
+
+    /// Returns true if the counter generates `first` earlier than `second`.
+    const fn is_before(&self, first: i128, second: i128) -> bool {
+        if self.increment > 0 { first < second } else { first > second }
+    }
+
+    fn gap(&self, engine: Engine, next: i128, wanted: i128) -> CounterGap {
+        let label = self.label();
+        let object = self.name.quoted(engine);
+        let statement = self.setting(engine, wanted);
+        CounterGap::Behind { label, object, next, wanted, statement }
     }
 
     /// Returns the SQL statement that makes `next` the counter's next value.
@@ -156,17 +193,6 @@ impl fmt::Display for CounterGap {
 }
 
 impl Database {
-    /// Does what [`counter_gaps`] does for this target, without the auto-increment counters, whose
-    /// change locks a table.
-    #[doc(hidden)]
-    pub async fn sequence_gaps(
-        &mut self,
-        source: &mut Self,
-        scope: Scope<'_>,
-    ) -> Result<Vec<CounterGap>, Error> {
-        gaps_among(source, self, scope, |counter| counter.is_sequence).await
-    }
-
     /// Lists the database's sequences and auto-increment counters, without reading the sequences'
     /// current values. In MySQL, only the databases of `tables` are searched.
     async fn counters(&mut self, tables: &[TableName]) -> Result<Vec<Counter>, Error> {
@@ -178,6 +204,7 @@ impl Database {
             table: name_at(row, 5),
             name: text(row, 7).to_owned(),
             is_plain: text(row, 8) == "t",
+            limit: limit_of(text(row, 9)),
         };
         let parse = |rows: &[Vec<String>]| {
             let number = |at| text(&rows[0], at).parse().unwrap_or(1);
@@ -195,12 +222,12 @@ impl Database {
     async fn mysql_counters(&mut self, schemas: &str) -> Result<Vec<Counter>, Error> {
         self.rows(MYSQL_FRESH_COUNTERS).await?;
         let sql = format!(
-            "SELECT table_schema, table_name, column_name FROM information_schema.columns
+            "SELECT table_schema, table_name, column_name, column_type FROM information_schema.columns
              WHERE table_schema IN ({schemas}) AND extra LIKE '%auto_increment%'"
         );
         let columns = self.rows(&sql).await?;
         let sql = format!(
-            "SELECT table_schema, table_name, table_type, auto_increment FROM information_schema.tables
+            "SELECT table_schema, table_name, table_type, auto_increment, engine FROM information_schema.tables
              WHERE table_schema IN ({schemas}) AND table_type <> 'VIEW' ORDER BY 1, 2"
         );
         let parse = |row: &Vec<String>| {
@@ -209,7 +236,9 @@ impl Database {
                 let column = columns.iter().find(|column| column.get(..2) == row.get(..2))?;
                 let table = counter.name.clone();
                 let name = text(column, 2).to_owned();
-                counter.columns.push(CounterColumn { table, name, is_plain: true });
+                let limit = limit_of(text(column, 3));
+                counter.columns.push(CounterColumn { table, name, is_plain: true, limit });
+                counter.rebuilds_table = text(row, 4) != "InnoDB";
                 counter.next = Some(text(row, 3).parse().unwrap_or(1).max(1));
             }
             Some(counter)
@@ -273,15 +302,32 @@ pub async fn counter_gaps(
     target: &mut Database,
     scope: Scope<'_>,
 ) -> Result<Vec<CounterGap>, Error> {
-    gaps_among(source, target, scope, |_| true).await
+    let (pairs, mut gaps) = pair_counters(source, target, scope).await?;
+    for CounterPair { counter, next, source_next } in pairs {
+        let wanted = match source_next {
+            None => target.after_rows(&counter).await?,
+            wanted => wanted,
+        };
+        if let Some(wanted) = wanted.filter(|wanted| counter.is_before(next, *wanted)) {
+            gaps.push(counter.gap(target.engine, next, wanted));
+        }
+    }
+    Ok(gaps)
 }
 
-async fn gaps_among(
+/// A counter of the target, with its next value and that of its counterpart in the source.
+struct CounterPair {
+    counter: Counter,
+    next: i128,
+    source_next: Option<i128>,
+}
+
+/// Reads the counters of both databases. Also returns those that are missing or unreadable.
+async fn pair_counters(
     source: &mut Database,
     target: &mut Database,
     Scope { tables, names, is_whole }: Scope<'_>,
-    is_compared: fn(&Counter) -> bool,
-) -> Result<Vec<CounterGap>, Error> {
+) -> Result<(Vec<CounterPair>, Vec<CounterGap>), Error> {
     let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
     let tables: Vec<_> = lineages.cloned().collect();
     let copies: Vec<_> = tables.iter().map(|table| names.of(table)).collect();
@@ -308,7 +354,8 @@ async fn gaps_among(
         }
     }
 
-    for mut counter in counters.into_iter().filter(is_compared) {
+    let mut pairs = Vec::new();
+    for mut counter in counters {
         let replaced = originals.iter().filter(|original| counter.replaces(original, names));
         let replaced: Vec<_> = replaced.map(|original| original.next).collect();
         if replaced.is_empty() && !feeds(&counter, &copies) {
@@ -322,17 +369,8 @@ async fn gaps_among(
             continue;
         };
 
-        let wanted = match counter.furthest(replaced.into_iter().flatten()) {
-            None => target.after_rows(&counter).await?,
-            wanted => wanted,
-        };
-        if let Some(wanted) = counter.furthest(wanted.into_iter().chain([next]))
-            && wanted != next
-        {
-            let label = counter.label();
-            let statement = counter.setting(target.engine, wanted);
-            gaps.push(CounterGap::Behind { label, object, next, wanted, statement });
-        }
+        let source_next = counter.furthest(replaced.into_iter().flatten());
+        pairs.push(CounterPair { counter, next, source_next });
     }
-    Ok(gaps)
+    Ok((pairs, gaps))
 }

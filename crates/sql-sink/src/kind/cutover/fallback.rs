@@ -13,10 +13,7 @@ use highwater_verify::{Cause, CounterGap, Database, Engine, TableName};
 use super::SqlCutover;
 use super::privileges::grantee;
 use super::saved_triggers::{self, SavedTrigger};
-use super::standby::StandbyRecord;
-
-/// The values that each sequence skips for transactions that never reached the trail.
-const LOST_VALUES: u64 = 1_000;
+use super::standby::{LOST_VALUES, StandbyRecord};
 
 const DISABLED_EVENTS: &str = "SELECT event_name FROM information_schema.events \
                                WHERE event_schema = DATABASE() AND status = 'DISABLED'";
@@ -173,7 +170,7 @@ async fn refuse_denied_sequences(old: &mut Database, names: &[String]) -> Result
     let user = grantee(old).await?;
     let privileges = match old.engine {
         Engine::Postgres => "SELECT, UPDATE ON SEQUENCE",
-        Engine::MySql => "SELECT, INSERT ON",
+        Engine::MySql => "SELECT, INSERT, ALTER ON",
     };
     let grants: Vec<_> =
         names.iter().map(|name| format!("GRANT {privileges} {name} TO {user};")).collect();

@@ -44,6 +44,7 @@ use super::copies::Copies;
 use super::schema::{LEVEL, Schema};
 use super::verifier::compare_scope;
 use crate::schema::{Omission, Reason, Stage};
+use crate::settings::ADOPTION;
 
 /// The kinds of object without which the applications' writes would have other effects.
 const ESSENTIAL: [&str; 5] = ["trigger ", "foreign key ", "rule ", "policy ", "row security "];
@@ -141,6 +142,10 @@ impl CutoverTarget for SqlCutover<'_> {
         pipeline: &Pipeline,
         is_sink_stopped: bool,
     ) -> Result<Vec<Rejected>, CommandError> {
+        if is_sink_stopped && is_set(&pipeline.sink.config, ADOPTION, "true") {
+            Box::pin(self.rewind_counters(pipeline)).await?;
+        }
+
         let configs = [&pipeline.source.config, &pipeline.sink.config];
         let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
         let omissions = match Schema::of([&self.source, &self.target], configs, &self.narrowing) {

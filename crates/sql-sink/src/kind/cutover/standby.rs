@@ -5,14 +5,18 @@ use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
 use highwater_control::kind::refused;
 use highwater_control::selection::selected;
-use highwater_verify::{CounterGap, Database, Engine, Scope};
+use highwater_verify::{Cause, CounterGap, Database, Engine, Scope};
 use serde::{Deserialize, Serialize};
 
+use super::SqlCutover;
 use super::saved_triggers::{self, SavedTrigger};
 use crate::kind::checks::OFFSETS;
 use crate::kind::config::as_settings;
 use crate::kind::document::Document;
 use crate::kind::stored::{has_table, target_of};
+
+/// The values by which each sequence is ahead, for transactions that never reach the trail.
+pub(super) const LOST_VALUES: u64 = 1_000;
 
 /// The last observation of the new database. The old one stores it.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -22,6 +26,9 @@ pub(super) struct StandbyRecord {
     pub(super) offset: u64,
     /// The triggers of a MySQL database.
     pub(super) triggers: Option<Vec<SavedTrigger>>,
+    /// Whether a cut-over has since put the sequences back, so that applications may be using them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_rewound: bool,
 }
 
 impl StandbyRecord {
@@ -34,7 +41,7 @@ impl StandbyRecord {
     }
 }
 
-/// Advances the old database's sequences to those of `source`, and records its triggers.
+/// Keeps the old database's sequences ahead of those of `source`, and records its triggers.
 pub(crate) async fn refresh(way_back: &Pipeline, source: &Endpoint) -> Result<(), CommandError> {
     let sink = &way_back.sink.name;
     let target = target_of(&as_settings(&way_back.sink.config))?;
@@ -52,9 +59,9 @@ pub(crate) async fn refresh(way_back: &Pipeline, source: &Endpoint) -> Result<()
     let tables = selected(&way_back.source.config, &new.tables().await?)?;
     let names = old.target_names(&new, None).await?;
     let scope = Scope { tables: &tables, names: &names, is_whole: false };
-    close_gaps(&target, &old.sequence_gaps(&mut new, scope).await?).await?;
+    close_gaps(&target, &old.counter_leads(&mut new, scope, LOST_VALUES).await?).await?;
 
-    let mut record = StandbyRecord { offset, triggers: None };
+    let mut record = StandbyRecord { offset, ..StandbyRecord::default() };
     if new.engine == Engine::MySql {
         let mut triggers = saved_triggers::existing(&mut new).await?;
         triggers.retain(|trigger| tables.iter().any(|it| it.name.table == trigger.table));
@@ -66,6 +73,37 @@ pub(crate) async fn refresh(way_back: &Pipeline, source: &Endpoint) -> Result<()
     Ok(())
 }
 
+impl SqlCutover<'_> {
+    /// Gives up the lead of the old database's sequences, so that an ordinary return leaves no gap.
+    /// The sink of `way_back` must have stopped.
+    pub(super) async fn rewind_counters(&self, way_back: &Pipeline) -> Result<(), CommandError> {
+        let sink = &way_back.sink.name;
+        let mut old = Database::connect(self.target.address(), "target", self.timeout).await?;
+        let mut record = StandbyRecord::read(&mut old, sink).await?;
+        if record.is_rewound {
+            return Ok(());
+        }
+        record.is_rewound = true;
+        StandbyRecord::document(sink).store(&self.target, &record).await?;
+
+        let mut new = Database::connect(self.source.address(), "source", self.timeout).await?;
+        let tables = selected(&way_back.source.config, &new.tables().await?)?;
+        let names = old.target_names(&new, None).await?;
+        let scope = Scope { tables: &tables, names: &names, is_whole: false };
+
+        let mut writer = self.target.connect_writable(self.timeout).await?;
+        for sql in old.counter_rewinds(&mut new, scope).await? {
+            // A counter that stays ahead only skips some values.
+            if let Err(error) = writer.rows(&sql).await
+                && error.cause == Cause::Connection
+            {
+                return Err(error.into());
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Sets every sequence that it can, and then fails if one remains behind.
 async fn close_gaps(target: &Endpoint, gaps: &[CounterGap]) -> Result<(), CommandError> {
     if gaps.is_empty() {
@@ -73,6 +111,11 @@ async fn close_gaps(target: &Endpoint, gaps: &[CounterGap]) -> Result<(), Comman
     }
 
     let mut writer = target.connect_writable(STATEMENT_TIMEOUT).await?;
+    if target.engine == Engine::MySql {
+        // The sink and all readers of a table wait for an ALTER TABLE that waits for its lock.
+        writer.rows("SET lock_wait_timeout = 1").await?;
+    }
+
     let mut failures = Vec::new();
     for gap in gaps {
         match gap {

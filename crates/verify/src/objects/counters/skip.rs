@@ -1,75 +1,135 @@
-//! Advances a database's sequences when those of its source can no longer be read.
+//! Moves a database's counters ahead of those of its source, which may be lost, and back again.
 
-use super::{Counter, CounterGap};
+use super::{Counter, CounterGap, CounterPair, pair_counters};
 use crate::catalog::text;
-use crate::{Database, Error, TableName};
+use crate::objects::Scope;
+use crate::{Database, Engine, Error, TableName};
 
-/// A skip uses at most this fraction of the values that a sequence has left.
+/// A skip uses at most this fraction of the values that a counter has left.
 const SPARE_DIVISOR: i128 = 10;
 
+/// The values by which an auto-increment counter may trail. It follows the rows by itself, and its
+/// change locks the table.
+const TOLERATED_LAG: i128 = 100;
+
 impl Database {
-    /// Plans to advance each sequence of `tables`, or of no table, past its columns' values and by up
-    /// to `margin` more. MySQL's auto-increment counters follow the rows by themselves.
+    /// Plans to put each counter `margin` values ahead of the one in `source`. A sequence is left
+    /// alone until half of that lead is used.
+    #[doc(hidden)]
+    pub async fn counter_leads(
+        &mut self,
+        source: &mut Self,
+        scope: Scope<'_>,
+        margin: u64,
+    ) -> Result<Vec<CounterGap>, Error> {
+        let (pairs, mut gaps) = pair_counters(source, self, scope).await?;
+        for CounterPair { counter, next, source_next } in pairs {
+            let Some(source_next) = source_next else { continue };
+            let bounds = self.counter_bounds(&counter).await?;
+            let wanted = skipped(&counter, source_next, bounds, margin);
+            let least = if counter.is_sequence {
+                source_next.midpoint(wanted)
+            } else {
+                source_next - TOLERATED_LAG
+            };
+
+            if counter.is_before(next, least) && !counter.rebuilds_table {
+                gaps.push(counter.gap(self.engine, next, wanted));
+            }
+        }
+        Ok(gaps)
+    }
+
+    /// Returns the statements that put the counters which are ahead back to the values in `source`.
+    #[doc(hidden)]
+    pub async fn counter_rewinds(
+        &mut self,
+        source: &mut Self,
+        scope: Scope<'_>,
+    ) -> Result<Vec<String>, Error> {
+        let (pairs, _) = pair_counters(source, self, scope).await?;
+        let engine = self.engine;
+
+        let mut statements = Vec::new();
+        for CounterPair { counter, next, source_next } in pairs {
+            let Some(wanted) = source_next.filter(|it| counter.is_before(*it, next)) else {
+                continue;
+            };
+
+            // MariaDB's SETVAL only advances.
+            if engine == Engine::MySql && counter.is_sequence {
+                let name = counter.name.quoted(engine);
+                statements.push(format!("ALTER SEQUENCE {name} RESTART WITH {wanted}"));
+            } else if !counter.rebuilds_table {
+                statements.push(counter.setting(engine, wanted));
+            }
+        }
+        Ok(statements)
+    }
+
+    /// Plans to advance each counter of `tables`, or of no table, past its columns' values and by up
+    /// to `margin` more.
     #[doc(hidden)]
     pub async fn sequence_skips(
         &mut self,
         tables: &[TableName],
         margin: u64,
     ) -> Result<Vec<CounterGap>, Error> {
-        let mut sequences = self.counters(tables).await?;
-        sequences.retain(|Counter { is_sequence, columns, .. }| {
-            *is_sequence
+        let mut counters = self.counters(tables).await?;
+        counters.retain(|Counter { rebuilds_table, columns, .. }| {
+            !rebuilds_table
                 && (columns.is_empty() || columns.iter().any(|it| tables.contains(&it.table)))
         });
 
         let mut gaps = Vec::new();
-        for mut sequence in sequences {
-            self.read_sequence(&mut sequence).await?;
-            let object = sequence.name.quoted(self.engine);
-            let Some(next) = sequence.next else {
+        for mut counter in counters {
+            self.read_sequence(&mut counter).await?;
+            let Some(next) = counter.next else {
+                let object = counter.name.quoted(self.engine);
                 gaps.push(CounterGap::Unreadable { role: "target", object });
                 continue;
             };
 
-            let bounds = match sequence.bounds {
-                Some(bounds) => bounds,
-                None => {
-                    let sql = format!("SELECT minimum_value, maximum_value FROM {object}");
-                    let row = self.rows(&sql).await?.concat();
-                    [0, 1].map(|at| text(&row, at).parse().unwrap_or(next))
-                }
-            };
-
-            // An application has supplied a value that the sequence cannot reach.
-            let after_rows = self.after_rows(&sequence).await?;
+            // An application has supplied a value that the counter cannot reach.
+            let bounds = self.counter_bounds(&counter).await?;
+            let after_rows = self.after_rows(&counter).await?;
             let after_rows = after_rows.filter(|value| (bounds[0]..=bounds[1]).contains(value));
-            let unused = sequence.furthest(after_rows.into_iter().chain([next])).unwrap_or(next);
+            let unused = counter.furthest(after_rows.into_iter().chain([next])).unwrap_or(next);
 
-            let wanted = skipped(&sequence, unused, bounds, margin);
+            let wanted = skipped(&counter, unused, bounds, margin);
             if wanted != next {
-                let statement = sequence.setting(self.engine, wanted);
-                let label = sequence.label();
-                gaps.push(CounterGap::Behind { label, object, next, wanted, statement });
+                gaps.push(counter.gap(self.engine, next, wanted));
             }
         }
         Ok(gaps)
     }
+
+    /// Returns the lowest and the highest value that a counter generates and its columns accept.
+    async fn counter_bounds(&mut self, counter: &Counter) -> Result<[i128; 2], Error> {
+        let [mut low, mut high] = match counter.bounds {
+            Some(bounds) => bounds,
+            None if counter.is_sequence => {
+                let name = counter.name.quoted(self.engine);
+                let sql = format!("SELECT minimum_value, maximum_value FROM {name}");
+                let row = self.rows(&sql).await?.concat();
+                [0, 1].map(|at| text(&row, at).parse().unwrap_or(0))
+            }
+            None => [1, i128::from(u64::MAX)],
+        };
+
+        for limit in counter.columns.iter().filter_map(|column| column.limit) {
+            low = low.max(-limit);
+            high = high.min(limit);
+        }
+        Ok([low, high])
+    }
 }
 
-/// Returns the value that is `margin` steps after `unused`, or fewer if the sequence has few left.
-fn skipped(sequence: &Counter, unused: i128, [mut low, mut high]: [i128; 2], margin: u64) -> i128 {
-    // A column can be narrower than its sequence.
-    let limits = [i128::from(i16::MAX), i128::from(i32::MAX)];
-    if sequence.columns.iter().any(|column| column.is_plain)
-        && let Some(limit) = limits.into_iter().find(|limit| unused.abs() <= *limit)
-    {
-        low = low.max(-limit);
-        high = high.min(limit);
-    }
-
-    let end = if sequence.increment > 0 { high } else { low };
-    let remaining = (end - unused).checked_div(sequence.increment).unwrap_or(0);
-    unused + (remaining / SPARE_DIVISOR).clamp(0, margin.into()) * sequence.increment
+/// Returns the value that is `margin` steps after `unused`, or fewer if the counter has few left.
+fn skipped(counter: &Counter, unused: i128, [low, high]: [i128; 2], margin: u64) -> i128 {
+    let end = if counter.increment > 0 { high } else { low };
+    let remaining = (end - unused).checked_div(counter.increment).unwrap_or(0);
+    unused + (remaining / SPARE_DIVISOR).clamp(0, margin.into()) * counter.increment
 }
 
 #[cfg(test)]

@@ -1,0 +1,78 @@
+//! Advances PostgreSQL's sequences past the rows that the sink writes, as MySQL does by itself. The
+//! old database then accepts inserts even if the new one and Highwater are lost together.
+
+use std::collections::BTreeMap;
+
+use crate::error::Result;
+use crate::record::Cell;
+use crate::sql::{Binding, literal};
+use crate::types::{Engine, SqlType};
+use crate::write::Entry;
+use crate::write::apply::Applier;
+
+/// Follows a list `written` of tables, columns and their lowest and highest values. A value near the
+/// end of a sequence or a type is an application's own choice, and would exhaust the sequence.
+const ADVANCE: &str = "
+    SELECT CASE WHEN has_sequence_privilege(seqrelid, 'SELECT') AND has_sequence_privilege(seqrelid, 'UPDATE') THEN
+        CASE WHEN (value - coalesce(pg_sequence_last_value(seqrelid), seqstart::numeric - seqincrement)) * seqincrement > 0
+            THEN setval(seqrelid, value::bigint) END END
+    FROM written JOIN pg_attribute ON attrelid = to_regclass(relation) AND attname = name
+    CROSS JOIN LATERAL (
+        SELECT objid FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = attrelid
+            AND refobjsubid = attnum AND classid = 'pg_class'::regclass AND deptype = 'i'
+        UNION ALL SELECT refobjid FROM pg_attrdef d JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid
+        WHERE adrelid = attrelid AND adnum = attnum AND refclassid = 'pg_class'::regclass
+            AND pg_get_expr(adbin, adrelid) ~ '^nextval[(][^()]*[)]$') used(sequence)
+    JOIN pg_sequence ON seqrelid = sequence
+    CROSS JOIN LATERAL (SELECT CASE WHEN seqincrement > 0 THEN high ELSE low END::numeric,
+        CASE WHEN seqincrement > 0 THEN seqmax ELSE seqmin END) furthest(value, bound)
+    WHERE value BETWEEN seqmin AND seqmax AND abs(bound - value) > (seqmax::numeric - seqmin) / 10
+        AND abs(value) < 0.9 * 2 ^ (attlen * 8 - 1)";
+
+/// Returns the places of the integer columns that a sequence may fill.
+fn counted_columns(binding: &Binding) -> Vec<usize> {
+    let is_counted = |at: &usize| {
+        let column = binding.table.column(Engine::Postgres, &binding.shape.columns[*at].name);
+        column.is_some_and(|it| it.has_default && matches!(it.kind, SqlType::Integer(_)))
+    };
+    (0..binding.shape.columns.len()).filter(is_counted).collect()
+}
+
+/// Returns a row of `written` for each such column that `batch` has values for.
+fn written_ranges(batch: &[Entry]) -> Vec<String> {
+    let mut places = BTreeMap::new();
+    let mut ranges = BTreeMap::<(&str, &str), [i64; 2]>::new();
+    for (binding, action) in batch.iter().filter_map(|entry| entry.action()) {
+        let Some(row) = action.row() else { continue };
+        for &at in &*places.entry(binding.shape.id).or_insert_with(|| counted_columns(binding)) {
+            let text = row.get(at).and_then(Cell::text);
+            let Some(value) = text.and_then(|it| it.parse::<i64>().ok()) else { continue };
+
+            let column = (binding.name.as_str(), binding.shape.columns[at].name.as_str());
+            let [low, high] = ranges.entry(column).or_insert([value; 2]);
+            *low = value.min(*low);
+            *high = value.max(*high);
+        }
+    }
+
+    let row = |((table, column), [low, high]): ((&str, &str), [i64; 2])| {
+        format!("({}, {}, {low}, {high})", literal(table), literal(column))
+    };
+    ranges.into_iter().map(row).collect()
+}
+
+impl Applier {
+    /// Advances the sequences of a written `batch`, before it commits.
+    pub(in crate::write) async fn advance_sequences(&mut self, batch: &[Entry]) -> Result<()> {
+        if !self.settings.adopts_tables || self.settings.engine() != Engine::Postgres {
+            return Ok(());
+        }
+
+        let rows = written_ranges(batch).join(", ");
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let sql = format!("WITH written(relation, name, low, high) AS (VALUES {rows}) {ADVANCE}");
+        self.target.query(&sql).await.map(drop)
+    }
+}
