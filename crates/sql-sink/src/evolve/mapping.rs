@@ -255,6 +255,17 @@ impl Mapping {
         })
     }
 
+    /// Records that the columns of a MySQL `table` were moved. By their order alone, [`Self::locate`]
+    /// could not tell that from a swap of their names.
+    pub(crate) fn reorder(&mut self, table: &Table) {
+        for column in &mut self.columns {
+            if let Some(moved) = table.column(Engine::MySql, &column.name) {
+                column.number = moved.number;
+            }
+        }
+        self.columns.sort_by_key(|column| column.number);
+    }
+
     /// Finds each mapped column in the target `table`, even if the column was renamed, and updates
     /// the mapping.
     ///

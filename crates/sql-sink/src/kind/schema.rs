@@ -400,7 +400,7 @@ impl Schema {
     /// those that are not copied. The target database must have caught up.
     pub(super) async fn finish_copy(&self, operator: &dyn Operator) -> Result<(), CommandError> {
         let copier = self.copier(operator).await?;
-        self.report(operator, &copier, copier.finish(Stage::CaughtUp).await.map_err(failed)?);
+        self.report(operator, &copier, copier.finish_and_rebuild().await.map_err(failed)?);
         self.note_search_path(operator, &copier).await
     }
 
@@ -410,7 +410,7 @@ impl Schema {
         &self,
         connector: &str,
     ) -> Result<Vec<String>, CommandError> {
-        let omissions = self.copier(&()).await?.finish(Stage::CaughtUp).await.map_err(failed)?;
+        let omissions = self.copier(&()).await?.finish_and_rebuild().await.map_err(failed)?;
 
         let mut rejected = BTreeSet::new();
         for Omission { reason, kind, name, .. } in omissions {

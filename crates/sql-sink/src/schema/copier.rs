@@ -1,6 +1,7 @@
 //! The steps of `highwater replicate` and `highwater cutover` that create the target's schema.
 
 mod adoption;
+mod rebuilds;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -385,25 +386,6 @@ impl Copier {
         }
         runner.unlock().await?;
         Ok([omissions, rejected_partitions, runner.rejected].concat())
-    }
-
-    /// Gives the MySQL tables of a full copy their final form, and calls `report` for each altered
-    /// one. Returns the rejected changes. The target must have caught up.
-    pub(crate) async fn rebuild_tables(
-        &self,
-        report: impl FnMut(&TableName),
-    ) -> Result<Vec<Omission>> {
-        let mut target = Target::connect(&self.settings).await?;
-        let mut runner = Runner::new(&mut target, &self.settings);
-        runner.lock(true).await?;
-
-        if let Some(mut pass) = self.begin_pass(&mut runner, Stage::CaughtUp).await? {
-            let mut source = self.source_session().await?;
-            pass.rebuild_tables(&mut runner, &mut source).await?.iter().for_each(report);
-            pass.end(&mut runner).await?;
-        }
-        runner.unlock().await?;
-        Ok(runner.rejected)
     }
 
     async fn extend_prepared(

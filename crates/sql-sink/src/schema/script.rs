@@ -47,10 +47,14 @@ impl Script {
 
         for (source, predicted) in sources.into_iter().zip(&predicted) {
             let name = &predicted.name;
+            let is_created_early = is_created_early(translator, source, name);
             let mut table = predicted.retyped(&retypings);
+            if gets_partitions(translator) {
+                table.partitioning.clone_from(&source.partitioning);
+            }
+
             script.after.extend(Editor { target, table: predicted }.retype(&retypings));
             let mut wanted = translator.wanted(source, &table);
-            let is_created_early = is_created_early(translator, source, name);
             if is_created_early {
                 table.columns = wanted
                     .table
@@ -254,6 +258,16 @@ fn is_created_early(translator: &Translator<'_>, source: &Table, name: &TableNam
         && name.table.len() <= 63
 }
 
+/// Returns true if new tables are expected to get the partitions of their sources. The end of the first
+/// copy reports those that have not.
+fn gets_partitions(translator: &Translator<'_>) -> bool {
+    translator.is_same_engine()
+        && translator.is_full
+        && translator.is_mirror()
+        && translator.selection.shape().is_empty()
+        && (translator.target.engine == Engine::MySql || translator.has_column_rules)
+}
+
 /// Returns the column definition to use in the initial `CREATE TABLE`.
 ///
 /// It omits default and identity clauses that could make the whole statement fail. Those are added
@@ -298,7 +312,7 @@ fn creation(
         columns: table.columns.iter().map(column).collect(),
         key: table.key.clone(),
         options: match is_verbatim {
-            true => source.options.clone(),
+            true => format!("{} {}", source.options, table.partitioning),
             false => NewTable::marker(&Generation::mint().to_string()),
         },
     };

@@ -37,7 +37,7 @@ pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys, removal_count};
 pub(crate) use spelling::Spelling;
 pub(crate) use table::{
     Binding, Column, MARKER, Marker, NARROWED, Table, addition, alterations, creation,
-    declared_type, redefinition,
+    declared_type, position, redefinition,
 };
 pub(crate) use value_list::ValueList;
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{NewColumn, NewTable, Reordering, ValueList, join, literal};
 use crate::error::{Cause, Result, SinkError, bad_record, code, stop};
 use crate::record::{Cell, Row, Shape, TableName};
-use crate::settings::{Evolution, Settings};
+use crate::settings::{Evolution, Level, Settings};
 use crate::sql::Dialect as _;
 use crate::types::{
     ColumnType, Conversions, Destination, Engine, Limit, Origin, SqlType, Unconverted, Unfit,
@@ -446,6 +446,22 @@ pub(crate) fn addition(
     format!("ALTER TABLE {} ADD COLUMN {definition}", engine.qualified(&table.name))
 }
 
+/// Returns the ending of `ADD COLUMN` that gives a column of a full MySQL copy its place in the source.
+/// MySQL does that at once for a new column, but copies the table to move one.
+pub(crate) fn position(settings: &Settings, shape: &Shape, at: usize, table: &Table) -> String {
+    let engine = settings.engine();
+    let (earlier, later) = shape.columns.split_at(at);
+    let is_last = later.iter().all(|it| table.column(engine, &it.name).is_none());
+    if engine != Engine::MySql || settings.schema_copy.level != Level::Full || is_last {
+        return String::new();
+    }
+
+    match earlier.iter().rfind(|it| it.column_type.kind != SqlType::Unknown) {
+        Some(previous) => format!(" AFTER {}", engine.quoted(&previous.name)),
+        None => " FIRST".to_owned(),
+    }
+}
+
 /// Returns the MySQL statement that resets a column to the definition that [`addition`] gives it.
 pub(crate) fn redefinition(
     engine: Engine,
@@ -495,8 +511,9 @@ pub(crate) fn alterations(
         let Some(column) = table.column(engine, &wanted.name) else {
             if wanted.column_type.kind != SqlType::Unknown {
                 clauses.push(format!(
-                    "ADD COLUMN {}",
-                    definition(engine, collation, shape, at, false)
+                    "ADD COLUMN {}{}",
+                    definition(engine, collation, shape, at, false),
+                    position(settings, shape, at, table)
                 ));
             }
             continue;

@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::evolve::{Mapping, Planner, Step};
 use crate::record::{Cell, Shape};
 use crate::sql::{
-    Binding, Column, Dialect as _, Table, addition, declared_type, literal, redefinition,
+    Binding, Column, Dialect as _, Table, addition, declared_type, literal, position, redefinition,
     typed_literal,
 };
 use crate::types::{ColumnType, Engine};
@@ -51,11 +51,12 @@ impl Applier {
         // The columns are added in the source's order, including those without a default.
         let at = missing[0];
         let plain = addition(engine, collation, &shape, at, table);
+        let place = position(settings, &shape, at, table);
         if let Some((id, text)) = default_of(at) {
             let column =
                 planned(engine, &shape.columns[at].name, declared_type(engine, &shape, at));
             if let Ok(value) = fitted(planner, at, &column, text)
-                && self.add_filled(table, &column, &plain, &value).await?
+                && self.add_filled(table, &column, &plain, &value, &place).await?
             {
                 filled.push(id.clone());
                 return Ok(true);
@@ -65,17 +66,18 @@ impl Applier {
                 return Ok(true);
             }
         }
-        self.alter_or_stop(&plain).await.map(|()| true)
+        self.alter_or_stop(&(plain + &place)).await.map(|()| true)
     }
 
-    /// Runs the statement `plain`, which adds `column`, with a default. Returns false if the target
-    /// accepts no such default.
+    /// Runs the statement `plain`, which adds `column`, with a default and at `place`. Returns false
+    /// if the target accepts no such default.
     async fn add_filled(
         &mut self,
         table: &Table,
         column: &Column,
         plain: &str,
         value: &str,
+        place: &str,
     ) -> Result<bool> {
         let engine = self.settings.engine();
         let clauses = match engine {
@@ -90,7 +92,7 @@ impl Applier {
             }
         };
         for clause in clauses {
-            match self.alter(&format!("{plain} DEFAULT {clause}")).await {
+            match self.alter(&format!("{plain} DEFAULT {clause}{place}")).await {
                 Ok(()) => return Ok(true),
                 Err(error) if error.retry == Retry::Backoff => return Err(error),
                 Err(_) => {}

@@ -219,6 +219,8 @@ impl CutoverTarget for SqlCutover<'_> {
         configure_comparison(&pipeline.sink, options);
         let captured = self.captured(pipeline, all, options).await?;
         if !marker.is_final() {
+            Box::pin(self.refuse_slow_rebuilds(pipeline)).await?;
+
             let endpoints = [&self.source, &self.target];
             let copy = extension_rows::copy(endpoints, pipeline, &self.narrowing, true);
             self.log.settle(&Box::pin(copy).await?)?;

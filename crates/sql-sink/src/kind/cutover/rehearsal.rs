@@ -158,10 +158,7 @@ impl SqlCutover<'_> {
 
         let difference = |Omission { reason, kind, name, .. }| {
             let Reason::Rejected(cause) = reason else { return None };
-            let what = format!(
-                "is left to the pause, and is not in the estimate, because {}",
-                show_row_data(&cause)
-            );
+            let what = format!("is left to the pause, because {}", show_row_data(&cause));
             Some(Difference::new(&format!("{kind} {name}"), what, Impact::Minor))
         };
         Ok(rejected

@@ -1,22 +1,36 @@
-//! Estimates the steps of a cut-over from PostgreSQL that grow with the data, and that no rehearsal
-//! can do beforehand.
+//! Estimates the steps of a cut-over that grow with the data, and that have not been done beforehand.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use highwater_control::connector::{Pipeline, is_set};
 use highwater_control::error::CommandError;
+use highwater_control::kind::refused;
 use highwater_control::selection::selected;
+use highwater_control::text::{printable, shell_word};
 use highwater_control::units::duration;
 use highwater_verify::{Cause, Engine, TableName};
 
 use crate::kind::cutover::SqlCutover;
 use crate::kind::obstacles::listed;
-use crate::kind::schema::LEVEL;
+use crate::kind::schema::{LEVEL, Schema, failed};
 
 /// The assumed bytes per second of a copy with its comparison, and of a scan inside the target.
 const COPY_RATE: f64 = 5e6;
 const SCAN_RATE: f64 = 50e6;
+
+/// The assumed bytes per second with which MySQL rebuilds a table and its indexes.
+const REBUILD_RATE: f64 = 20e6;
+
+/// The longest time that a cut-over spends on rebuilds without the operator's consent.
+const MAX_REBUILDS: Duration = Duration::from_secs(5);
+
+/// MySQL would otherwise report the sizes of up to a day ago. MariaDB ignores the comment.
+const FRESH_SIZES: &str = "SET /*!80000 information_schema_stats_expiry = 0, */ @highwater = 0";
+
+const MYSQL_SIZES: &str =
+    "SELECT table_name, data_length + index_length FROM information_schema.tables
+    WHERE table_schema = DATABASE() AND table_type <> 'VIEW'";
 
 const UNLOGGED: &str = "SELECT nspname, relname, relname, pg_table_size(c.oid)
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r' AND relpersistence = 'u'";
@@ -44,11 +58,11 @@ impl SqlCutover<'_> {
         &mut self,
         pipeline: &Pipeline,
     ) -> Result<Duration, CommandError> {
-        if self.source.engine != Engine::Postgres {
-            return Ok(Duration::ZERO);
+        let mut steps = self.rebuilds(pipeline, Duration::ZERO).await?;
+        if self.source.engine == Engine::Postgres {
+            steps.extend(self.sized_steps(pipeline).await?);
+            steps.extend(self.timed_refreshes().await?);
         }
-        let mut steps = self.sized_steps(pipeline).await?;
-        steps.extend(self.timed_refreshes().await?);
         steps.sort_by_key(|step| std::cmp::Reverse(step.time));
 
         let total: Duration = steps.iter().map(|step| step.time).sum();
@@ -58,6 +72,66 @@ impl SqlCutover<'_> {
             self.log.say("in the pause", &format!("about {time} for {}", listed(&names)));
         }
         Ok(total)
+    }
+
+    /// Fails if the cut-over would spend a long time on rebuilds, which a rehearsal does under writes.
+    pub(in crate::kind::cutover) async fn refuse_slow_rebuilds(
+        &mut self,
+        pipeline: &Pipeline,
+    ) -> Result<(), CommandError> {
+        let mut steps = self.rebuilds(pipeline, MAX_REBUILDS).await?;
+        steps.retain(|step| !self.log.accepts(&step.name));
+        let total: Duration = steps.iter().map(|step| step.time).sum();
+        if total <= MAX_REBUILDS {
+            return Ok(());
+        }
+
+        let names: Vec<_> = steps.into_iter().map(|step| step.name).collect();
+        let flags: Vec<_> = names.iter().map(|it| format!("--accept {}", shell_word(it))).collect();
+        let time = duration(total.as_secs_f64().ceil());
+        Err(refused(
+            &format!("writes would wait about {time} for the {}", listed(&names)),
+            format!(
+                "let the applications write again, and run this command with --check, which rebuilds \
+                 tables meanwhile. To wait instead, add {}",
+                flags.join(" ")
+            ),
+        ))
+    }
+
+    /// Lists the rebuilds of MySQL tables that remain. Does not look for any if the rebuild of all
+    /// tables would take less than `least`.
+    async fn rebuilds(
+        &mut self,
+        pipeline: &Pipeline,
+        least: Duration,
+    ) -> Result<Vec<RemainingStep>, CommandError> {
+        if [self.source.engine, self.target.engine] != [Engine::MySql; 2] {
+            return Ok(Vec::new());
+        }
+
+        let mut target = self.connect_target().await?;
+        target.rows(FRESH_SIZES).await?;
+        let sizes = target.rows(MYSQL_SIZES).await?.into_iter().flat_map(<[String; 2]>::try_from);
+        let times: BTreeMap<_, _> =
+            sizes.map(|[table, bytes]| (table, time_for(&bytes, REBUILD_RATE))).collect();
+        if times.values().sum::<Duration>() < least {
+            return Ok(Vec::new());
+        }
+
+        let configs = [&pipeline.source.config, &pipeline.sink.config];
+        let Some(schema) = Schema::of([&self.source, &self.target], configs, &self.narrowing)
+        else {
+            return Ok(Vec::new());
+        };
+        let copier = schema.copier(self.log.operator).await?;
+        let tables = copier.pending_rebuilds().await.map_err(|error| failed(error.into()))?;
+
+        let steps = tables.iter().map(|it| RemainingStep {
+            name: printable(format!("rebuild of table {}", it.table).as_bytes()),
+            time: times.get(&it.table).copied().unwrap_or_default(),
+        });
+        Ok(steps.collect())
     }
 
     async fn sized_steps(

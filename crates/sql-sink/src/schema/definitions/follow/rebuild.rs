@@ -1,4 +1,4 @@
-//! Gives MySQL tables their final form during a rehearsal, because MySQL copies a whole table for
+//! Gives MySQL tables their final form ahead of a cut-over, because MySQL copies a whole table for
 //! its partitions, its column order and most column types.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +20,17 @@ fn may_rebuild(gap: &Gap<'_>) -> bool {
     item.commented_kind.is_none() && !matches!(item.class(), Class::TriggerOrder | Class::Switch)
 }
 
+/// Returns true if MySQL copies the table to remove the gap, at least in most cases.
+fn is_slow(gap: &Gap<'_>) -> bool {
+    use Class as C;
+    let class = gap.item().class();
+    may_rebuild(gap)
+        && matches!(
+            class,
+            C::Column | C::ColumnOrder | C::ColumnRule | C::PrimaryKey | C::Partitioning
+        )
+}
+
 /// Returns true if the sink has yet to add or rename this column.
 fn is_missing_column(gap: &Gap<'_>) -> bool {
     matches!(gap, Gap::Missing(item) if item.class() == Class::Column)
@@ -30,7 +41,28 @@ fn definition<'a>(items: &'a [Item], table: &TableName) -> Vec<[&'a String; 3]> 
     own.map(|item| [&item.kind, &item.name, &item.content]).collect()
 }
 
+/// Tells the sink that the columns of `copy` were moved.
+async fn record_order(runner: &mut Runner<'_>, copy: &TableName) -> Result<()> {
+    let mut mappings = runner.target.mappings(None).await?;
+    mappings.retain(|it| it.table.table == copy.table && !it.is_dropped);
+
+    for mut mapping in mappings {
+        let Some(table) = runner.target.describe(&mapping.table).await? else { continue };
+        mapping.reorder(&table);
+        runner.target.store_mapping(&mapping).await?;
+    }
+    Ok(())
+}
+
 impl Pass {
+    /// Lists the tables that a cut-over would rebuild.
+    pub(in crate::schema) fn pending_rebuilds(&self) -> BTreeSet<TableName> {
+        let planner = Planner::new(&self.survey);
+        let mut gaps = self.survey.gaps();
+        gaps.retain(|gap| is_slow(gap) && !planner.plan(gap).attempts.is_empty());
+        gaps.iter().filter_map(|gap| gap.item().relation.clone()).collect()
+    }
+
     /// Removes the differences that may need a rebuild, while the sink runs. Returns the altered tables.
     pub(in crate::schema) async fn rebuild_tables(
         &mut self,
@@ -68,6 +100,9 @@ impl Pass {
                 failure =
                     error.map(|it| omission(item, it.what.clone(), attempt.statements.join("; ")));
                 if failure.is_none() {
+                    if item.class() == Class::ColumnOrder {
+                        record_order(runner, table).await?;
+                    }
                     altered.insert(table.clone());
                     rewritten.extend(is_respelled(item).then(|| item.clone()));
                     break;
