@@ -35,6 +35,10 @@ use crate::schema::counters::{self, Written};
 use crate::schema::shaped::alters_tables;
 use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage, definitions};
 
+/// The beginnings of the settings that leave columns out, and of those that change values or keys.
+const OMITTING_RULES: [&str; 3] = ["column.include.", "column.exclude.", "field."];
+const ALTERING_RULES: [&str; 3] = ["column.mask.", "column.truncate.", "message.key.columns"];
+
 pub(super) const LEVEL: &str = "schema.copy";
 pub(super) const SOURCE: &str = "schema.source";
 pub(super) const SOURCE_URL: &str = "schema.source.url";
@@ -222,22 +226,11 @@ impl Schema {
         let login =
             [(SOURCE_URL, source.url(true)), (SOURCE_PASSWORD, source.part("password").to_owned())];
         schema.sink_config.extend(login.map(|(key, value)| (key.to_owned(), value)));
-        let is_rule = |key: &str| {
-            [
-                "column.include.",
-                "column.exclude.",
-                "column.mask.",
-                "column.truncate.",
-                "message.key.columns",
-                "field.",
-            ]
-            .iter()
-            .any(|start| key.starts_with(start))
-        };
-        let mut settings = [config, sink].into_iter().filter_map(Value::as_object).flatten();
         let shape = shape_of(sink);
         let has_column_rules = alters_tables(&shape)
-            || settings.any(|(key, value)| is_rule(key) && !plain(value).trim().is_empty());
+            || [config, sink].into_iter().any(|it| {
+                has_any_setting(it, &OMITTING_RULES) || has_any_setting(it, &ALTERING_RULES)
+            });
         let is_set = |key: &str, value: &str| plain(&sink[key]).trim().eq_ignore_ascii_case(value);
         let is_exact = ["history", "soft_delete"].iter().all(|mode| !is_set("write.mode", mode))
             && ["delete.enabled", "snapshot.delete.enabled"]
@@ -358,7 +351,9 @@ impl Schema {
             dump,
         };
         let copier = Copier::new(&self.sink_config, selection);
-        Ok(copier.map_err(|error| CommandError::usage(error.what))?.with_rules_of(&self.narrowing))
+        let copier = copier.map_err(|error| CommandError::usage(error.what))?;
+        let only_omits_columns = !has_any_setting(&self.source_config, &ALTERING_RULES);
+        Ok(copier.with_rules_of(&self.narrowing).with_only_omitted_columns(only_omits_columns))
     }
 
     /// Returns the SQL that a new pipeline would run in the target database.
@@ -521,6 +516,13 @@ impl Schema {
             }
         }
     }
+}
+
+/// Returns true if `config` has a value for a key with one of the beginnings `starts`.
+fn has_any_setting(config: &Value, starts: &[&str]) -> bool {
+    config.as_object().into_iter().flatten().any(|(key, value)| {
+        starts.iter().any(|start| key.starts_with(start)) && !plain(value).trim().is_empty()
+    })
 }
 
 /// Counts the objects that are left out on purpose, by kind.

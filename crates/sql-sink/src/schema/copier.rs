@@ -111,6 +111,8 @@ pub struct Copier {
     /// The source's definitions, if its connector has read them.
     definitions: Option<Definitions>,
     empties_views: bool,
+    /// Whether the column rules only leave columns out, so that the others have the source's values.
+    only_omits_columns: bool,
 }
 
 impl Copier {
@@ -143,6 +145,7 @@ impl Copier {
             entries,
             definitions: None,
             empties_views: false,
+            only_omits_columns: false,
         })
     }
 
@@ -163,6 +166,11 @@ impl Copier {
     /// owners. The target's user may see more rows than those.
     pub(crate) fn emptying_views(self) -> Self {
         Self { empties_views: true, ..self }
+    }
+
+    /// Tells the copier whether no column rule masks a value or replaces a key.
+    pub(crate) fn with_only_omitted_columns(self, only_omits_columns: bool) -> Self {
+        Self { only_omits_columns, ..self }
     }
 
     /// Returns a sentence for each part of the source's catalog that could not be read.
@@ -434,6 +442,11 @@ impl Copier {
             Engine::Postgres => self.entries.is_some(),
             Engine::MySql => is_full && settings.is_exact_copy() && !selection.has_column_rules,
         };
+        let copies_partitions = engine == Engine::MySql
+            && is_full
+            && settings.is_exact_copy()
+            && selection.has_column_rules
+            && self.only_omits_columns;
         let extent = Extent {
             names,
             default_schema: target.default_schema,
@@ -442,7 +455,9 @@ impl Copier {
             level: Some(settings.schema_copy.level),
         };
         let mut source = self.source_session().await?;
-        Box::pin(Pass::begin(runner, &mut source, extent, copies_all)).await.map(Some)
+        Box::pin(Pass::begin(runner, &mut source, extent, copies_all, copies_partitions))
+            .await
+            .map(Some)
     }
 
     async fn finish_once(

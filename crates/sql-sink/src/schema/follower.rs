@@ -390,15 +390,25 @@ impl Follower {
             && shape.column_by_id(SOURCE_PARTITION).is_none()
             && shape.source.as_ref().is_some_and(|(_, table)| source_table(table) == *name);
         let mut store = Store { target, connector: &settings.connector };
-        // The bounds could reveal the values of a hidden column.
-        if !is_mirror || !store.ledger().await?.copies_all || !self.may_log_in(settings).await {
+        if !is_mirror || !self.may_log_in(settings).await {
+            return Ok(plain);
+        }
+
+        // The bounds could reveal the values of a hidden column, so rules must not touch this table.
+        let copies_all = store.ledger().await?.copies_all;
+        let is_unhidden = shape.identity.as_ref().is_some_and(|own| !own.has_hidden_columns);
+        if !copies_all && (!is_unhidden || store.pipeline().await?.has_all_columns) {
             return Ok(plain);
         }
 
         let read = read_source(&self.keeper, settings, None, std::slice::from_ref(name)).await;
         let catalog = read.inspect_err(|error| self.note_failure(settings, error)).ok();
         let source = catalog.as_ref().and_then(|catalog| catalog.table(name));
-        let Some(source) = source else { return Ok(plain) };
+        let Some(source) = source.filter(|own| copies_all || has_stored_columns(&table, own))
+        else {
+            return Ok(plain);
+        };
+
         let partitions = source.partitions.iter().map(|own| own.name.clone()).collect();
         let mut created = Created { partitions, ..Created::default() };
         add_generated(&mut table, source, &mut created);
@@ -533,6 +543,12 @@ fn translates_keys(settings: &Settings) -> bool {
 
 fn can_be_narrowed(settings: &Settings) -> bool {
     settings.engine() == Engine::MySql && translates_keys(settings)
+}
+
+/// Returns true if the sink's own lists leave no column of `source` out of `table`.
+fn has_stored_columns(table: &NewTable, source: &Table) -> bool {
+    let mut stored = source.columns.iter().filter(|column| column.generated.is_empty());
+    stored.all(|column| table.columns.iter().any(|own| own.name == column.name))
 }
 
 /// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.

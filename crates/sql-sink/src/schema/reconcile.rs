@@ -276,8 +276,9 @@ async fn apply_step(
     };
     let mut created = comparison.claimed();
     // `pg_dump` creates the objects of a partitioned table, because it keeps the partitions' names.
-    let is_dumped =
-        target.engine == crate::types::Engine::Postgres && !actual.partitioning.is_empty();
+    let is_dumped = target.engine == crate::types::Engine::Postgres
+        && !actual.partitioning.is_empty()
+        && !scope.has_column_rules;
     let missing: Vec<_> =
         if is_dumped { Vec::new() } else { comparison.missing_objects().collect() };
     let (keys, indexes): (Vec<_>, Vec<_>) =

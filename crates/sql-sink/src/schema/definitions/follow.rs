@@ -34,11 +34,13 @@ impl Pass {
         source: &mut ReadOnlySession,
         extent: Extent,
         copies_all: bool,
+        copies_partitions: bool,
     ) -> Result<Self> {
         let mut target = read_only(&runner.settings.address, "target").await?;
         let mut survey = Survey::new(target.engine(), extent, runner.store().records().await?);
         let inventory = survey.read(source, &survey.extent.names, &survey.extent.roles).await?;
         survey.ledger.copies_all = copies_all && !survey.is_relocated();
+        survey.ledger.copies_partitions = copies_partitions && !survey.is_relocated();
         survey.read_target(&mut target).await?;
         survey.select(inventory, |_, _| false);
         survey.ledger.claim(&survey.source.items, &survey.target.items);

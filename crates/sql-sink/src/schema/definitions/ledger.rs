@@ -21,6 +21,9 @@ pub(in crate::schema) struct Ledger {
     spellings: BTreeMap<String, String>,
     /// Whether the pipeline copies every kind of object.
     pub(in crate::schema) copies_all: bool,
+    /// Whether MySQL tables get their partitions, although the pipeline leaves out some columns.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) copies_partitions: bool,
 }
 
 fn digest(source: &Item, target: &Item) -> String {

@@ -74,17 +74,25 @@ struct Survey {
     ledger: Ledger,
     /// The tables that Highwater has created.
     managed: BTreeMap<TableName, Created>,
+    /// The columns of those tables for which the sink receives values.
+    delivered: BTreeMap<TableName, Vec<String>>,
 }
 
 impl Survey {
     fn new(engine: Engine, extent: Extent, records: Records) -> Self {
-        let managed = records.managed.into_iter().map(|mut table| {
+        let mut managed = BTreeMap::new();
+        let mut delivered = BTreeMap::new();
+        for mut table in records.managed {
             table.name.schema.get_or_insert_with(|| extent.default_schema.clone());
-            (table.name, table.created)
-        });
+            table.delivered.retain(|name| !table.withheld.contains(name));
+            delivered.insert(table.name.clone(), table.delivered);
+            managed.insert(table.name, table.created);
+        }
+
         Self {
             engine,
-            managed: managed.collect(),
+            managed,
+            delivered,
             extent,
             source: Inventory::default(),
             target: Inventory::default(),

@@ -7,6 +7,7 @@ use super::Survey;
 use super::compare::Gap;
 use super::item::{Class, Item};
 use crate::schema::partitions::mysql::adjustments;
+use crate::schema::text::mentions;
 use crate::settings::Level;
 use crate::sql::Dialect as _;
 use crate::types::Engine;
@@ -126,7 +127,30 @@ impl<'a> Planner<'a> {
                 | C::Detail
                 | C::Name
         );
-        is_part && self.survey.copies_all() && (item.root.is_none() || self.survey.is_managed(item))
+        let is_copied =
+            self.survey.copies_all() && (item.root.is_none() || self.survey.is_managed(item));
+        is_part && is_copied || self.is_visible_partitioning(item)
+    }
+
+    /// Returns true for a partitioning that follows the source although some columns are left out.
+    /// It must use none of them, because its bounds could reveal their values.
+    fn is_visible_partitioning(&self, item: &Item) -> bool {
+        let Survey { ledger, delivered, source, excluded, .. } = self.survey;
+        if !ledger.copies_partitions || item.class() != Class::Partitioning {
+            return false;
+        }
+        let Some(delivered) = item.root.as_ref().and_then(|root| delivered.get(root)) else {
+            return false;
+        };
+
+        let clause = item.content.to_lowercase();
+        let is_revealed = |column: &Item| {
+            column.class() == Class::Column
+                && column.relation == item.relation
+                && !delivered.contains(&column.name)
+                && mentions(&clause, &column.name.to_lowercase())
+        };
+        !source.items.iter().chain(excluded).any(is_revealed)
     }
 
     fn may_change(&self, target: &Item) -> bool {
@@ -152,7 +176,8 @@ impl<'a> Planner<'a> {
         let Survey { engine, source, .. } = self.survey;
         // A routine that the user may not see looks like one that the source has dropped.
         let may_be_hidden = source.hidden_kinds.contains(&target.kind.as_str());
-        if !self.may_change(target) || may_be_hidden {
+        let is_own_partitioning = self.is_visible_partitioning(target) && self.survey.owns(target);
+        if !(self.may_change(target) || is_own_partitioning) || may_be_hidden {
             return;
         }
         if !target.removal.is_empty() {
