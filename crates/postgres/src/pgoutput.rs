@@ -193,9 +193,10 @@ impl Decoder {
         let tag = cursor.u8("message type")?;
         let carries_xid =
             self.in_stream && matches!(tag, b'R' | b'Y' | b'I' | b'U' | b'D' | b'T' | b'M');
-        let xid = carries_xid.then(|| cursor.u32("xid")).transpose()?;
+        let xid = if carries_xid { Some(cursor.u32("xid")?) } else { None };
         let message = message(tag, &mut cursor)?;
         cursor.end()?;
+
         match message {
             Message::StreamStart { .. } => self.in_stream = true,
             Message::StreamStop => self.in_stream = false,
@@ -255,9 +256,11 @@ fn streamed(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
             let xid = cursor.u32("xid")?;
             let subxid = cursor.u32("subxid")?;
             // Protocol version 4 with parallel streaming adds the abort's LSN and time.
-            let at = (cursor.left() > 0)
-                .then(|| Ok((cursor.lsn("abort LSN")?, time(cursor)?)))
-                .transpose()?;
+            let at = if cursor.left() > 0 {
+                Some((cursor.lsn("abort LSN")?, time(cursor)?))
+            } else {
+                None
+            };
             Ok(Message::StreamAbort { xid, subxid, at })
         }
         other => prepared(other, cursor),
@@ -278,6 +281,7 @@ fn prepared(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
     let time = time(cursor)?;
     let xid = cursor.u32("xid")?;
     let gid = cursor.text("gid")?;
+
     Ok(match tag {
         b'b' => Message::BeginPrepare { prepare_lsn: first, end_lsn, time, xid, gid },
         b'P' => Message::Prepare { prepare_lsn: first, end_lsn, time, xid, gid },
@@ -308,6 +312,8 @@ fn relation(cursor: &mut Cursor) -> Result<Relation, DecodeError> {
     let schema = Some(cursor.text("schema")?).filter(|schema| !schema.is_empty());
     let table = cursor.text("table")?;
     let identity = ReplicaIdentity::from_letter(cursor.u8("replica identity")?)?;
+
+    // The count comes from the network, so the message's length limits the allocation.
     let count = usize::from(cursor.u16("column count")?);
     let mut columns = Vec::with_capacity(count.min(cursor.left()));
     for _ in 0..count {
@@ -318,6 +324,7 @@ fn relation(cursor: &mut Cursor) -> Result<Relation, DecodeError> {
             type_modifier: cursor.i32("type modifier")?,
         });
     }
+
     let schema = schema.unwrap_or_else(|| "pg_catalog".to_owned());
     Ok(Relation { oid, schema, table, identity, columns })
 }
@@ -339,6 +346,7 @@ fn cell(cursor: &mut Cursor) -> Result<Cell, DecodeError> {
         b't' | b'b' => {}
         other => return Err(DecodeError::Value("value kind", i64::from(other))),
     }
+
     let len = cursor.i32("value length")?;
     let len =
         usize::try_from(len).map_err(|_| DecodeError::Value("value length", i64::from(len)))?;
@@ -387,10 +395,12 @@ fn delete(cursor: &mut Cursor) -> Result<Message, DecodeError> {
 fn truncate(cursor: &mut Cursor) -> Result<Message, DecodeError> {
     let count = usize::try_from(cursor.u32("relation count")?).unwrap_or(usize::MAX);
     let options = cursor.u8("truncate options")?;
+
     let mut relations = Vec::with_capacity(count.min(cursor.left() / 4));
     for _ in 0..count {
         relations.push(cursor.u32("relation OID")?);
     }
+
     let cascade = options & 1 == 1;
     let restart_identity = options & 2 == 2;
     Ok(Message::Truncate { relations, cascade, restart_identity })
@@ -412,6 +422,8 @@ pub(crate) fn cut_row(prefix: Bytes) -> Option<(u32, Tuple)> {
         return None;
     }
     let relation = cursor.u32("relation OID").ok()?;
+
+    // The prefix ends anywhere, so a decoding error only ends the list of values.
     let mut cells = Vec::new();
     if cursor.u8("tuple kind").is_ok() && cursor.u16("column count").is_ok() {
         while let Ok(value) = cell(&mut cursor) {

@@ -7,6 +7,8 @@
 //! Each record carries the position from which to resume once that record is durable. The same
 //! messages always produce the same records and record ids, wherever the builder starts.
 
+mod attribution;
+mod errors;
 mod versions;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -15,11 +17,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_cdc::debezium::side::Transaction;
 use highwater_cdc::{Op, Origin};
-use highwater_connector::remedy::OffsetEdit;
-use highwater_connector::{ConnectorError, ErrorKind, Position, SourceItem, SourceRecord};
+use highwater_connector::{ConnectorError, Position, SourceItem, SourceRecord};
 
+use self::errors::{fewer_events, message_too_large, transaction_not_resent, undescribed};
 use super::relations::{KnownRelation, Uncovered};
-use crate::error::{code, unreadable};
+use crate::error::unreadable;
 use crate::name::list;
 use crate::offset::lsn::Lsn;
 use crate::offset::xid::{Commit, precedes};
@@ -27,17 +29,15 @@ use crate::offset::{Partial, Reached};
 use crate::output::delivery::Delivery;
 use crate::output::row::{self, Image, RowError};
 use crate::output::{Event, now_us};
-use crate::pgoutput::{self, Cell, Message, PgTime, Relation, ReplicaIdentity};
-use crate::preflight::lineage::check_new_partition;
+use crate::pgoutput::{self, Cell, Message, PgTime, Relation};
 use crate::schema::column_type::domain_json_type;
 use crate::schema::key_order::{Key, KeyOrder};
 use crate::schema::relation::RelationFacts;
 use crate::schema::table_schema::Table;
-use crate::settings::{RECORD_LIMIT, Skipped};
+use crate::settings::Skipped;
 use crate::snapshot::changes::ChangeLog;
 use crate::snapshot::signal;
 use crate::tracking::Tracker;
-use crate::tracking::attribution::SentRows;
 
 /// The lane name in the identity of every PostgreSQL change event. A lane is a totally ordered
 /// sequence of events, and a PostgreSQL source has only one.
@@ -51,7 +51,7 @@ const MESSAGES: &str = "LOGICAL_DECODING_MESSAGE";
 
 /// The transaction that is being received.
 #[derive(Debug)]
-struct Open {
+struct CurrentTransaction {
     commit_lsn: Lsn,
     /// `commit_lsn` as sortable text.
     position: String,
@@ -72,11 +72,12 @@ struct Open {
     metadata: Option<Transaction>,
 }
 
-impl Open {
+impl CurrentTransaction {
     const fn commit(&self) -> Commit {
         Commit { xid: self.xid, lsn: self.commit_lsn }
     }
 
+    /// Records this commit as evidence of the server's history, unless the transaction has no rows.
     /// Whether a server sends a transaction without rows depends on its size, so it proves nothing.
     const fn become_witness(&self, tracker: &mut Tracker) {
         if self.has_rows {
@@ -99,7 +100,11 @@ impl Open {
         let index = self.index;
         let order = self.metadata.as_mut().map(|it| it.add(&table(), parts));
         self.index += 1;
-        (index >= self.skip).then(|| Origin {
+        if index < self.skip {
+            return None;
+        }
+
+        Some(Origin {
             lane: Some(LANE),
             position: &self.position,
             index,
@@ -152,7 +157,7 @@ pub(crate) struct EventBuilder {
     /// The enum labels seen in streamed rows since the catalog was last checked, keyed by table OID
     /// and enum OID. This cache avoids recording a label twice.
     pub(super) labels: HashMap<(u32, u32), HashSet<String>>,
-    open: Option<Open>,
+    open: Option<CurrentTransaction>,
     /// The newest record. It is not returned until the next message shows whether it is the last
     /// record of its transaction.
     pending: Option<SourceRecord>,
@@ -229,8 +234,9 @@ impl EventBuilder {
         let mut known = KnownRelation::new(relation, facts);
         if let Some(old) = self.relations.remove(&oid) {
             known.has_narrow_partition = old.has_narrow_partition;
-            let is_same = old.relation == known.relation;
-            known.restricted_partitions = old.restricted_partitions.filter(|_| is_same);
+            if old.relation == known.relation {
+                known.restricted_partitions = old.restricted_partitions;
+            }
         }
         self.relations.insert(oid, known);
         self.described = Some(oid);
@@ -239,13 +245,17 @@ impl EventBuilder {
     /// Clears the cached decision, for every table, of whether its changes are delivered. Called
     /// after the stored table state has changed.
     pub(super) fn forget_attributions(&mut self) {
-        self.relations.values_mut().for_each(|known| known.is_captured = None);
+        for known in self.relations.values_mut() {
+            known.is_captured = None;
+        }
     }
 
     /// Clears the cached schema version of the table `oid`. Called after a catalog check has stored
     /// a newer version.
     pub(super) fn forget_version(&mut self, oid: u32) {
-        self.relations.entry(oid).and_modify(|known| known.table = None);
+        if let Some(known) = self.relations.get_mut(&oid) {
+            known.table = None;
+        }
     }
 
     /// Returns the id of the open transaction.
@@ -283,8 +293,12 @@ impl EventBuilder {
 
         let commit = self.note_row()?;
         let Skipped { insert, update, delete, .. } = self.skipped;
-        let is_skipped =
-            [(b'I', insert), (b'U', update), (b'D', delete)].contains(&(tag.unwrap_or(0), true));
+        let is_skipped = match tag {
+            Some(b'I') => insert,
+            Some(b'U') => update,
+            Some(b'D') => delete,
+            _ => false,
+        };
         let Some(table) = self.table(oid, true, is_skipped, commit.lsn, out)? else {
             return Ok(());
         };
@@ -304,7 +318,7 @@ impl EventBuilder {
             return Ok(());
         }
         match self.delivery.at.1 {
-            Some(partial) if partial.commit_lsn < lsn => Err(vanished(partial)),
+            Some(partial) if partial.commit_lsn < lsn => Err(transaction_not_resent(partial)),
             _ => {
                 self.delivery.at.0 = lsn;
                 Ok(())
@@ -323,7 +337,10 @@ impl EventBuilder {
     pub(crate) fn idle(&self, stored: Reached) -> Option<Arc<dyn Position>> {
         let covered = self.yielded.is_none_or(|yielded| yielded <= stored);
         let is_due = self.is_between_transactions() && covered && self.delivery.at > stored;
-        is_due.then(|| self.delivery.tracker.position(self.delivery.at))
+        if !is_due {
+            return None;
+        }
+        Some(self.delivery.tracker.position(self.delivery.at))
     }
 
     /// Appends the last record built, which normally waits for the next message. Called when an
@@ -357,13 +374,15 @@ impl EventBuilder {
         self.delivery.at.0
     }
 
-    fn open(&self) -> Result<&Open, ConnectorError> {
+    fn open(&self) -> Result<&CurrentTransaction, ConnectorError> {
         self.open.as_ref().ok_or_else(|| unreadable("received a row outside a transaction"))
     }
 
     fn note_row(&mut self) -> Result<Commit, ConnectorError> {
-        self.open.iter_mut().for_each(|open| open.has_rows = true);
-        self.open().map(Open::commit)
+        if let Some(open) = &mut self.open {
+            open.has_rows = true;
+        }
+        self.open().map(CurrentTransaction::commit)
     }
 
     fn begin(&mut self, commit_lsn: Lsn, time: PgTime, xid: u32) -> Result<(), ConnectorError> {
@@ -375,15 +394,23 @@ impl EventBuilder {
             // The server sends no transaction from before the requested position. If it does, all
             // its events are already durable.
             _ if commit_lsn < self.floor() => u64::MAX,
-            Some(partial) if partial.commit_lsn < commit_lsn => return Err(vanished(partial)),
+            Some(partial) if partial.commit_lsn < commit_lsn => {
+                return Err(transaction_not_resent(partial));
+            }
             Some(partial) if partial.commit_lsn == commit_lsn => partial.event_index,
             _ => 0,
         };
-        let position = commit_lsn.sortable();
+
         let has_metadata = self.delivery.output.settings.options.transaction_topic.is_some();
-        self.open = Some(Open {
+        let metadata = if has_metadata {
+            Some(Transaction::new(format!("{xid}:{}", commit_lsn.0), time.unix_us()))
+        } else {
+            None
+        };
+
+        self.open = Some(CurrentTransaction {
             commit_lsn,
-            position,
+            position: commit_lsn.sortable(),
             time,
             xid,
             xid_text: xid.to_string(),
@@ -391,8 +418,7 @@ impl EventBuilder {
             skip,
             has_records: skip > 0,
             has_rows: false,
-            metadata: has_metadata
-                .then(|| Transaction::new(format!("{xid}:{}", commit_lsn.0), time.unix_us())),
+            metadata,
         });
         Ok(())
     }
@@ -407,21 +433,28 @@ impl EventBuilder {
 
         let Delivery { at, tracker, output, .. } = &mut self.delivery;
         let stored = at.1.take_if(|partial| partial.commit_lsn == open.commit_lsn);
-        if let Some(partial) = stored.filter(|_| {
-            open.index < open.skip || open.index == open.skip && !output.may_skip_rows()
-        }) {
-            return Err(changed(partial, open.index));
+        // If the stored offset is inside this transaction, at least one event must follow it.
+        if let Some(partial) = stored
+            && (open.index < open.skip || open.index == open.skip && !output.may_skip_rows())
+        {
+            return Err(fewer_events(partial, open.index));
         }
 
         self.changes.note_commit(open.xid);
-        out.extend(self.pending_begin.take().map(SourceItem::Record));
+        if let Some(begin) = self.pending_begin.take() {
+            out.push(SourceItem::Record(begin));
+        }
+
         // Only the last record may cover the whole transaction, so END precedes it.
         let held = self.pending.as_ref().and_then(|last| last.hw.as_ref());
         let before_last = held.map_or(stored, |hw| partial(open.commit_lsn, hw.index));
         let end = open.metadata.as_ref().and_then(Transaction::end);
         let end = end.and_then(|end| output.metadata(end, tracker.position((floor, before_last))));
         let has_end = end.is_some();
-        out.extend(end.map(SourceItem::Record));
+        if let Some(end) = end {
+            out.push(SourceItem::Record(end));
+        }
+
         let Some(mut last) = self.pending.take() else {
             // Some record must end the transaction, so force one on the state topic.
             if open.has_records || has_end {
@@ -437,7 +470,8 @@ impl EventBuilder {
             at.0 = floor.max(end_lsn);
             open.become_witness(tracker);
             if let Some(SourceItem::Record(last)) = out[from..].last_mut() {
-                (last.position, last.boundary) = (tracker.position(*at), true);
+                last.position = tracker.position(*at);
+                last.boundary = true;
                 self.yielded = Some(*at);
             }
             return Ok(());
@@ -450,7 +484,10 @@ impl EventBuilder {
         at.0 = floor.max(end_lsn);
         open.become_witness(tracker);
         self.yielded = Some(*at);
-        (last.position, last.boundary) = (tracker.position(*at), true);
+
+        // The last record carries the position after the commit, and the number of events.
+        last.position = tracker.position(*at);
+        last.boundary = true;
         if let Some(hw) = &mut last.hw {
             hw.count = Some(open.index);
         }
@@ -472,6 +509,7 @@ impl EventBuilder {
             Message::Delete { .. } => (true, self.skipped.delete),
             _ => (false, self.skipped.truncate),
         };
+
         let settings = &self.delivery.output.settings;
         if let Message::Insert { new, .. } = message
             && settings.options.signal_table.is_some()
@@ -497,16 +535,20 @@ impl EventBuilder {
             Message::Delete { old, .. } => Image::before(&table, old).map(Op::Delete),
             _ => Ok(Op::Truncate),
         };
+
+        // A resumed first snapshot read some keys after this commit, and already has their changes.
         let first = self.relations.get(&oid).filter(|known| known.first.is_some());
         let mut may_lack_row = false;
         if let Some(uncovered) = first.map(|known| known.uncovered(commit.lsn)) {
             may_lack_row = uncovered != Uncovered::All;
-            if let (Uncovered::Through(order, bound), Ok(event), false) =
-                (uncovered, op.clone(), self.delivery.output.is_per_table())
+            if let Uncovered::Through(order, bound) = uncovered
+                && let Ok(event) = op.clone()
+                && !self.delivery.output.is_per_table()
             {
-                match trimmed(event, order, bound, &self.answers) {
+                match without_snapshot_overlap(event, order, bound, &self.answers) {
                     Ok(Some(event)) => {
-                        (may_lack_row, op) = (matches!(event, Op::Create(_)), Ok(event))
+                        may_lack_row = matches!(event, Op::Create(_));
+                        op = Ok(event);
                     }
                     Ok(None) => return Ok(()),
                     Err(question) => {
@@ -560,7 +602,9 @@ impl EventBuilder {
             _ => return,
         };
         let moved = after.key().filter(|key| before.and_then(|it| it.key()).as_ref() != Some(key));
-        if let Some(key) = moved.filter(|_| after.has_unchanged()) {
+        if let Some(key) = moved
+            && after.has_unchanged()
+        {
             if may_lack_row {
                 tracker.jobs.fail_baseline(&table.name, "a row had to be read for all consumers");
             }
@@ -599,82 +643,14 @@ impl EventBuilder {
         }
 
         let has_new_key = known.key_pending.is_some_and(|xid| !precedes(commit.xid, xid));
-        match known.table.as_ref().filter(|_| !has_new_key) {
-            Some(table) => Ok(Some(Arc::clone(table))),
-            None => self.resolve(oid, lsn, out).map(Some),
+        match &known.table {
+            Some(table) if !has_new_key => Ok(Some(Arc::clone(table))),
+            _ => self.resolve(oid, lsn, out).map(Some),
         }
     }
 
     fn known(&self, oid: u32) -> Result<&KnownRelation, ConnectorError> {
         self.relations.get(&oid).ok_or_else(|| undescribed(oid))
-    }
-
-    /// Decides whether the changes of the table `oid` are delivered, and which column exclusions
-    /// and masks apply to them.
-    ///
-    /// A partition's rows may be published under the name of its partitioned table. `described` is
-    /// then the partition's OID, taken from the Relation message just before the row.
-    fn attribute(
-        &mut self,
-        oid: u32,
-        described: Option<u32>,
-        commit: Commit,
-    ) -> Result<(), ConnectorError> {
-        let tracker = &mut self.delivery.tracker;
-        let known = self.relations.get(&oid).ok_or_else(|| undescribed(oid))?;
-        let is_captured = known
-            .is_captured
-            .unwrap_or_else(|| tracker.captures(&known.name, &known.relation, &known.facts));
-        let is_root =
-            known.facts.is_partitioned || tracker.table(oid).is_some_and(|it| it.is_partitioned);
-        let partition =
-            described.filter(|it| *it != oid && is_root).and_then(|it| self.relations.get(&it));
-        let mut lineage = tracker.lineage(&known.relation, &known.facts);
-        let mut restricted = known.restricted_partitions.clone().unwrap_or_default();
-        if is_root && known.restricted_partitions.is_none() {
-            let stored = tracker.under_root(&known.name).map(|it| &it.name);
-            restricted = tracker.restricting(stored, &known.relation);
-        }
-
-        if let Some(partition) = partition.filter(|_| is_captured) {
-            let own = tracker.lineage(&partition.relation, &partition.facts);
-            let siblings = tracker.under_root(&known.name).filter(|it| !it.is_partitioned);
-            let siblings = siblings.map(|it| (&it.name, it.ancestor_names()));
-            let filter = &self.delivery.output.settings.filter;
-            check_new_partition(filter, &known.name, &partition.name, &own.ancestors, siblings)?;
-            let names = [&partition.name].into_iter().chain(&own.ancestors).chain(&own.related);
-            restricted.extend(tracker.restricting(names, &known.relation));
-        }
-
-        lineage.related.extend(restricted.iter().cloned());
-        for table in partition.into_iter().chain([known]) {
-            self.wants_survey |= tracker.note_rows(&SentRows {
-                oid: table.relation.oid,
-                name: &table.name,
-                places: &table.facts.table.places,
-                output_oid: oid,
-                output: &known.name,
-                is_captured,
-                commit,
-            });
-        }
-
-        let is_narrow = partition.is_some_and(|it| it.relation.identity != ReplicaIdentity::Full);
-        let first = tracker.snapshots(&known.name).and_then(|it| it.first.as_ref());
-        let first = first
-            .filter(|first| first.ranges.last().is_some_and(|it| commit.lsn < it.point))
-            .cloned();
-        let known = self.relations.get_mut(&oid).ok_or_else(|| undescribed(oid))?;
-        if is_narrow && !known.has_narrow_partition {
-            (known.has_narrow_partition, known.table) = (true, None);
-        }
-        if known.lineage != lineage {
-            (known.lineage, known.table) = (lineage, None);
-        }
-
-        known.restricted_partitions = Some(restricted);
-        (known.is_captured, known.first) = (Some(is_captured), first);
-        Ok(())
     }
 
     /// Assigns the next event index to a change and builds its records. Builds nothing if the
@@ -692,8 +668,11 @@ impl EventBuilder {
         let commit_lsn = open.commit_lsn;
         let xid = open.xid;
         let floor = *floor;
+
         let parts = 1 + u64::from(matches!(op, Ok(Op::Update { key_changed: true, .. })));
         let Some(origin) = open.count(|| table.name.plain(), parts, floor) else { return Ok(()) };
+
+        // Only the last record of a change moves the position past the change.
         let position =
             |is_last| tracker.position((floor, partial(commit_lsn, index + u64::from(is_last))));
         output.change(table, op, origin, output.source(Some(xid), lsn), position)?;
@@ -707,10 +686,13 @@ impl EventBuilder {
     fn hold(&mut self, out: &mut Vec<SourceItem>) {
         let Some(open) = &self.open else { return };
         let Delivery { output, tracker, at: (floor, _), .. } = &mut self.delivery;
-        if let Some(metadata) = open.metadata.as_ref().filter(|_| open.index == 1) {
+        if let Some(metadata) = &open.metadata
+            && open.index == 1
+        {
             self.pending_begin =
                 output.metadata(metadata.begin(), tracker.position((*floor, None)));
         }
+
         for record in output.shared.records.drain(..) {
             if let Some(earlier) = self.pending.replace(record) {
                 if let Some(begin) = self.pending_begin.take() {
@@ -736,7 +718,7 @@ impl EventBuilder {
             return Ok(());
         }
 
-        if let Some(open) = self.open.as_mut().filter(|_| is_transactional) {
+        if is_transactional && let Some(open) = self.open.as_mut() {
             let commit_lsn = open.commit_lsn;
             let xid = Some(open.xid);
             let Some(origin) = open.count(|| MESSAGES.to_owned(), 1, floor) else { return Ok(()) };
@@ -748,6 +730,7 @@ impl EventBuilder {
         } else if lsn > floor {
             // From this position the server does not send the message again.
             self.reached(lsn)?;
+
             // The next commit may start at `lsn`, and must have another position.
             let at = self.delivery.at;
             let position = Lsn(lsn.0 - 1).sortable();
@@ -760,6 +743,7 @@ impl EventBuilder {
                 sequence,
                 ..Origin::default()
             };
+
             let record = self.delivery.output.message(
                 message,
                 origin,
@@ -774,13 +758,12 @@ impl EventBuilder {
     }
 
     fn release(&mut self, out: &mut Vec<SourceItem>) {
-        out.extend(
-            self.pending_begin
-                .take()
-                .into_iter()
-                .chain(self.pending.take())
-                .map(SourceItem::Record),
-        );
+        if let Some(begin) = self.pending_begin.take() {
+            out.push(SourceItem::Record(begin));
+        }
+        if let Some(last) = self.pending.take() {
+            out.push(SourceItem::Record(last));
+        }
     }
 }
 
@@ -795,7 +778,7 @@ fn partial(commit_lsn: Lsn, event_index: u64) -> Option<Partial> {
 /// The snapshot read the keys up to `bound` before the change committed, and the later keys
 /// afterwards. So only the change's effect on keys up to `bound` is kept. An UPDATE that moves a
 /// key across `bound` becomes a delete or an insert.
-fn trimmed<'a>(
+fn without_snapshot_overlap<'a>(
     op: Op<'a, Image<'a>>,
     order: &KeyOrder,
     bound: &Key,
@@ -811,6 +794,7 @@ fn trimmed<'a>(
             bound: bound.clone(),
         })
     };
+
     Ok(match op {
         Op::Update { before: Some(before), after, .. } => {
             match (is_early(&before)?, is_early(&after)?) {
@@ -825,53 +809,6 @@ fn trimmed<'a>(
         }
         _ => Some(op),
     })
-}
-
-fn message_too_large(prefix: &str, size: usize) -> ConnectorError {
-    ConnectorError::stop(
-        code::TOO_LARGE,
-        ErrorKind::Data,
-        format!(
-            "a logical decoding message with prefix {prefix:.100} has {size} bytes, which exceeds {RECORD_LIMIT}"
-        ),
-        format!(
-            "raise {RECORD_LIMIT} and the topic's max.message.bytes, or add the prefix to message.prefix.exclude.list"
-        ),
-    )
-}
-
-fn undescribed(oid: u32) -> ConnectorError {
-    unreadable(format!("received a row of table {oid} before its Relation message"))
-}
-
-fn vanished(partial: Partial) -> ConnectorError {
-    changed_error(format!(
-        "the server did not resend the transaction at {}, of which {} events were delivered",
-        partial.commit_lsn, partial.event_index
-    ))
-}
-
-fn changed(partial: Partial, found: u64) -> ConnectorError {
-    changed_error(format!(
-        "the transaction at {} has {found} events, but {} were already delivered",
-        partial.commit_lsn, partial.event_index
-    ))
-}
-
-fn changed_error(what: String) -> ConnectorError {
-    ConnectorError::stop(
-        code::TRANSACTION,
-        ErrorKind::Position,
-        format!("{what}: the publication or its tables were altered"),
-        format!(
-            "redeliver the transaction in its current form: {steps}",
-            steps = OffsetEdit::default()
-                .remove("commit_lsn")
-                .remove("event_index")
-                .action()
-                .while_stopped()
-        ),
-    )
 }
 
 #[cfg(test)]

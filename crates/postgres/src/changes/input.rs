@@ -10,8 +10,8 @@ use bytes::Bytes;
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::standard_literal;
 
-use super::spool::{Replay, Spool};
-use super::wal_receiver::{Reader, Wal};
+use super::spool::{Spool, SpoolReplay};
+use super::wal_receiver::{Wal, WalReceiver};
 use crate::client::replication_connection::Session;
 use crate::client::session_mark::Owner;
 use crate::error::code;
@@ -52,11 +52,11 @@ pub(crate) struct Protocol {
 pub(super) struct Input {
     settings: Arc<Settings>,
     protocol: Protocol,
-    pub(super) reader: Reader,
+    pub(super) reader: WalReceiver,
     received: VecDeque<Wal>,
     spool: Spool,
     /// The committed transaction that is being read back from its spill file, and its commit event.
-    replay: Option<(Replay, Event)>,
+    replay: Option<(SpoolReplay, Event)>,
     unread: Option<Event>,
     /// The error from spilling a transaction to disk. Cleared when replication is restarted.
     overflow: Option<io::Error>,
@@ -96,7 +96,7 @@ impl Input {
         let limit = settings.record_limit.max(if hides_values { LARGEST_MESSAGE } else { 0 });
         session.start_replication(&sql, limit + FRAME_SLACK).await?;
         Ok(Self {
-            reader: Reader::spawn(session, stored, Arc::clone(&settings)),
+            reader: WalReceiver::spawn(session, stored, Arc::clone(&settings)),
             spool: Spool::new(settings.spill_dir.clone(), settings.spill_limit),
             settings,
             protocol,

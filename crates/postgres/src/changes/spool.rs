@@ -27,10 +27,10 @@ const ABORTS: usize = 1_000_000;
 ///
 /// The header has three fields: a flag that marks a truncated message, the LSN, and the length. For
 /// a truncated message, the full size replaces the LSN.
-const HEAD: usize = 13;
+const HEADER_BYTES: usize = 13;
 
 #[derive(Debug, Default)]
-struct Spooled {
+struct SpooledTransaction {
     file: Option<File>,
     bytes: u64,
     aborted: HashSet<u32>,
@@ -42,7 +42,7 @@ pub(super) struct Spool {
     folder: PathBuf,
     limit: u64,
     bytes: u64,
-    transactions: HashMap<u32, Spooled>,
+    transactions: HashMap<u32, SpooledTransaction>,
     /// The id of the transaction whose messages are currently being received.
     current: Option<u32>,
     buffer: BytesMut,
@@ -88,10 +88,12 @@ impl Spool {
             Wal::Cut { size, prefix } => (false, *size as u64, prefix),
             Wal::Reached(_) => return Ok(()),
         };
+
         self.buffer.put_u8(is_whole.into());
         self.buffer.put_u64(number);
         self.buffer.put_u32(u32::try_from(payload.len()).map_err(io::Error::other)?);
         self.buffer.put_slice(payload);
+
         if self.buffer.len() >= BUFFER_BYTES { self.write().await } else { Ok(()) }
     }
 
@@ -117,7 +119,9 @@ impl Spool {
         };
         file.write_all(&self.buffer).await?;
         file.flush().await?;
-        (spooled.bytes, self.bytes) = (spooled.bytes + length, self.bytes + length);
+
+        spooled.bytes += length;
+        self.bytes += length;
         self.buffer.clear();
         Ok(())
     }
@@ -137,15 +141,15 @@ impl Spool {
     }
 
     /// Removes a committed transaction and returns its messages.
-    pub(super) async fn commit(&mut self, xid: u32) -> io::Result<Replay> {
-        let Spooled { mut file, aborted, .. } = self.take(xid);
+    pub(super) async fn commit(&mut self, xid: u32) -> io::Result<SpoolReplay> {
+        let SpooledTransaction { mut file, aborted, .. } = self.take(xid);
         if let Some(file) = &mut file {
             file.seek(SeekFrom::Start(0)).await?;
         }
-        Ok(Replay { file, buffer: BytesMut::new(), aborted })
+        Ok(SpoolReplay { file, buffer: BytesMut::new(), aborted })
     }
 
-    fn take(&mut self, xid: u32) -> Spooled {
+    fn take(&mut self, xid: u32) -> SpooledTransaction {
         let spooled = self.transactions.remove(&xid).unwrap_or_default();
         self.bytes -= spooled.bytes;
         spooled
@@ -154,30 +158,34 @@ impl Spool {
 
 /// A reader of a committed transaction's messages from its spill file.
 #[derive(Debug)]
-pub(super) struct Replay {
+pub(super) struct SpoolReplay {
     file: Option<File>,
     buffer: BytesMut,
     aborted: HashSet<u32>,
 }
 
-impl Replay {
+impl SpoolReplay {
     /// Returns the next message from the spill file. The transaction id that pgoutput adds to the
     /// messages of in-progress transactions is removed.
     pub(super) async fn next(&mut self) -> io::Result<Option<Wal>> {
-        while self.fill(HEAD).await? {
+        while self.fill(HEADER_BYTES).await? {
             let is_whole = self.buffer.get_u8() == 1;
             let number = self.buffer.get_u64();
             let length = self.buffer.get_u32() as usize;
             if !self.fill(length).await? {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
+
             let Some(payload) = without_xid(self.buffer.split_to(length), &self.aborted) else {
                 continue;
             };
-            return Ok(Some(match is_whole {
-                true => Wal::Data { lsn: Lsn(number), payload },
-                false => Wal::Cut { size: (number as usize).saturating_sub(4), prefix: payload },
-            }));
+            if is_whole {
+                return Ok(Some(Wal::Data { lsn: Lsn(number), payload }));
+            }
+
+            // The stored size includes the four bytes of the transaction id.
+            let size = (number as usize).saturating_sub(4);
+            return Ok(Some(Wal::Cut { size, prefix: payload }));
         }
         Ok(None)
     }
@@ -205,6 +213,8 @@ fn without_xid(mut payload: BytesMut, aborted: &HashSet<u32>) -> Option<Bytes> {
         if !matches!(tag, b'R' | b'Y') && aborted.contains(&u32::from_be_bytes([a, b, c, d])) {
             return None;
         }
+
+        // The type byte overwrites the id's last byte, so the rest of the message is not copied.
         payload.advance(4);
         payload[0] = tag;
     }

@@ -31,8 +31,11 @@ use crate::settings::Settings;
 /// are added to the batch that is being collected.
 const MAX_QUEUED_BATCHES: usize = 1;
 
+/// The size of an XLogData header: the message kind, the WAL start, the WAL end and the time.
+const XLOG_HEADER_BYTES: usize = 25;
+
 /// The batch size, in bytes, at which reading pauses.
-const BATCH: usize = 512 * 1024;
+const BATCH_BYTES: usize = 512 * 1024;
 
 /// The pause before replying to a keepalive that requests a reply.
 const ANSWER_PAUSE: Duration = Duration::from_millis(5);
@@ -56,7 +59,7 @@ pub(crate) enum Wal {
 
 /// The task's handle to the background reader.
 #[derive(Debug)]
-pub(crate) struct Reader {
+pub(crate) struct WalReceiver {
     batches: mpsc::Receiver<Result<Vec<Wal>, ConnectorError>>,
     /// Sends the last durably stored LSN to the background reader. `None` after the stream is
     /// stopped.
@@ -64,27 +67,28 @@ pub(crate) struct Reader {
     work: JoinHandle<()>,
 }
 
-impl Reader {
+impl WalReceiver {
     /// Starts reading a streaming session. `stored` is the position that is already durable.
     pub(crate) fn spawn(session: Session, stored: Lsn, settings: Arc<Settings>) -> Self {
         let (sender, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
         let (stored, receiver) = watch::channel(stored);
         let work = tokio::spawn(async move {
-            let heard = Instant::now();
-            let batch = Batch::default();
+            let silent_since = Instant::now();
+            let batch = WalBatch::default();
             let pacer = ReadPacer::new(!settings.login.host.starts_with('/'));
-            let mut pump = Pump {
+            let mut pump = ReplicationPump {
                 session,
                 pacer,
                 stored: receiver,
                 settings,
-                heard,
+                silent_since,
                 batch,
                 is_caught_up: false,
             };
+
             if let Err(error) = pump.run(&sender).await {
                 // The connection closes at once, even if the task is not taking batches.
-                let Pump { mut batch, .. } = { pump };
+                let ReplicationPump { mut batch, .. } = { pump };
                 let _ = sender.send(Ok(batch.take())).await;
                 // The send fails only if the task has been dropped.
                 let _ = sender.send(Err(error)).await;
@@ -131,13 +135,15 @@ impl Reader {
     }
 }
 
-struct Pump {
+/// The background task that owns the replication connection.
+struct ReplicationPump {
     session: Session,
     pacer: ReadPacer,
     stored: watch::Receiver<Lsn>,
     settings: Arc<Settings>,
-    heard: Instant,
-    batch: Batch,
+    /// The time from which the server's silence is measured.
+    silent_since: Instant,
+    batch: WalBatch,
     /// Whether the server has sent all of its WAL, as shown by a keepalive that requested no reply.
     ///
     /// If true, this connection cannot delay a server shutdown.
@@ -146,12 +152,12 @@ struct Pump {
 
 /// Received messages that the task has not taken yet.
 #[derive(Default)]
-struct Batch {
+struct WalBatch {
     messages: Vec<Wal>,
     bytes: usize,
 }
 
-impl Batch {
+impl WalBatch {
     fn push(&mut self, message: Wal) {
         let payload = match &message {
             Wal::Data { payload, .. } => payload.len(),
@@ -167,7 +173,7 @@ impl Batch {
     }
 
     const fn is_full(&self) -> bool {
-        self.bytes >= BATCH
+        self.bytes >= BATCH_BYTES
     }
 
     fn take(&mut self) -> Vec<Wal> {
@@ -177,21 +183,24 @@ impl Batch {
     }
 }
 
-type Batches = mpsc::Sender<Result<Vec<Wal>, ConnectorError>>;
+type BatchSender = mpsc::Sender<Result<Vec<Wal>, ConnectorError>>;
 
-impl Pump {
-    async fn run(&mut self, batches: &Batches) -> Result<(), ConnectorError> {
+impl ReplicationPump {
+    async fn run(&mut self, batches: &BatchSender) -> Result<(), ConnectorError> {
         // Messages may have arrived together with the response to `START_REPLICATION`.
         self.collect().await?;
+
         let mut tick = tokio::time::interval(self.settings.status_interval);
         let mut next_read = Instant::now();
         let mut check = tokio::time::interval_at(next_read + SHUTDOWN_CHECK, SHUTDOWN_CHECK);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             tokio::select! {
                 read = read_after(&mut self.session, next_read), if !self.batch.is_full() => {
-                    let (read, now) = (read?, Instant::now());
-                    self.heard = now;
+                    let read = read?;
+                    let now = Instant::now();
+                    self.silent_since = now;
                     self.collect().await?;
                     next_read = now + self.pacer.pause(read, now);
                 }
@@ -200,12 +209,12 @@ impl Pump {
                     Err(_) => return self.end().await,
                 },
                 changed = self.stored.changed() => match changed {
-                    Ok(()) => self.report(false).await?,
+                    Ok(()) => self.send_status(false).await?,
                     Err(_) => return self.end().await,
                 },
                 _ = tick.tick() => {
                     self.check_silence(!self.batch.is_full())?;
-                    self.report(true).await?;
+                    self.send_status(true).await?;
                 }
                 _ = check.tick() => self.check_shutdown().await?,
             }
@@ -222,23 +231,25 @@ impl Pump {
     async fn check_shutdown(&mut self) -> Result<(), ConnectorError> {
         if self.batch.is_full() {
             // The server's requests for an answer are not being read.
-            self.report(false).await?;
+            self.send_status(false).await?;
         } else if self.is_caught_up {
             // The next change, or request for an answer, clears the flag.
             return Ok(());
         }
-        match is_shutting_down(&self.settings.login).await {
-            true => Err(connection("the server is shutting down")),
-            false => Ok(()),
+
+        if is_shutting_down(&self.settings.login).await {
+            return Err(connection("the server is shutting down"));
         }
+        Ok(())
     }
 
     /// Fails if the server has been silent for too long while the connection was being read.
     fn check_silence(&mut self, listening: bool) -> Result<(), ConnectorError> {
         if !listening {
-            self.heard = Instant::now();
+            self.silent_since = Instant::now();
         }
-        let silent = self.heard.elapsed();
+
+        let silent = self.silent_since.elapsed();
         if silent > RECEIVE_TIMEOUT + 3 * self.settings.status_interval {
             return Err(connection(format!(
                 "the server has not responded for {} s",
@@ -259,11 +270,11 @@ impl Pump {
                     if asked {
                         // A server that is shutting down asks again as soon as it has an answer.
                         tokio::time::sleep(ANSWER_PAUSE).await;
-                        self.report(false).await?;
+                        self.send_status(false).await?;
                     }
                 }
                 Frame::Whole { tag: b'E', body } => {
-                    return Err(self.refused(body));
+                    return Err(self.stream_error(body));
                 }
                 Frame::Whole { tag: b'N', body } if skips_publication(&body) => {
                     return Err(self.publication_missing(&server_error("streaming", body).message));
@@ -296,7 +307,7 @@ impl Pump {
     ///
     /// A logical decoding error is permanent, because it would recur on every retry. A server
     /// failure is retriable.
-    fn refused(&self, body: Bytes) -> ConnectorError {
+    fn stream_error(&self, body: Bytes) -> ConnectorError {
         let error = server_error("streaming", body);
         let start_over = begin_again(Some(&self.settings.slot));
         let stop =
@@ -316,7 +327,7 @@ impl Pump {
         }
     }
 
-    async fn report(&mut self, ask: bool) -> Result<(), ConnectorError> {
+    async fn send_status(&mut self, ask: bool) -> Result<(), ConnectorError> {
         let stored = *self.stored.borrow_and_update();
         self.session.send(&status_update(stored, ask)).await
     }
@@ -327,6 +338,7 @@ impl Pump {
         frontend::copy_done(&mut out);
         frontend::terminate(&mut out);
         self.session.send(&out).await?;
+
         // The server closes the connection once it has released the slot.
         let closing = async {
             while self.session.read().await.is_ok() {
@@ -370,10 +382,11 @@ pub(crate) fn copy_data(body: Bytes) -> Result<(Wal, bool), ConnectorError> {
     }
 }
 
+/// Removes the XLogData header from the first bytes of an oversized message.
 pub(crate) fn cut(size: usize, prefix: Bytes) -> Result<Wal, ConnectorError> {
     let mut cursor = Cursor::new(prefix);
-    cursor.take(25, "XLogData header")?;
-    Ok(Wal::Cut { size: size.saturating_sub(25), prefix: cursor.rest() })
+    cursor.take(XLOG_HEADER_BYTES, "XLogData header")?;
+    Ok(Wal::Cut { size: size.saturating_sub(XLOG_HEADER_BYTES), prefix: cursor.rest() })
 }
 
 /// Encodes the replication protocol's "Standby status update" message. It reports `stored` as the
@@ -383,6 +396,8 @@ fn status_update(stored: Lsn, ask: bool) -> BytesMut {
     out.put_u8(b'd');
     out.put_u32(38);
     out.put_u8(b'r');
+
+    // The written, flushed and applied positions.
     for _ in 0..3 {
         out.put_u64(stored.0);
     }
@@ -421,7 +436,7 @@ mod tests {
         let (_sender, batches) = mpsc::channel(1);
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let _guard = runtime.enter();
-        let reader = Reader { batches, stored: Some(stored), work: tokio::spawn(async {}) };
+        let reader = WalReceiver { batches, stored: Some(stored), work: tokio::spawn(async {}) };
         reader.acknowledge(Lsn(9));
         reader.acknowledge(Lsn(7));
         assert_eq!(*receiver.borrow(), Lsn(9));

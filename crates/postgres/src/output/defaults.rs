@@ -9,7 +9,7 @@ use highwater_cdc::schema::{Resolved, SchemaAction};
 use highwater_cdc::{Op, SnapshotMark};
 use highwater_connector::{ConnectorError, SourceItem};
 
-use super::delivery::{Delivery, Stamp};
+use super::delivery::{Delivery, SnapshotStamp};
 use super::now_us;
 use crate::offset::lsn::Lsn;
 use crate::schema::identity::column_id;
@@ -50,16 +50,21 @@ impl Delivery {
             && !resolved.change.as_ref()?.actions.iter().any(is_doubtful)
             && table.local_money.is_empty()
             && self.tracker.has_passed_first_snapshot(&table.name, at);
+
         let mut added = Vec::new();
-        for value in
-            values.iter().filter(|it| is_usable && self.tracker.is_new_column(oid, it.number))
-        {
+        for value in values {
+            if !is_usable || !self.tracker.is_new_column(oid, value.number) {
+                continue;
+            }
+
             let id = Some(column_id(oid, value.number));
             let index =
                 after.columns.iter().position(|it| it.id == id && it.type_id == value.type_id);
             let column = index.and_then(|index| table.schema.columns().get(index));
-            if before.columns.iter().all(|old| old.id != id) {
-                added.extend(column.map(|column| (column, value)));
+            if let Some(column) = column
+                && before.columns.iter().all(|old| old.id != id)
+            {
+                added.push((column, value));
             }
         }
 
@@ -68,12 +73,14 @@ impl Delivery {
             delivered.map(|(column, value)| (&*column.name, &*value.text)).collect();
         let output = &mut self.output;
         let header = defaults::encode(&mut output.shared, &output.settings, &table.schema, &texts)?;
+
         for (column, value) in added {
             let announced =
                 AnnouncedDefault { value: value.clone(), is_excluded: column.is_excluded };
             self.tracker.defaults.insert((oid, value.number), announced);
         }
-        (!texts.is_empty()).then_some((defaults::HEADER, header))
+
+        if texts.is_empty() { None } else { Some((defaults::HEADER, header)) }
     }
 
     /// Appends a gap record for each table whose default takes the place of a snapshot. Call it after the
@@ -89,12 +96,17 @@ impl Delivery {
     ) -> Result<(), ConnectorError> {
         for (name, columns) in self.tracker.take_defaults(survey) {
             let is_spared = survey.readers_apply_defaults && self.tracker.jobs.job(&name).is_none();
-            let Some(description) = self.newest(&name).filter(|_| is_spared) else { continue };
+            if !is_spared {
+                continue;
+            }
+            let Some(description) = self.newest(&name) else { continue };
+
             let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
             let what = &defaults::gap_text(&description.table, &names);
             let table = self.output.bare_table(&description)?;
             let op = Op::Gap { code: defaults::CODE, what };
-            self.mark(&table, op, &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
+            self.mark(&table, op, &SnapshotStamp::new(at, now_us(), SnapshotMark::True), items)?;
+
             if let Some(SourceItem::Record(gap)) = items.last_mut() {
                 let published = &self.output.published_ids;
                 let ids = columns.iter().map(|column| published.published_id(&column.id)).collect();

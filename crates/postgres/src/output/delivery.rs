@@ -12,7 +12,7 @@ use highwater_cdc::{Op, Origin, SnapshotMark, direct};
 use highwater_connector::{ConnectorError, SourceItem};
 
 use super::Output;
-use super::describe::Described;
+use super::describe::SchemaMoments;
 use super::row::{Image, RowError};
 use crate::offset::Reached;
 use crate::offset::lsn::Lsn;
@@ -25,7 +25,7 @@ const NOTICES: usize = 10;
 
 /// The position and time that the records of a snapshot carry.
 #[derive(Clone, Debug)]
-pub(crate) struct Stamp {
+pub(crate) struct SnapshotStamp {
     pub(super) lsn: Lsn,
     pub(super) position: String,
     time_us: i64,
@@ -38,7 +38,7 @@ pub(crate) struct Stamp {
     pub(crate) is_exported: bool,
 }
 
-impl Stamp {
+impl SnapshotStamp {
     pub(crate) fn new(lsn: Lsn, time_us: i64, mark: SnapshotMark) -> Self {
         Self { lsn, position: lsn.sortable(), time_us, mark, xid: None, is_exported: false }
     }
@@ -70,7 +70,7 @@ pub(crate) struct Delivery {
     pub(crate) warnings: Warnings,
     /// The warnings about recently changed tables.
     pub(crate) notices: VecDeque<String>,
-    pub(crate) described: Described,
+    pub(crate) described: SchemaMoments,
     /// The generated columns that no record carries, as of the last catalog check.
     pub(crate) omitted_columns: Vec<String>,
     /// The WAL position and event index of the end of the connector's change topic (the trail) when
@@ -92,7 +92,7 @@ impl Delivery {
             must_store: false,
             warnings: Warnings::default(),
             notices: VecDeque::new(),
-            described: Described::default(),
+            described: SchemaMoments::default(),
             omitted_columns: Vec::new(),
             trail_end: None,
         }
@@ -107,10 +107,12 @@ impl Delivery {
             self.tracker.header_mut().index = self.index;
         }
         self.flush_notifications(items);
+
         let from = items.len();
         self.tracker.flush(self.at, self.output.generation(), items);
         if let Some(SourceItem::Record(last)) = items[from..].last_mut() {
-            (last.position, last.boundary) = (self.tracker.position(self.at), self.at.1.is_none());
+            last.position = self.tracker.position(self.at);
+            last.boundary = self.at.1.is_none();
         }
     }
 
@@ -139,7 +141,7 @@ impl Delivery {
         &mut self,
         table: &Table,
         row: Result<&Tuple, &RowError>,
-        stamp: &Stamp,
+        stamp: &SnapshotStamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let image = row.map_err(RowError::clone).and_then(|row| Image::after(table, row));
@@ -152,6 +154,7 @@ impl Delivery {
         let source = self.output.source(stamp.xid, stamp.lsn);
         self.output
             .change(table, image.map(Op::Read), origin, source, |_| Arc::clone(&position))?;
+
         // A restart cannot tell which rows of a chunk are in the log, so a log transaction must end with the chunk.
         if !self.output.settings.options.has_row_keys()
             && !table.row_key.is_empty()
@@ -169,7 +172,7 @@ impl Delivery {
         &mut self,
         table: &Table,
         key: (i32, Bytes),
-        stamp: &Stamp,
+        stamp: &SnapshotStamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let origin = self.next_origin(stamp);
@@ -185,7 +188,7 @@ impl Delivery {
         &mut self,
         table: &Table,
         repair: &Repair,
-        stamp: &Stamp,
+        stamp: &SnapshotStamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         for key in &repair.removals {
@@ -205,7 +208,7 @@ impl Delivery {
         table: &Table,
         cleanup: Cleanup,
         reason: ReadReason,
-        stamp: &Stamp,
+        stamp: &SnapshotStamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let Some(op) = cleanup.op(&stamp.position) else { return Ok(()) };
@@ -219,14 +222,14 @@ impl Delivery {
         Ok(())
     }
 
-    /// Appends the gap record that stands for a table's rows in a direct copy. `offer` is the id with
+    /// Appends the gap record that replaces a table's rows in a direct copy. `offer` is the id with
     /// which `sink` finds them.
     pub(crate) fn announce_direct(
         &mut self,
         table: &Table,
         sink: &str,
         offer: Bytes,
-        stamp: &Stamp,
+        stamp: &SnapshotStamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let what = format!(
@@ -245,7 +248,7 @@ impl Delivery {
         &mut self,
         table: &Table,
         op: Op<'_, NoRow>,
-        stamp: &Stamp,
+        stamp: &SnapshotStamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let origin = self.next_origin(stamp);
@@ -258,7 +261,7 @@ impl Delivery {
 
     /// Returns the source position for the next record that is outside a transaction, and
     /// increments the event index.
-    fn next_origin<'a>(&mut self, stamp: &'a Stamp) -> Origin<'a> {
+    fn next_origin<'a>(&mut self, stamp: &'a SnapshotStamp) -> Origin<'a> {
         self.index += 1;
         Origin {
             position: &stamp.position,

@@ -15,7 +15,7 @@ use highwater_cdc::schema::{
 };
 use highwater_connector::{Bounds, ConnectorError, SourceItem, TableDescription};
 
-use super::delivery::{Delivery, Stamp};
+use super::delivery::{Delivery, SnapshotStamp};
 use crate::catalog::rows::{Layout, Target};
 use crate::name::{TableName, rule_names};
 use crate::offset::xid::{Commit, Visibility};
@@ -28,7 +28,7 @@ const HIDDEN_COLUMNS: &str = "hidden columns";
 /// The inputs for building a stored schema version of a table: its name and columns, as seen in the
 /// replication stream or the catalog.
 #[derive(Debug)]
-pub(crate) struct Shape<'a> {
+pub(crate) struct TableObservation<'a> {
     pub(crate) oid: u32,
     pub(crate) name: &'a TableName,
     /// The table's columns and replica identity. [`Delivery::resolve`] later adds the table id and
@@ -42,7 +42,7 @@ pub(crate) struct Shape<'a> {
 
 /// A schema version of a table, with the column exclusions and masks that apply to it.
 #[derive(Debug)]
-pub(crate) struct Version {
+pub(crate) struct VersionWithRules {
     pub(crate) resolved: Resolved,
     /// The column exclusions and masks that apply to this description.
     pub(crate) rules: ColumnRules,
@@ -54,7 +54,7 @@ pub(crate) struct Version {
 /// The time at which a table's latest schema was observed: either a streamed commit, or the
 /// transaction snapshot of a catalog query.
 #[derive(Clone, Debug)]
-pub(crate) enum Moment {
+pub(crate) enum SchemaMoment {
     Commit(Commit),
     Query(Visibility),
 }
@@ -62,17 +62,17 @@ pub(crate) enum Moment {
 /// Records when each table's stored schema was last updated, so that the result of an older catalog
 /// query cannot overwrite a newer schema.
 #[derive(Debug, Default)]
-pub(crate) struct Described {
+pub(crate) struct SchemaMoments {
     /// The commit or query snapshot in which each table's schema was last observed, by table OID.
     ///
     /// A change to a partition is also recorded for the topmost partitioned table above it.
-    moments: HashMap<u32, Moment>,
+    moments: HashMap<u32, SchemaMoment>,
 }
 
-impl Described {
+impl SchemaMoments {
     /// Records that the table `oid` got a new schema version at `moment`. `root` is the topmost
     /// partitioned table above it, or the table itself.
-    pub(crate) fn note(&mut self, oid: u32, root: u32, moment: &Moment) {
+    pub(crate) fn note(&mut self, oid: u32, root: u32, moment: &SchemaMoment) {
         self.moments.extend([oid, root].map(|oid| (oid, moment.clone())));
     }
 
@@ -89,7 +89,7 @@ impl Described {
     }
 }
 
-impl Moment {
+impl SchemaMoment {
     fn is_in(&self, query: &Visibility) -> bool {
         match self {
             Self::Commit(commit) => query.sees(*commit),
@@ -118,9 +118,9 @@ impl Delivery {
     ///
     /// The table's earlier schema versions are consulted too, so that a column stays excluded or
     /// masked after it is renamed.
-    pub(super) fn follow(&self, shape: &mut Shape<'_>, at: At<'_>) -> Followed {
+    pub(super) fn follow(&self, shape: &mut TableObservation<'_>, at: At<'_>) -> Followed {
         let rules = &self.output.settings.options.columns;
-        let Shape { oid, name, observed, origins, facts } = shape;
+        let TableObservation { oid, name, observed, origins, facts } = shape;
         observed.identity.id = Some(self.tracker.table_id(*oid));
         let later_names = origins.iter().flat_map(|origin| &origin.later_names);
         let names = observed.columns.iter().map(|column| &column.name).chain(later_names);
@@ -137,16 +137,23 @@ impl Delivery {
 
     /// Returns the table's schema version at the stream position `at`. Adds a new version to the
     /// schema history if `shape` differs from the version in effect there.
-    pub(crate) fn resolve(&mut self, mut shape: Shape<'_>, at: At<'_>) -> Version {
+    pub(crate) fn resolve(
+        &mut self,
+        mut shape: TableObservation<'_>,
+        at: At<'_>,
+    ) -> VersionWithRules {
         let Followed { rules, hidden, warnings, revealed } = self.follow(&mut shape, at);
-        let Shape { oid, name, mut observed, origins, facts } = shape;
+        let TableObservation { oid, name, mut observed, origins, facts } = shape;
         observed.identity.hidden = hidden;
+
         let mut inputs = Inputs::default();
         for (column, origin) in observed.columns.iter_mut().zip(origins) {
             inputs.add(origin.id.as_ref(), &origin.computed_from);
             column.id = origin.id;
             let known = facts.columns.get(&column.name);
-            if let (Some(modes), Some(known)) = (&self.output.settings.modes, known) {
+            if let Some(modes) = &self.output.settings.modes
+                && let Some(known) = known
+            {
                 column.json_type = json_type(&known.logical_type(), Some(modes)).to_owned();
                 column.key = facts.key.contains(&column.name);
                 observed.keys_certain = false;
@@ -164,18 +171,20 @@ impl Delivery {
             at,
         );
         pair_by_name_across_trees(&mut resolved);
+
         let doubt = revealed.first().map(|column| revealed_cause(column));
         let doubt = doubt.or_else(|| doubt_about(&resolved));
         self.warn_about_columns(oid, &warnings);
-        Version { resolved, rules, doubt }
+        VersionWithRules { resolved, rules, doubt }
     }
 
     /// Sets or clears the status warning about a table's columns that are withheld from records
     /// although the configuration does not name them.
     pub(super) fn warn_about_columns(&mut self, oid: u32, warnings: &[String]) {
-        match warnings.is_empty() {
-            true => self.warnings.clear(HIDDEN_COLUMNS, oid),
-            false => self.warnings.raise(HIDDEN_COLUMNS, oid, warnings.join("\n")),
+        if warnings.is_empty() {
+            self.warnings.clear(HIDDEN_COLUMNS, oid);
+        } else {
+            self.warnings.raise(HIDDEN_COLUMNS, oid, warnings.join("\n"));
         }
     }
 
@@ -190,7 +199,7 @@ impl Delivery {
         &mut self,
         target: &Target,
         layout: &Layout,
-        stamp: &Stamp,
+        stamp: &SnapshotStamp,
         replaces: bool,
         items: &mut Vec<SourceItem>,
     ) -> Result<Table, ConnectorError> {
@@ -199,6 +208,8 @@ impl Delivery {
         let facts = &TableFacts { lineage, ..layout.facts.clone() };
         let position = stamp.just_before();
         let at = if stamp.is_exported { (&*stamp.position, 0) } else { (&*position, self.index) };
+
+        // Column ids use the root's column numbers, so that all partitions of a table share them.
         let root = facts.root(*oid);
         let id = |column: &CatalogColumn| match column.root_number {
             Some(number) => column_id(root, number),
@@ -216,6 +227,7 @@ impl Delivery {
             }
         };
         let origins: Vec<_> = layout.columns.iter().map(|column| origin(&column.name)).collect();
+
         let mut observed = ObservedColumns {
             columns: layout.columns.clone(),
             keys_certain: true,
@@ -227,8 +239,9 @@ impl Delivery {
             self.tracker.header().id_prefix.parents(&facts.lineage.ancestors, &facts.places);
         observed.identity.dropped_columns =
             dropped_ids(root, &facts.dropped, previous.as_deref(), &origins);
-        let Version { resolved, rules, doubt } =
-            self.resolve(Shape { oid: *oid, name, observed, origins, facts }, at);
+
+        let VersionWithRules { resolved, rules, doubt } =
+            self.resolve(TableObservation { oid: *oid, name, observed, origins, facts }, at);
         let description = &resolved.description;
         let table = self.output.table(Definition {
             name,
@@ -237,7 +250,10 @@ impl Delivery {
             facts,
             rules: &rules,
         })?;
-        if let Some(cause) = doubt.filter(|_| !replaces) {
+
+        if let Some(cause) = doubt
+            && !replaces
+        {
             self.tracker.note_doubt(*oid, None, cause);
         }
         self.announce(*oid, &resolved, stamp, items)?;
@@ -263,7 +279,7 @@ impl Delivery {
         &mut self,
         oid: u32,
         resolved: &Resolved,
-        stamp: &Stamp,
+        stamp: &SnapshotStamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let description = &resolved.description;
@@ -275,6 +291,7 @@ impl Delivery {
             let op = Op::Ddl { statement, is_inferred: true, change: Some(change) };
             self.mark(&table, op, stamp, items)?;
         }
+
         if resolved.fresh {
             let position = self.tracker.position(self.at);
             items.push(SourceItem::Record(self.output.description(description, position)));
@@ -298,6 +315,7 @@ fn rename_partition_keys(observed: &mut ObservedColumns, root: u32, catalog: &[C
             .find(|column| column.id.as_ref() == Some(&id))
             .map(|column| column.name.clone())
     };
+
     for bounds in identity.parents.iter_mut().filter_map(|parent| parent.bounds.as_mut()) {
         let names = match bounds {
             Bounds::List { column, .. } => std::slice::from_mut(column),
@@ -325,12 +343,16 @@ pub(super) fn revealed_cause(column: &str) -> String {
 /// A column id contains the OID of the topmost partitioned table. Attaching or detaching therefore
 /// changes every column id, although the columns are the same.
 fn pair_by_name_across_trees(resolved: &mut Resolved) {
-    let (after, Some(before)) = (&resolved.description, &resolved.before) else { return };
+    let Some(before) = &resolved.before else { return };
+    let after = &resolved.description;
     if before.identity.id != after.identity.id || root_of(before) == root_of(after) {
         return;
     }
+
     let mut before = TableDescription::clone(before);
-    before.columns.iter_mut().for_each(|column| column.id = None);
+    for column in &mut before.columns {
+        column.id = None;
+    }
     resolved.change = SchemaChange::between(Some(&before), after);
 }
 
@@ -344,14 +366,17 @@ fn doubt_about(resolved: &Resolved) -> Option<String> {
         let column = description.columns.iter().find(|column| column.id == *id)?;
         column.type_id.split(':').next()?.parse::<u32>().ok()
     };
+
     resolved.change.as_ref()?.actions.iter().find_map(|action| match action {
         SchemaAction::ColumnRemoved { name, reason: RemovalReason::Unproven, .. } => {
             Some(unproven_cause(name))
         }
         SchemaAction::ColumnRetyped { id, name, .. } => {
             let types = type_oid(before, id).zip(type_oid(&resolved.description, id));
-            (!types.is_some_and(|(from, to)| has_same_text(from, to)))
-                .then(|| format!("changed: column {name} has a different type"))
+            if types.is_some_and(|(from, to)| has_same_text(from, to)) {
+                return None;
+            }
+            Some(format!("changed: column {name} has a different type"))
         }
         _ => None,
     })

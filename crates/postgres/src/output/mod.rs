@@ -207,6 +207,8 @@ impl Output {
             _ => (None, None),
         };
         let schema = table.schema_for(|at| before.iter().chain(&after).any(|row| row.is_null(at)));
+
+        // The operation is a placeholder: the encoded change and the gap record each have their own.
         let change = Change {
             op: Op::<'_, Image<'_>>::Truncate,
             table: schema,
@@ -221,6 +223,8 @@ impl Output {
             Ok(Err(Rejected::TooLarge(size))) => RowError::TooLarge(size, None),
             Ok(Err(Rejected::Value(error))) | Err(error) => error,
         };
+
+        // The row cannot be delivered. Identify it as far as its values allow.
         let row = after.or(before);
         let keyed = match &failure {
             RowError::TooLarge(_, Some(key)) => Image::after(table, key).ok(),
@@ -230,9 +234,10 @@ impl Output {
         let values = || row.map_or_else(|| format!("{failure:?}").into(), |row| row.lossy());
         let place = origin.lane.map(|_| (origin.position, origin.index));
         let id = RowId::new(place, (&table.name.to_string(), key.as_deref()), values);
+
         let error = self.error(table, &id, source.lsn, key.as_deref(), &failure);
-        let dead_letter =
-            row.filter(|_| !matches!(failure, RowError::TooLarge(..))).map(|row| row.lossy());
+        let is_too_large = matches!(failure, RowError::TooLarge(..));
+        let dead_letter = if is_too_large { None } else { row.map(|row| row.lossy()) };
         let gap = Gap { id, key, error, cause: failure.without_values(), dead_letter };
         self.shared.gap(&change, gap, position)
     }
@@ -255,6 +260,7 @@ impl Output {
                 patch = Action::set("errors.tolerance", "all")
             )
         };
+
         let RowError::TooLarge(size, _) = failure else {
             let what =
                 format!("a row of {table} with key {key} at {lsn} cannot be delivered: {failure}");

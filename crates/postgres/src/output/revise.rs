@@ -14,8 +14,8 @@ use highwater_connector::{
     Bounds, Column, ConnectorError, Parent, SourceItem, TableDescription, TableIdentity,
 };
 
-use super::delivery::{Delivery, Stamp};
-use super::describe::{Shape, revealed_cause, unproven_cause};
+use super::delivery::{Delivery, SnapshotStamp};
+use super::describe::{TableObservation, revealed_cause, unproven_cause};
 use super::now_us;
 use crate::inventory::{Inventory, Table};
 use crate::name::TableName;
@@ -28,7 +28,7 @@ use crate::tracking::state::TableState;
 
 /// The order in which consumers receive the schema changes that one catalog check found.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Order {
+enum SchemaChangeOrder {
     /// A table was dropped. Drops come first, so that another table can take the name.
     Drop,
     Alteration,
@@ -42,7 +42,7 @@ enum Order {
 #[derive(Debug)]
 pub(crate) struct Revision<'a> {
     inventory: &'a Inventory,
-    stamp: Stamp,
+    stamp: SnapshotStamp,
     position: String,
     versions: Vec<(u32, Resolved)>,
     /// The header with new columns' defaults, by the index of its version.
@@ -57,7 +57,7 @@ pub(crate) struct Revision<'a> {
 impl<'a> Revision<'a> {
     /// Starts an empty set of schema updates that take effect at the LSN `at`.
     pub(crate) fn new(inventory: &'a Inventory, at: Lsn, has_consumers: bool) -> Self {
-        let stamp = Stamp::new(at, now_us(), SnapshotMark::True);
+        let stamp = SnapshotStamp::new(at, now_us(), SnapshotMark::True);
         let position = stamp.just_before();
         Self {
             inventory,
@@ -98,6 +98,7 @@ impl Delivery {
         self.described.forget(&inventory.visibility);
         self.omitted_columns = omitted_columns(inventory);
         self.describe_departing(revision);
+
         let mut due = Vec::new();
         for before in self.output.shared.history.current() {
             let Some(oid) = prefix.oid(before.identity.id.as_deref()) else { continue };
@@ -112,16 +113,16 @@ impl Delivery {
             let parent =
                 before.identity.parents.first().and_then(|it| prefix.oid(it.id.as_deref()));
             let order = match table.map(|table| table.parent.map(|(parent, _)| parent)) {
-                None if parent.is_none() => Order::Drop,
-                Some(now) if now == parent || parent.is_none() => Order::Alteration,
-                _ => Order::Departure,
+                None if parent.is_none() => SchemaChangeOrder::Drop,
+                Some(now) if now == parent || parent.is_none() => SchemaChangeOrder::Alteration,
+                _ => SchemaChangeOrder::Departure,
             };
             due.push((order, oid, before));
         }
 
         due.sort_by_key(|(order, ..)| *order);
         for (order, oid, before) in due {
-            if order == Order::Departure {
+            if order == SchemaChangeOrder::Departure {
                 self.rename_bounds(revision, oid, &before);
             }
             match inventory.tables.get(&oid) {
@@ -139,7 +140,7 @@ impl Delivery {
 
     /// Creates a first schema version for captured tables that have none.
     ///
-    /// A version is created only if consumers must be told about the table, or if the table has
+    /// A version is created only if consumers must learn of the table, or if the table has
     /// excluded or masked columns. `is_read` returns true for a table that a snapshot is about to
     /// read. The snapshot tells consumers about that table instead.
     pub(crate) fn introduce(
@@ -154,9 +155,11 @@ impl Delivery {
             self.output.shared.history.by_id(&self.tracker.table_id(table.oid)).is_none()
         });
         new.sort_by_key(|table| inventory.lineage(table).count());
+
         // Without a snapshot, a copy that is already filled would take a table's first schema change
         // for its creation.
         let describes_all = settings.follows_ids && !settings.snapshot.reads_data();
+
         for table in new {
             let Some(state) = self.tracker.checked(table.oid) else { continue };
             let is_wanted = !settings.is_per_table
@@ -185,6 +188,7 @@ impl Delivery {
         let outputs =
             self.tracker.tables().filter(|(_, it)| it.is_output() && it.first_seen.is_none());
         let outputs: Vec<_> = outputs.map(|(oid, state)| (oid, state.clone())).collect();
+
         for (oid, state) in outputs {
             // The newest description can begin after the stored position.
             let history = &self.output.shared.history;
@@ -193,6 +197,7 @@ impl Delivery {
             let newest = history.by_id(&self.tracker.table_id(oid)).or(released);
             let after_newest = newest.as_ref().map(|it| (&*it.from_position, it.from_index + 1));
             let at = after_newest.unwrap_or_default().max((&*position, self.index));
+
             let table = inventory.tables.get(&oid);
             let stored = self.previous(oid, &state.name, at);
             let before = match (&stored, table) {
@@ -202,30 +207,33 @@ impl Delivery {
                 }
                 _ => continue,
             };
+
             let name = before.table.parse().unwrap_or_else(|_| state.name.clone());
             let mut origins: Vec<ColumnName> = before.columns.iter().map(origin).collect();
             let mut identity = before.identity.clone();
             if identity.id.is_none() {
                 let unproven = number_released(&mut origins, oid, &state, inventory, at);
-                unproven
-                    .iter()
-                    .for_each(|it| self.tracker.note_doubt(oid, None, unproven_cause(it)));
+                if let Some(column) = unproven {
+                    self.tracker.note_doubt(oid, None, unproven_cause(&column));
+                }
                 identity.parents = table.map(|it| self.parents(inventory, it)).unwrap_or_default();
             } else if !has_rules && identity.hidden.is_empty() {
                 continue;
             }
 
             let mut lineage = table.map(|table| inventory.rule_lineage(table)).unwrap_or_default();
-            lineage
-                .related
-                .extend(std::mem::replace(&mut lineage.ancestors, state.ancestor_names()));
+            // The stream may not have reached the catalog's ancestors, but their rules apply already.
+            let catalog_ancestors =
+                std::mem::replace(&mut lineage.ancestors, state.ancestor_names());
+            lineage.related.extend(catalog_ancestors);
             let lineage = self.tracker.with_former_parents(&lineage);
             let facts = &TableFacts { lineage, ..TableFacts::default() };
             let columns = before.columns;
             let observed =
                 ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
-            let mut shape = Shape { oid, name: &name, observed, origins, facts };
+            let mut shape = TableObservation { oid, name: &name, observed, origins, facts };
             let followed = self.follow(&mut shape, at);
+
             // The new description would forget the rule, so the doubt must be stored before it.
             if let Some(column) = followed.revealed.first() {
                 self.tracker.note_doubt(oid, None, revealed_cause(column));
@@ -278,7 +286,7 @@ impl Delivery {
         if !self.output.is_per_table() {
             let table = self.output.bare_table(&description)?;
             let op = Op::Gap { code: CHANGES_REPLACED, what: &what };
-            self.mark(&table, op, &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
+            self.mark(&table, op, &SnapshotStamp::new(at, now_us(), SnapshotMark::True), items)?;
         }
         tracing::warn!(code = crate::error::code::TABLE_CHANGED, "{what}");
 
@@ -363,8 +371,13 @@ impl Delivery {
         let checked = CheckedColumns::of(revision.inventory, table);
         let facts = &self.checked_facts(revision.inventory, table, &checked);
         let observed = ObservedColumns { columns: checked.columns, ..ObservedColumns::default() };
-        let mut shape =
-            Shape { oid: table.oid, name: &table.name, observed, origins: checked.origins, facts };
+        let mut shape = TableObservation {
+            oid: table.oid,
+            name: &table.name,
+            observed,
+            origins: checked.origins,
+            facts,
+        };
         !self.follow(&mut shape, (&revision.position, self.index)).hidden.is_empty()
     }
 
@@ -397,6 +410,7 @@ impl Delivery {
                 && before.identity.parents == parents
                 && checked.equal(before)
         };
+
         // A table that cannot have its topic must leave no description, which a restart would trust.
         if before.is_some_and(is_current) || self.output.topic(name).is_err() {
             return;
@@ -408,13 +422,18 @@ impl Delivery {
         let identity = TableIdentity { parents, dropped_columns, ..TableIdentity::default() };
         let observed =
             ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
-        let shape = Shape { oid: table.oid, name, observed, origins, facts };
+        let shape = TableObservation { oid: table.oid, name, observed, origins, facts };
         let position = revision.position.clone();
         self.add_version(revision, shape, (&position, self.index));
     }
 
-    fn add_version(&mut self, revision: &mut Revision<'_>, shape: Shape<'_>, at: At<'_>) {
-        let Shape { oid, name, facts, .. } = shape;
+    fn add_version(
+        &mut self,
+        revision: &mut Revision<'_>,
+        shape: TableObservation<'_>,
+        at: At<'_>,
+    ) {
+        let TableObservation { oid, name, facts, .. } = shape;
         let version = self.resolve(shape, at);
         let description = &*version.resolved.description;
         let rules = &version.rules;
@@ -427,7 +446,9 @@ impl Delivery {
             revision.defaults.insert(revision.versions.len(), header);
         }
 
-        if let Some(cause) = version.doubt.filter(|_| revision.has_consumers) {
+        if let Some(cause) = version.doubt
+            && revision.has_consumers
+        {
             self.tracker.note_doubt(oid, None, cause);
         }
         self.keep(revision, oid, version.resolved);
@@ -461,7 +482,9 @@ impl Delivery {
         let inventory = revision.inventory;
         let root = root_of(before).and_then(|root| inventory.tables.get(&root));
         let root = root.filter(|root| self.is_merged_root(inventory, root));
-        let (Some(root), Ok(name)) = (root, before.table.parse::<TableName>()) else { return };
+        let Some(root) = root else { return };
+        let Ok(name) = before.table.parse::<TableName>() else { return };
+
         let checked = CheckedColumns::of(inventory, root);
         let is_current = |old: &Column| {
             checked.columns.iter().any(|new| new.id == old.id && new.name == old.name)
@@ -486,7 +509,7 @@ impl Delivery {
         };
         let observed =
             ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
-        let shape = Shape { oid, name: &name, observed, origins, facts: &facts };
+        let shape = TableObservation { oid, name: &name, observed, origins, facts: &facts };
         let position = revision.position.clone();
         self.add_version(revision, shape, (&position, self.index));
     }
@@ -517,10 +540,12 @@ impl Delivery {
         let mut place = before.cloned().unwrap_or_default();
         place.identity.parents = self.parents(revision.inventory, table);
         if revision.inventory.output_of(table).is_some() {
-            (place.table, place.columns) = (table.name.to_string(), Vec::new());
+            place.table = table.name.to_string();
+            place.columns = Vec::new();
         } else if before.is_none_or(|before| before.identity.parents.is_empty()) {
             return;
         }
+
         if before != Some(&place) && self.reports_removals() && !self.output.is_per_table() {
             self.add_place(revision, table.oid, place, true);
         }
@@ -541,6 +566,8 @@ impl Delivery {
             ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
         let mut resolved =
             self.output.shared.history.resolve(&table, observed, (&revision.position, self.index));
+
+        // Consumers receive only the actions on the table itself, and no record if none is left.
         resolved.change.take_if(|change| {
             change.actions.retain(is_about_table);
             !is_change || change.actions.is_empty()
@@ -560,10 +587,13 @@ impl Delivery {
         let inventory = revision.inventory;
         let prefix = &self.tracker.header().id_prefix;
         let has_left = |(oid, old): &(u32, &TableState)| {
-            let root = old.published_as.filter(|_| old.first_seen.is_none() && !old.is_partitioned);
+            if old.first_seen.is_some() || old.is_partitioned {
+                return false;
+            }
+
             let parents = |table| inventory.places(table).into_iter().map(|place| place.parent);
             let has_stayed = |table| parents(table).eq(old.places.iter().map(|place| place.parent));
-            root.is_some_and(|root| inventory.tables.contains_key(&root))
+            old.published_as.is_some_and(|root| inventory.tables.contains_key(&root))
                 && !inventory.tables.get(oid).is_some_and(has_stayed)
                 && self.output.shared.history.by_id(&prefix.table_id(*oid)).is_none()
         };
@@ -572,8 +602,11 @@ impl Delivery {
             place.identity.parents = prefix.parents(&old.ancestor_names(), &old.places);
             (oid, place)
         };
+
         let departing: Vec<_> = self.tracker.tables().filter(has_left).map(place).collect();
-        departing.into_iter().for_each(|(oid, place)| self.add_place(revision, oid, place, false));
+        for (oid, place) in departing {
+            self.add_place(revision, oid, place, false);
+        }
     }
 
     /// Updates the stored schema of a detached or dropped partition with the current names of its

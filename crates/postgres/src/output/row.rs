@@ -184,7 +184,10 @@ impl Row for Image<'_> {
 /// `scale` is the number of fraction digits in `text`.
 fn amount<'s>(text: &str, scale: i32, out: &'s mut String) -> &'s str {
     out.clear();
-    out.extend(text.contains(['-', '(']).then_some('-'));
+    // Some locales write a negative amount in parentheses.
+    if text.contains(['-', '(']) {
+        out.push('-');
+    }
     out.extend(text.chars().filter(char::is_ascii_digit));
     if scale > 0 {
         out.insert(out.len().saturating_sub(scale.unsigned_abs() as usize), '.');
@@ -205,8 +208,13 @@ pub(crate) fn update<'a>(
 ) -> Result<Op<'a, Image<'a>>, RowError> {
     let before = old.map(|old| Image::before(table, old)).transpose()?;
     let after = Image { old, ..Image::after(table, new)? };
+    if !is_per_table {
+        // On a trail, a key change is an ordinary update.
+        return Ok(Op::Update { before, after, key_changed: false });
+    }
+
     let mut key_changed = false;
-    for (index, column) in table.schema.key_columns().filter(|_| is_per_table) {
+    for (index, column) in table.schema.key_columns() {
         // As in Debezium, a change of a chosen key column shows only if the old row has it.
         if !table.is_identity(index) && table.row_key.contains(&index) {
             return Err(RowError::KeyMissing(column.name.clone()));

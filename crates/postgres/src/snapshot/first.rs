@@ -31,7 +31,7 @@ use crate::inventory::Inventory;
 use crate::name::TableName;
 use crate::offset::State;
 use crate::offset::lsn::Lsn;
-use crate::output::delivery::{Delivery, Stamp};
+use crate::output::delivery::{Delivery, SnapshotStamp};
 use crate::schema::key_order::Key;
 use crate::schema::table_schema::Table;
 use crate::settings::Settings;
@@ -76,7 +76,7 @@ pub(crate) struct FirstReader {
     /// The sink of direct copies, until it fails to answer.
     direct_sink: Option<String>,
     direct: Option<Direct>,
-    stamp: Stamp,
+    stamp: SnapshotStamp,
     point: Lsn,
     is_resumed: bool,
     merges_changes: bool,
@@ -198,7 +198,7 @@ impl FirstReader {
         let names =
             tables.iter().map(|(table, _)| &table.name).filter(|it| !settings.is_signal_table(it));
         let names = names.map(TableName::plain).collect::<Vec<_>>().join(",");
-        let mut stamp = Stamp::new(exported.point, exported.time_us, SnapshotMark::True);
+        let mut stamp = SnapshotStamp::new(exported.point, exported.time_us, SnapshotMark::True);
         stamp.is_exported = true;
         // Debezium's snapshot rows carry the next transaction id. These do too, without using up an id.
         stamp.xid = settings.marks_snapshot_rows().then_some(inventory.visibility.horizon.xmax);

@@ -30,8 +30,8 @@ use crate::catalog::server::QueryPoint;
 use crate::error::{code, connection};
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
-use crate::output::delivery::{Delivery, Stamp};
-use crate::output::describe::Moment;
+use crate::output::delivery::{Delivery, SnapshotStamp};
+use crate::output::describe::SchemaMoment;
 use crate::output::now_us;
 use crate::output::row::Image;
 use crate::preflight::retained_wal::grouped;
@@ -70,7 +70,7 @@ enum Step {
     Pausing(Instant),
     Reading(Background<Result<Chunk, ConnectorError>>),
     Due(Box<Chunk>),
-    Copying(Box<(Table, Stamp)>, mpsc::Receiver<Batch>, Background<()>),
+    Copying(Box<(Table, SnapshotStamp)>, mpsc::Receiver<Batch>, Background<()>),
     /// All rows are delivered. The next step scans the table's topic for keys that no longer exist
     /// in the table.
     Sweep(Box<Table>, (Lsn, Generation)),
@@ -429,7 +429,7 @@ impl Incremental {
         } else {
             SnapshotMark::Incremental
         };
-        let mut stamp = Stamp::new(turn.passed, chunk.point.time_us, mark);
+        let mut stamp = SnapshotStamp::new(turn.passed, chunk.point.time_us, mark);
         if active.identity.cursor.is_repeat.is_none() && active.identity.cursor.begun.is_none() {
             let is_repeat =
                 Some(turn.delivery.output.shared.history.knows(&active.name.to_string()));
@@ -462,7 +462,7 @@ impl Incremental {
     fn copy(
         &self,
         active: &mut Active,
-        version: Box<(Table, Stamp)>,
+        version: Box<(Table, SnapshotStamp)>,
         (mut rows, work): (mpsc::Receiver<Batch>, Background<()>),
         turn: &mut StepContext<'_>,
     ) -> Result<Step, ConnectorError> {
@@ -502,7 +502,7 @@ impl Incremental {
     ) -> Result<Step, ConnectorError> {
         let delivery = &mut *turn.delivery;
         let mark = if job.is_baseline() { SnapshotMark::Baseline } else { SnapshotMark::True };
-        let stamp = Stamp::new(turn.passed, now_us(), mark);
+        let stamp = SnapshotStamp::new(turn.passed, now_us(), mark);
         let description = delivery.newest(&active.name);
         let has_key =
             description.as_ref().is_some_and(|table| table.key_columns().next().is_some());
@@ -600,7 +600,7 @@ impl Incremental {
 fn start_copy(
     active: &mut Active,
     chunk: Chunk,
-    version: (Table, Stamp),
+    version: (Table, SnapshotStamp),
     turn: &mut StepContext<'_>,
 ) -> Step {
     active.copied = 0;
@@ -679,7 +679,7 @@ fn outdated(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
 
 fn describe(
     chunk: &Chunk,
-    stamp: &Stamp,
+    stamp: &SnapshotStamp,
     replaces: bool,
     turn: &mut StepContext<'_>,
 ) -> Result<Table, ConnectorError> {
@@ -687,7 +687,7 @@ fn describe(
     let from = turn.items.len();
     let table = turn.delivery.describe(output, layout, stamp, replaces, turn.items)?;
     if turn.items.len() > from {
-        let moment = Moment::Query(point.visibility.clone());
+        let moment = SchemaMoment::Query(point.visibility.clone());
         turn.delivery.described.note(output.oid, layout.facts.root(output.oid), &moment);
     }
     Ok(table)
@@ -696,7 +696,7 @@ fn describe(
 fn begin(
     active: &mut Active,
     table: &Table,
-    stamp: &Stamp,
+    stamp: &SnapshotStamp,
     turn: &mut StepContext<'_>,
 ) -> Result<(), ConnectorError> {
     let has_key = table.schema.key_columns().next().is_some();
@@ -724,7 +724,7 @@ fn deliver(
     active: &mut Active,
     mut chunk: Chunk,
     table: &Table,
-    stamp: &Stamp,
+    stamp: &SnapshotStamp,
     turn: &mut StepContext<'_>,
 ) -> Result<(), ConnectorError> {
     if chunk.end == End::Full {
@@ -764,7 +764,7 @@ fn delete(
     (mut keys, work): (mpsc::Receiver<Vanished>, Background<()>),
     turn: &mut StepContext<'_>,
 ) -> Result<Step, ConnectorError> {
-    let stamp = Stamp::new(turn.passed, now_us(), SnapshotMark::True);
+    let stamp = SnapshotStamp::new(turn.passed, now_us(), SnapshotMark::True);
     match keys.try_recv() {
         Err(mpsc::error::TryRecvError::Empty) => {}
         Err(_) => return Err(connection("the search for deleted keys ended early")),

@@ -7,11 +7,12 @@ use highwater_connector::{
 use proptest::prelude::*;
 
 use super::*;
+use crate::error::code;
 use crate::inventory::{Inventory, Publication};
 use crate::name::TableName;
 use crate::offset::{State, StoredOffset, TableProgress};
 use crate::output::Output;
-use crate::pgoutput::{OldTuple, RelationColumn, Tuple};
+use crate::pgoutput::{OldTuple, RelationColumn, ReplicaIdentity, Tuple};
 use crate::settings::Settings;
 use crate::settings::filter::Filter;
 use crate::tracking::{StoredRecords, Tracker};

@@ -8,12 +8,13 @@ use highwater_cdc::columns::ColumnName;
 use highwater_cdc::schema::{At, Dialect, ObservedColumns, SchemaChange};
 use highwater_connector::{ConnectorError, Parent, SourceItem, TableDescription};
 
-use super::{EventBuilder, partial, undescribed};
+use super::errors::undescribed;
+use super::{EventBuilder, partial};
 use crate::changes::relations::KnownRelation;
 use crate::offset::lsn::Lsn;
 use crate::offset::xid::{Commit, precedes};
 use crate::output::delivery::Delivery;
-use crate::output::describe::{Moment, Shape, Version, unproven_cause};
+use crate::output::describe::{SchemaMoment, TableObservation, VersionWithRules, unproven_cause};
 use crate::pgoutput::{Cell, Relation, ReplicaIdentity, Tuple};
 use crate::schema::identity::{dropped_ids, root_of};
 use crate::schema::relation::{flags_key, lacks_generated_key, observed};
@@ -70,7 +71,7 @@ impl EventBuilder {
         };
         let columns = observed(relation, facts, key.as_deref(), &self.domains);
         let (shape, unproven) = identify(delivery, known, &stored, columns, &table_facts, at);
-        let Version { resolved, rules, doubt } = delivery.resolve(shape, at);
+        let VersionWithRules { resolved, rules, doubt } = delivery.resolve(shape, at);
         let description = &resolved.description;
         let definition = Definition {
             name,
@@ -93,7 +94,7 @@ impl EventBuilder {
             self.wants_survey = true;
         }
         if resolved.fresh || resolved.before.is_some() {
-            delivery.described.note(oid, root, &Moment::Commit(commit));
+            delivery.described.note(oid, root, &SchemaMoment::Commit(commit));
         }
 
         let change = resolved.change.as_ref().filter(|change| {
@@ -268,7 +269,7 @@ fn identify<'a>(
     mut observed: ObservedColumns,
     table_facts: &'a TableFacts,
     at: At<'_>,
-) -> (Shape<'a>, Option<String>) {
+) -> (TableObservation<'a>, Option<String>) {
     let KnownRelation { relation, name, facts, .. } = known;
     let tracker = &delivery.tracker;
     let oid = relation.oid;
@@ -297,5 +298,5 @@ fn identify<'a>(
         observed.identity = used.identity.clone();
         origins.iter_mut().zip(&used.columns).for_each(|(origin, it)| origin.id.clone_from(&it.id));
     }
-    (Shape { oid, name, observed, origins, facts: table_facts }, identified.unproven)
+    (TableObservation { oid, name, observed, origins, facts: table_facts }, identified.unproven)
 }
