@@ -60,12 +60,9 @@ impl Authorizer {
     fn topic<'a>(&self, name: &'a str) -> Resource<'a> {
         // This runs for every Produce. Skip the lookup for the server's own components, which write
         // the most.
-        let looks = self.session.principal != Principal::Server;
-        let found = looks.then(|| self.node.log.topic(name)).flatten();
-        match found.is_some_and(|topic| topic.config.owner().is_some()) {
-            true => Resource::OwnedTopic(name),
-            false => Resource::Topic(name),
-        }
+        let is_owned = self.session.principal != Principal::Server
+            && self.node.log.topic(name).is_some_and(|topic| topic.config.owner().is_some());
+        if is_owned { Resource::OwnedTopic(name) } else { Resource::Topic(name) }
     }
 
     /// Returns the operations that the session may perform on a topic, as a bit field with one bit

@@ -222,9 +222,10 @@ impl AccessFilter for DescribeGroupsRequest {
         let auth = auth.clone();
         Authorization::rest(self, move |answer| {
             // An unknown group (an error from version 6) gets no authorized operations.
-            let there = answer.groups.iter_mut().filter(|group| group.error_code.is_ok());
-            for group in there.filter(|_| operations) {
-                group.authorized_operations = auth.group_operations(&group.group_id);
+            for group in &mut answer.groups {
+                if operations && group.error_code.is_ok() {
+                    group.authorized_operations = auth.group_operations(&group.group_id);
+                }
             }
             answer.groups.append(&mut refused);
         })

@@ -121,7 +121,9 @@ impl AccessFilter for CreateTopicsRequest {
         let refused: Vec<_> = refused.into_iter().map(answer).collect();
         let auth = auth.clone();
         Authorization::rest(self, move |all| {
-            all.topics.iter_mut().for_each(|topic| hide_settings(&auth, topic));
+            for topic in &mut all.topics {
+                hide_settings(&auth, topic);
+            }
             all.topics.extend(refused);
         })
     }

@@ -59,7 +59,7 @@ pub(super) enum ConnectionError {
 }
 
 /// The reason that the read loop ended without a connection error.
-enum Ended {
+enum ReadLoopEnd {
     /// The client disconnected, so pending responses are dropped.
     PeerGone,
     /// The broker is shutting down. Pending responses are still sent.
@@ -80,6 +80,7 @@ pub(super) async fn serve(
         entered = Box::pin(enter(node, stream, peer)) => entered?,
         () = eviction.came() => return Err(ConnectionError::Replaced),
     };
+
     let Some(entered) = entered else { return Ok(()) };
     slot.keep();
     // This future is most of a connection's memory. Box it so that connections without a request do
@@ -111,20 +112,21 @@ async fn enter(
     else {
         return Ok(None);
     };
+
     let policy = policy(&node);
     let Some(first) = next(&node, &mut frames, &policy).await? else { return Ok(None) };
     let entrance = Authenticator::new(auth.clone(), is_tls);
     Ok(Some(AuthenticatedConnection { entrance, auth, first, frames, policy, sink }))
 }
 
-type Identified = (FrameReader<Source>, Sink, Authorizer, bool);
+type IdentifiedConnection = (FrameReader<Source>, Sink, Authorizer, bool);
 
 /// Runs the TLS handshake, if configured, and authenticates the client.
 async fn identify(
     node: &Arc<Node>,
     stream: TcpStream,
     peer: SocketAddr,
-) -> Result<Option<Identified>, ConnectionError> {
+) -> Result<Option<IdentifiedConnection>, ConnectionError> {
     let channel = match &node.config.tls {
         None => Channel::plain(stream),
         Some(tls) => {
@@ -135,6 +137,7 @@ async fn identify(
     };
     let Channel { source, mut sink, is_tls, certificate } = channel;
     let mut frames = FrameReader::new(source, node.memory.clone());
+
     let auth = |session| Authorizer { session: Arc::new(session), node: Arc::clone(node) };
     let session = match (node.config.access.everybody(), certificate) {
         (Some(everybody), _) => Some(Session::new(everybody, peer, Origin::Unlocked)),
@@ -170,9 +173,10 @@ async fn log_in(
     let policy = FramePolicy { limit: Box::new(move |_, _| longest), ..policy(node) };
     loop {
         let next = async {
-            match entrance.takes_raw() {
-                true => frames.next_raw(&policy, longest).await,
-                false => frames.next(&policy).await,
+            if entrance.takes_raw() {
+                frames.next_raw(&policy, longest).await
+            } else {
+                frames.next(&policy).await
             }
         };
         let frame = tokio::select! {
@@ -225,9 +229,9 @@ async fn answer_requests(entered: AuthenticatedConnection) -> Result<(), Connect
     let requests = Requests { entrance, auth, frames, policy, begun };
     tokio::select! {
         ended = requests.read(first) => match ended? {
-            Ended::PeerGone => Ok(()),
-            Ended::Stopping => writing.await,
-            Ended::LoginFailed(error) => {
+            ReadLoopEnd::PeerGone => Ok(()),
+            ReadLoopEnd::Stopping => writing.await,
+            ReadLoopEnd::LoginFailed(error) => {
                 writing.await?;
                 Err(error.into())
             }
@@ -246,7 +250,7 @@ struct Requests {
 }
 
 impl Requests {
-    async fn read(mut self, first: Frame) -> Result<Ended, ConnectionError> {
+    async fn read(mut self, first: Frame) -> Result<ReadLoopEnd, ConnectionError> {
         let node = Arc::clone(&self.auth.node);
         let mut frame = first;
         loop {
@@ -254,21 +258,21 @@ impl Requests {
             let begun = self.begun.clone();
             let place = tokio::select! {
                 place = begun.reserve() => place,
-                () = self.frames.gone() => return Ok(Ended::PeerGone),
+                () = self.frames.gone() => return Ok(ReadLoopEnd::PeerGone),
             };
-            let Ok(place) = place else { return Ok(Ended::PeerGone) };
+            let Ok(place) = place else { return Ok(ReadLoopEnd::PeerGone) };
             let (mut reply, failed) = self.begin(frame.bytes).await?;
             drop(frame.share);
             cover(&node, &mut reply).await?;
             place.send(reply);
             if let Some(error) = failed {
-                return Ok(Ended::LoginFailed(error));
+                return Ok(ReadLoopEnd::LoginFailed(error));
             }
 
             frame = match next(&node, &mut self.frames, &self.policy).await? {
                 Some(frame) => frame,
-                None if *node.stopping.borrow() => return Ok(Ended::Stopping),
-                None => return Ok(Ended::PeerGone),
+                None if *node.stopping.borrow() => return Ok(ReadLoopEnd::Stopping),
+                None => return Ok(ReadLoopEnd::PeerGone),
             };
         }
     }

@@ -50,10 +50,10 @@ pub(super) enum LoginOutcome {
 pub(super) struct Authenticator {
     auth: Authorizer,
     is_tls: bool,
-    exchange: Option<Exchange>,
+    exchange: Option<SaslExchange>,
 }
 
-struct Exchange {
+struct SaslExchange {
     mechanism: Mechanism,
     login: Login,
     /// True if messages have no Kafka request header (SaslHandshake version 0).
@@ -115,16 +115,19 @@ impl Authenticator {
             Some(_) if again && call.version == 0 => ErrorCode::ILLEGAL_SASL_STATE,
             Some(_) => ErrorCode::NONE,
         };
+
         let mechanisms = offered.iter().map(|mechanism| mechanism.name().to_owned()).collect();
         let answer = call.answer(&SaslHandshakeResponse { error_code, mechanisms });
-        match chosen.filter(|_| error_code.is_ok()) {
-            Some(mechanism) => {
+
+        match chosen {
+            Some(mechanism) if error_code.is_ok() => {
                 let mechanism = *mechanism;
                 let raw = call.version == 0;
-                self.exchange = Some(Exchange { mechanism, login: Login::begin(mechanism), raw });
+                self.exchange =
+                    Some(SaslExchange { mechanism, login: Login::begin(mechanism), raw });
                 Ok(LoginOutcome::Answered(answer))
             }
-            None => {
+            _ => {
                 // Truncate the name, because it is untrusted input that is logged.
                 let named = request.mechanism.chars().take(LONGEST_SHOWN).collect();
                 Ok(LoginOutcome::Failed(Some(answer), LoginError::Mechanism(named)))
@@ -151,7 +154,7 @@ impl Authenticator {
     /// Processes one message of the SASL mechanism. `call` is None if the message had no request
     /// header.
     async fn message(&mut self, call: Option<Call>, message: Bytes) -> LoginOutcome {
-        let Some(Exchange { mechanism, login, raw }) = self.exchange.take() else {
+        let Some(SaslExchange { mechanism, login, raw }) = self.exchange.take() else {
             return LoginOutcome::Failed(None, LoginError::TooMany);
         };
 
@@ -174,15 +177,15 @@ impl Authenticator {
         };
         match step {
             Ok(Step::Asked(bytes)) => {
-                self.exchange = Some(Exchange { mechanism, login, raw });
-                LoginOutcome::Answered(said(call, bytes, Duration::ZERO))
+                self.exchange = Some(SaslExchange { mechanism, login, raw });
+                LoginOutcome::Answered(server_message(call, bytes, Duration::ZERO))
             }
-            Ok(Step::LoggedIn(principal, _)) if self.is_another(&principal) => {
+            Ok(Step::LoggedIn(principal, _)) if self.changes_user(&principal) => {
                 failed(LoginError::OtherUser)
             }
             Ok(Step::LoggedIn(principal, last)) => {
                 counters::login(mechanism.name(), "done");
-                self.let_in(call, principal, last)
+                self.start_session(call, principal, last)
             }
             Err(refusal) => failed(LoginError::Refused(mechanism, refusal)),
         }
@@ -190,28 +193,34 @@ impl Authenticator {
 
     /// Returns true if a reauthentication would change the session's user, which KIP-368 forbids. A
     /// SASL login may still replace a user that came from a TLS client certificate.
-    fn is_another(&self, principal: &Principal) -> bool {
+    fn changes_user(&self, principal: &Principal) -> bool {
         let session = &self.auth.session;
         session.origin == Origin::Login && session.principal != *principal
     }
 
-    fn let_in(&mut self, call: Option<Call>, principal: Principal, last: Vec<u8>) -> LoginOutcome {
+    fn start_session(
+        &mut self,
+        call: Option<Call>,
+        principal: Principal,
+        last: Vec<u8>,
+    ) -> LoginOutcome {
         let lifetime = self.lifetime();
         let mut session = Session::new(principal, self.auth.session.peer, Origin::Login);
         session.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
         self.auth.session = Arc::new(session.clone());
-        LoginOutcome::LoggedIn(said(call, last, lifetime.unwrap_or_default()), session)
+        LoginOutcome::LoggedIn(server_message(call, last, lifetime.unwrap_or_default()), session)
     }
 }
 
 /// Acquires a semaphore permit if the next login step hashes a password. Hashing takes
 /// milliseconds, so the number of concurrent hashes is limited.
 async fn turn<'a>(node: &'a Node, login: &Login) -> Option<SemaphorePermit<'a>> {
-    match login.is_slow() {
-        // The semaphore is never closed.
-        true => node.hashing.acquire().await.ok(),
-        false => None,
+    if !login.is_slow() {
+        return None;
     }
+
+    // The semaphore is never closed.
+    node.hashing.acquire().await.ok()
 }
 
 /// Runs one login step. A step that hashes a password runs on a blocking thread.
@@ -233,7 +242,7 @@ async fn step(
 }
 
 /// Encodes the server's SASL message, as a SaslAuthenticate response or as a raw frame.
-fn said(call: Option<Call>, bytes: Vec<u8>, lifetime: Duration) -> Answer {
+fn server_message(call: Option<Call>, bytes: Vec<u8>, lifetime: Duration) -> Answer {
     let Some(call) = call else { return raw(&bytes) };
     call.answer(&SaslAuthenticateResponse {
         auth_bytes: Secret(bytes.into()),

@@ -76,7 +76,7 @@ impl Partition {
         } else {
             self.check_and_write(batches, options)
         };
-        self.tell_space(&appended, bytes);
+        self.report_space(&appended, bytes);
         appended
     }
 
@@ -99,12 +99,16 @@ impl Partition {
         options: AppendOptions,
     ) -> Result<Appended, LogError> {
         let config = self.config();
+
+        // Validation decompresses the batches, so it runs before the writer is locked.
         let checked = check(batches, &config, options)?;
+
         let mut writer = self.writer.lock();
         self.check_usable()?;
         if let Some(answer) = self.answer_duplicate(&writer, &checked, options.origin)? {
             return Ok(answer);
         }
+
         let bytes = checked.iter().map(|batch| batch.bytes.len() as u64).sum();
         self.share.check(bytes, self.is_control())?;
         self.roll_if_due(&mut writer, bytes, &config, options.now_ms)?;
@@ -125,7 +129,7 @@ impl Partition {
     /// is written on error.
     pub fn append_marker(&self, marker: EndMarker, now_ms: i64) -> Result<Appended, LogError> {
         let appended = self.spend(Purpose::Control, || self.check_and_write_marker(marker, now_ms));
-        self.tell_space(&appended, 1);
+        self.report_space(&appended, 1);
         appended
     }
 
@@ -133,10 +137,12 @@ impl Partition {
         if marker.producer_id < 0 || marker.producer_epoch < 0 {
             return Err(refuse("the marker lacks a producer id or epoch"));
         }
+
         let config = self.config();
         let batch = Batch::parse(&marker.to_batch(now_ms).map_err(classify)?).map_err(classify)?;
         let valid = batch.validate(DECOMPRESSED_MAX).map_err(classify)?;
         let checked = stamp_time(batch.header, batch.bytes.into(), &valid, &config, now_ms)?;
+
         let mut writer = self.writer.lock();
         self.check_usable()?;
         writer.producers.check_marker(&marker)?;
@@ -155,7 +161,7 @@ impl Partition {
 
     /// Records whether an append was rejected for lack of space. Logs once when the partition
     /// becomes full, and once when it accepts writes again.
-    fn tell_space(&self, appended: &Result<Appended, LogError>, bytes: u64) {
+    fn report_space(&self, appended: &Result<Appended, LogError>, bytes: u64) {
         let full = match appended {
             Ok(_) => false,
             Err(error @ (LogError::NoSpace { .. } | LogError::TotalLimit { .. })) => {
@@ -184,7 +190,7 @@ impl Partition {
     fn answer_duplicate(
         &self,
         writer: &Writer,
-        checked: &[Checked],
+        checked: &[ValidatedBatch],
         origin: Origin,
     ) -> Result<Option<Appended>, LogError> {
         let Some(batch) = checked.first().and_then(|batch| Sequenced::of(&batch.header)) else {
@@ -217,7 +223,7 @@ impl Partition {
     fn write(
         &self,
         writer: &mut Writer,
-        checked: Vec<Checked>,
+        checked: Vec<ValidatedBatch>,
         marker: Option<&EndMarker>,
         config: &TopicConfig,
         now_ms: i64,
@@ -226,10 +232,13 @@ impl Partition {
         let before = segment.segment_end();
         let ended = marker.and_then(|one| writer.producers.ended_by(one, before.next_offset));
         let aborted = ended.filter(|ended| ended.kind == MarkerKind::Abort);
+
         let stamped = self.stamp(checked, before.next_offset)?;
         self.write_stamped(&segment, &stamped, aborted.map(|ended| ended.entry), config)?;
         self.share.grow(segment.segment_end().size - before.size);
         writer.active_since_ms.get_or_insert(now_ms);
+
+        // The producers' state changes only after the write has succeeded.
         let mut at = LogPosition {
             offset: before.next_offset,
             segment: segment.base_offset,
@@ -256,9 +265,9 @@ impl Partition {
         Ok(self.answer(before.next_offset, at.offset - 1, time))
     }
 
-    fn stamp(&self, checked: Vec<Checked>, mut next: i64) -> Result<Vec<Stamped>, LogError> {
+    fn stamp(&self, checked: Vec<ValidatedBatch>, mut next: i64) -> Result<Vec<Stamped>, LogError> {
         let leader_epoch = self.positions().leader_epoch;
-        let stamp = |batch: Checked| {
+        let stamp = |batch: ValidatedBatch| {
             let batch = batch.stamp(next, leader_epoch)?;
             next = batch.header.next_offset();
             Ok(batch)
@@ -315,12 +324,12 @@ impl Partition {
 
 /// A validated record batch that is ready to have its offsets assigned.
 #[derive(Debug)]
-struct Checked {
+struct ValidatedBatch {
     header: BatchHeader,
     bytes: BytesMut,
 }
 
-impl Checked {
+impl ValidatedBatch {
     fn stamp(mut self, base_offset: i64, leader_epoch: i32) -> Result<Stamped, LogError> {
         let (mut batch, _) = BatchMut::parse(&mut self.bytes).map_err(classify)?;
         batch.set_base_offset(base_offset);
@@ -335,7 +344,7 @@ fn check(
     sent: Bytes,
     config: &TopicConfig,
     options: AppendOptions,
-) -> Result<Vec<Checked>, LogError> {
+) -> Result<Vec<ValidatedBatch>, LogError> {
     let mut walk = batches(sent);
     let mut checked = Vec::new();
     for batch in walk.by_ref() {
@@ -344,6 +353,7 @@ fn check(
     if !walk.rest().is_empty() {
         return Err(LogError::CorruptBatch { reason: "the last batch is truncated".to_owned() });
     }
+
     let idempotent = checked.iter().any(|batch| batch.header.producer_id >= 0);
     match checked.len() {
         0 => Err(refuse("no batch was provided")),
@@ -357,7 +367,7 @@ fn check_batch(
     batch: Batch,
     config: &TopicConfig,
     options: AppendOptions,
-) -> Result<Checked, LogError> {
+) -> Result<ValidatedBatch, LogError> {
     check_header(&batch, config, options.origin)?;
     let valid = batch.validate(DECOMPRESSED_MAX).map_err(classify)?;
     check_records(&batch, &valid, config, options.now_ms)?;
@@ -366,12 +376,12 @@ fn check_batch(
 
 /// Sets the timestamp type and maximum timestamp of a validated batch.
 fn stamp_time(
-    came: BatchHeader,
+    received: BatchHeader,
     mut bytes: BytesMut,
     valid: &Validated,
     config: &TopicConfig,
     now_ms: i64,
-) -> Result<Checked, LogError> {
+) -> Result<ValidatedBatch, LogError> {
     let (mut stamp, _) = BatchMut::parse(&mut bytes).map_err(classify)?;
     match config.timestamp_type {
         TimestampType::LogAppendTime => {
@@ -379,15 +389,15 @@ fn stamp_time(
         }
         // Like Kafka, reset the timestamp type if a producer claims `LogAppendTime`.
         TimestampType::CreateTime
-            if valid.max_timestamp != came.max_timestamp
-                || came.timestamp_type() == TimestampType::LogAppendTime =>
+            if valid.max_timestamp != received.max_timestamp
+                || received.timestamp_type() == TimestampType::LogAppendTime =>
         {
             stamp.set_max_timestamp(TimestampType::CreateTime, valid.max_timestamp);
         }
         TimestampType::CreateTime => {}
     }
     let header = *stamp.header();
-    Ok(Checked { header, bytes })
+    Ok(ValidatedBatch { header, bytes })
 }
 
 fn check_header(batch: &Batch, config: &TopicConfig, origin: Origin) -> Result<(), LogError> {
@@ -412,8 +422,9 @@ fn check_header(batch: &Batch, config: &TopicConfig, origin: Origin) -> Result<(
 
 /// Returns the batch's bytes, recompressed if the topic specifies a different codec.
 fn as_stored(batch: Batch, config: &TopicConfig) -> Result<BytesMut, LogError> {
-    let came = batch.header.compression().map_err(classify)?;
-    let Some(StoredAs { codec, level }) = config.stored_as.filter(|stored| stored.codec != came)
+    let received = batch.header.compression().map_err(classify)?;
+    let Some(StoredAs { codec, level }) =
+        config.stored_as.filter(|stored| stored.codec != received)
     else {
         return Ok(batch.bytes.into());
     };

@@ -18,15 +18,15 @@ use crate::{LogError, PartitionState};
 /// The queue of partitions that are waiting for a sync. Each appears at most once.
 #[derive(Debug, Default)]
 pub(crate) struct FlushQueue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<QueuedPartitions>,
     wake: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct QueuedPartitions {
     partitions: VecDeque<Arc<Partition>>,
     /// True while the flush threads are running. While it is false, sync requests are not queued.
-    manned: bool,
+    has_threads: bool,
 }
 
 /// A partition's state in the flush pool.
@@ -50,7 +50,7 @@ impl FlushQueue {
         background: &Background,
         threads: usize,
     ) -> Result<(), LogError> {
-        self.waiting.lock().manned = threads > 0;
+        self.waiting.lock().has_threads = threads > 0;
         (0..threads).try_for_each(|number| {
             let queue = Arc::clone(self);
             background.start(&format!("log-flush-{number}"), move |_| queue.run())
@@ -60,14 +60,14 @@ impl FlushQueue {
     /// Stops the threads after their current sync.
     pub(crate) fn stop(&self) {
         let mut waiting = self.waiting.lock();
-        waiting.manned = false;
+        waiting.has_threads = false;
         waiting.partitions.clear();
         self.wake.notify_all();
     }
 
     fn push(&self, partition: Arc<Partition>) {
         let mut waiting = self.waiting.lock();
-        if waiting.manned {
+        if waiting.has_threads {
             waiting.partitions.push_back(partition);
             self.wake.notify_one();
         }
@@ -82,7 +82,7 @@ impl FlushQueue {
     fn next(&self) -> Option<Arc<Partition>> {
         let mut waiting = self.waiting.lock();
         loop {
-            if !waiting.manned {
+            if !waiting.has_threads {
                 return None;
             }
             if let Some(partition) = waiting.partitions.pop_front() {
@@ -119,6 +119,8 @@ impl Partition {
         *self.turn.lock() = FlushState::Running;
         // A failed sync has already poisoned the partition and notified the waiters.
         let _ = self.flush();
+
+        // An append during the sync may not be covered by it, so the partition is queued again.
         let mut turn = self.turn.lock();
         let again = *turn == FlushState::RunningAgain;
         *turn = if again { FlushState::Waiting } else { FlushState::Idle };
@@ -138,16 +140,22 @@ impl Partition {
         // success for the lost data.
         let _sync = self.sync.lock();
         self.check_usable()?;
-        let (active, then) = {
+
+        // The sync covers only the records that were written before it starts.
+        let (active, before_sync) = {
             let segments = self.segments.read();
             (segments.last().cloned(), self.positions())
         };
-        let Some(active) = active.filter(|_| !then.is_synced()) else { return Ok(()) };
+        let Some(active) = active else { return Ok(()) };
+        if before_sync.is_synced() {
+            return Ok(());
+        }
+
         // Segments before the active one were synced when they were closed.
         let began = Instant::now();
         site!("flush.data", active.sync()).map_err(|error| self.poison(&error))?;
         counters::synced(began.elapsed());
-        self.change(|positions| positions.synced_since(&then));
+        self.change(|positions| positions.synced_since(&before_sync));
         Ok(())
     }
 

@@ -23,6 +23,7 @@ use crate::node::Node;
 /// The `acks` setting of a Produce request.
 #[derive(Clone, Copy)]
 enum Acks {
+    /// Do not respond (`acks=0`).
     Never,
     /// Respond once the records are written (`acks=1`).
     Written,
@@ -32,21 +33,22 @@ enum Acks {
 
 /// The values of a Produce request that apply to all of its partitions.
 #[derive(Clone, Copy)]
-struct Sender<'a> {
+struct ProduceContext<'a> {
     version: i16,
     acks_are_valid: bool,
     transactional_id: Option<&'a str>,
+    /// The error with which adding the partitions to the producer's transaction failed.
     not_added: Option<ErrorCode>,
 }
 
 /// The result of the append to one partition.
-struct Entry {
+struct PartitionAppend {
     index: i32,
     outcome: Result<(Arc<Partition>, Appended), ApiError>,
 }
 
 /// The append results of a request, grouped by topic.
-type Entries = Vec<(String, Vec<Entry>)>;
+type TopicAppends = Vec<(String, Vec<PartitionAppend>)>;
 
 pub(crate) async fn begin(
     node: &Arc<Node>,
@@ -55,12 +57,14 @@ pub(crate) async fn begin(
     refused: crate::auth::filter::DeniedParts<ProduceResponse>,
 ) -> Result<Reply, RequestError> {
     let acks = acks(request.acks);
-    let deadline = Instant::now() + patience(request.timeout_ms);
+    let deadline = Instant::now() + request_timeout(request.timeout_ms);
     let node = Arc::clone(node);
     let version = call.version;
+
     let not_added = verification::add_partitions(&node, version, &request).await.err();
     let mut entries =
         blocking(move || append(&node, version, acks.is_some(), not_added, request)).await;
+
     let response = |entries| {
         let mut response = response(entries);
         refused.add_to(&mut response);
@@ -85,7 +89,7 @@ fn acks(wire: i16) -> Option<Acks> {
     }
 }
 
-fn patience(timeout_ms: i32) -> Duration {
+fn request_timeout(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }
 
@@ -96,11 +100,13 @@ fn append(
     acks_are_valid: bool,
     not_added: Option<ErrorCode>,
     request: ProduceRequest,
-) -> Entries {
+) -> TopicAppends {
     let refusal = refusal(&request);
     let id = request.transactional_id;
-    let sender = Sender { version, acks_are_valid, transactional_id: id.as_deref(), not_added };
-    let of_partition = |topic: &str, data: PartitionProduceData| Entry {
+    let sender =
+        ProduceContext { version, acks_are_valid, transactional_id: id.as_deref(), not_added };
+
+    let of_partition = |topic: &str, data: PartitionProduceData| PartitionAppend {
         index: data.index,
         outcome: match &refusal {
             Some(error) => Err(error.clone()),
@@ -131,7 +137,7 @@ fn is_transactional(data: &PartitionProduceData) -> bool {
 
 fn append_one(
     node: &Node,
-    sender: Sender<'_>,
+    sender: ProduceContext<'_>,
     topic: &str,
     data: PartitionProduceData,
 ) -> Result<(Arc<Partition>, Appended), ApiError> {
@@ -143,9 +149,11 @@ fn append_one(
         let text = "acks must be -1, 0 or 1";
         return Err(ApiError::new(ErrorCode::INVALID_REQUIRED_ACKS, text));
     }
-    let Sender { version, transactional_id, not_added, .. } = sender;
+
+    let ProduceContext { version, transactional_id, not_added, .. } = sender;
     let claim = Claim { version, transactional_id, topic, index: data.index, not_added };
     let options = verification::options(node, claim, &partition, &batches)?;
+
     let in_order = verification::check_first_sequence(version, &partition, &batches);
     let appended = in_order.and_then(|()| partition.append(batches, options));
     let appended = appended.map_err(|error| refused(&partition, error))?;
@@ -153,14 +161,14 @@ fn append_one(
 }
 
 fn refused(partition: &Partition, error: LogError) -> ApiError {
-    let tells = produce_checks::tells_log_start(&error);
-    let log_start_offset = if tells { partition.watermarks_now().log_start } else { -1 };
+    let has_log_start = produce_checks::tells_log_start(&error);
+    let log_start_offset = if has_log_start { partition.watermarks_now().log_start } else { -1 };
     let records = error.records().to_vec();
     ApiError { log_start_offset, records, ..error.into() }
 }
 
 /// Waits until every append is durable or has failed, or until the deadline.
-async fn settle(entries: &mut Entries, deadline: Instant) {
+async fn settle(entries: &mut TopicAppends, deadline: Instant) {
     for entry in entries.iter_mut().flat_map(|(_, entries)| entries) {
         let Ok((partition, appended)) = &entry.outcome else { continue };
         let error = match timeout_at(deadline, partition.durable(appended)).await {
@@ -184,8 +192,8 @@ fn unanswered(call: Call, response: &ProduceResponse) -> Result<Reply, RequestEr
     if failed { Err(RequestError::Unanswered) } else { Ok(Reply::Silent) }
 }
 
-fn response(entries: Entries) -> ProduceResponse {
-    let of_topic = |(name, entries): (String, Vec<Entry>)| TopicProduceResponse {
+fn response(entries: TopicAppends) -> ProduceResponse {
+    let of_topic = |(name, entries): (String, Vec<PartitionAppend>)| TopicProduceResponse {
         name,
         partition_responses: entries.into_iter().map(partition_response).collect(),
     };
@@ -193,11 +201,11 @@ fn response(entries: Entries) -> ProduceResponse {
     ProduceResponse { responses, ..Default::default() }
 }
 
-fn blamed(batch_index: i32) -> BatchIndexAndErrorMessage {
+fn record_error(batch_index: i32) -> BatchIndexAndErrorMessage {
     BatchIndexAndErrorMessage { batch_index, batch_index_error_message: None }
 }
 
-fn partition_response(entry: Entry) -> PartitionProduceResponse {
+fn partition_response(entry: PartitionAppend) -> PartitionProduceResponse {
     match entry.outcome {
         Ok((_, appended)) => PartitionProduceResponse {
             index: entry.index,
@@ -211,7 +219,7 @@ fn partition_response(entry: Entry) -> PartitionProduceResponse {
             error_code: error.code,
             base_offset: -1,
             log_start_offset: error.log_start_offset,
-            record_errors: error.records.into_iter().map(blamed).collect(),
+            record_errors: error.records.into_iter().map(record_error).collect(),
             error_message: Some(error.text),
             ..Default::default()
         },

@@ -3,7 +3,7 @@
 
 use highwater_connector::ConnectorError;
 
-use super::poll_loop::Running;
+use super::poll_loop::RunningSource;
 use crate::status::BarrierEnd;
 
 /// The progress of a source task towards a barrier: the point at which all changes committed before
@@ -21,7 +21,7 @@ pub(crate) enum BarrierPhase {
     Sent { request: u64, stores: u64 },
 }
 
-impl Running {
+impl RunningSource {
     /// Advances a pending barrier request, which waits until the source's committed changes are in
     /// the log. Call this method only after all items of a poll have been sent.
     pub(super) async fn advance_barrier(&mut self) -> Result<(), ConnectorError> {
@@ -61,7 +61,7 @@ impl Running {
         };
         let trail_end = writer.trail_end();
         drop(writer);
-        self.tell(position).await?;
+        self.confirm(position).await?;
         // A caller that reads the status next must find it as current as the answer.
         self.report().await;
         let status = self.status.borrow();

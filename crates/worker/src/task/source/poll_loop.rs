@@ -38,7 +38,7 @@ const REPORT_PAUSE: Duration = Duration::from_millis(50);
 type LockedWriter = OwnedMutexGuard<RecordWriter>;
 
 /// A running source task, with its record writer and its progress.
-pub(crate) struct Running {
+pub(crate) struct RunningSource {
     pub(crate) task: Box<dyn SourceTask>,
     pub(crate) writer: Arc<Mutex<RecordWriter>>,
     /// The converter for records that are Connect values, if the source yields any.
@@ -46,7 +46,7 @@ pub(crate) struct Running {
     /// Present if the transforms can change a record's topic.
     pub(crate) merged_topics: Option<MergedTopics>,
     /// The reason why a record is being retried, if one is.
-    pub(crate) trouble: Option<String>,
+    pub(crate) retry_reason: Option<String>,
     pub(crate) flush_interval: Duration,
     /// Whether the last sent record left a source transaction open.
     pub(crate) in_transaction: bool,
@@ -55,7 +55,7 @@ pub(crate) struct Running {
     /// The connector's name, which is inserted into the commands suggested in the task's status.
     pub(crate) name: String,
     pub(crate) meter: Arc<TaskMetrics>,
-    /// Without it, the events stay among the facts.
+    /// Takes the source's events out of its facts. If it is `None`, they stay among the facts.
     pub(crate) events: Option<EventCollector>,
     pub(crate) unreported: Unreported,
     pub(crate) barrier: BarrierPhase,
@@ -76,10 +76,10 @@ impl Unreported {
     }
 }
 
-impl Running {
+impl RunningSource {
     /// Returns the reason for a current retry, or else the source's activity.
     pub(crate) fn activity(&self) -> String {
-        self.trouble.clone().unwrap_or_else(|| self.task.activity())
+        self.retry_reason.clone().unwrap_or_else(|| self.task.activity())
     }
 
     /// Returns the named values that the source reports for the task's status. Adds the number of
@@ -87,20 +87,25 @@ impl Running {
     pub(crate) fn facts(&self) -> Vec<Fact> {
         let mut facts = self.task.facts();
         let skipped = self.meter.skipped.total();
+
         let name = shell_word(&self.name);
-        facts.iter_mut().for_each(|(_, text)| *text = text.replace(CONNECTOR_NAME, &name));
+        for (_, text) in &mut facts {
+            *text = text.replace(CONNECTOR_NAME, &name);
+        }
         if let Some(events) = &self.events {
             events.take_from(&mut facts);
         }
 
-        facts.extend((skipped > 0).then(|| (SKIPPED_ROWS, skipped.to_string())));
+        if skipped > 0 {
+            facts.push((SKIPPED_ROWS, skipped.to_string()));
+        }
         for warning in self.merged_topics.iter().flat_map(MergedTopics::warnings) {
             add_warning(&mut facts, warning);
         }
         facts
     }
 
-    /// Runs until told to stop. Always stops the source before returning.
+    /// Runs until a stop is requested. Always stops the source before returning.
     ///
     /// # Errors
     /// The source or the log failed. Acknowledged records that no stored offset covers are
@@ -108,6 +113,7 @@ impl Running {
     pub(crate) async fn run(mut self) -> Result<(), ConnectorError> {
         let stall = self.writer.lock().await.stall();
         self.status.send_modify(|status| status.stall = stall);
+
         let ended = match self.until_stopped().await {
             Ok(()) => self.finish().await,
             Err(error) => {
@@ -196,7 +202,7 @@ impl Running {
 
             if writer.ends_at_record(!self.in_transaction) {
                 let position = writer.store().await?;
-                self.tell(position).await?;
+                self.confirm(position).await?;
             }
         }
         Ok(())
@@ -211,7 +217,7 @@ impl Running {
         record: ValueRecord,
         writer: LockedWriter,
     ) -> Result<Option<LockedWriter>, ConnectorError> {
-        let (record, hw, position, boundary) = divided(record);
+        let (record, hw, position, boundary) = into_parts(record);
         let Some((outgoing, mut writer)) =
             self.converted_row(record, hw.as_ref(), &position, writer).await?
         else {
@@ -219,7 +225,9 @@ impl Running {
         };
         match outgoing {
             Some(mut outgoing) => {
-                outgoing.headers.extend(hw.as_ref().map(|hw| writer.headers.hw(hw)));
+                if let Some(hw) = &hw {
+                    outgoing.headers.push(writer.headers.hw(hw));
+                }
                 writer.send_row(outgoing, hw, position).await?;
             }
             None => writer.leave_out(position),
@@ -253,12 +261,15 @@ impl Running {
         let topic = own.topic;
         let partition = own.partition;
         let record = Record { topic, partition, key, value, timestamp, headers, offset: None };
+
         let converted = self.converted_row(record, hw.as_ref(), &position, writer).await?;
         let Some((outgoing, mut writer)) = converted else { return Ok(None) };
         match outgoing {
             Some(mut outgoing) => {
                 // A keyless record stays in one partition, where a repeat of it is recognised.
-                outgoing.partition = outgoing.partition.or(outgoing.key.is_none().then_some(0));
+                if outgoing.partition.is_none() && outgoing.key.is_none() {
+                    outgoing.partition = Some(0);
+                }
                 outgoing.headers.splice(..0, own.headers);
                 writer.send_row(outgoing, hw, position).await?;
             }
@@ -308,7 +319,8 @@ impl Running {
         record: Record,
         mut writer: LockedWriter,
     ) -> Result<Option<(Option<OutgoingRecord>, LockedWriter)>, ConnectorError> {
-        let route = self.merged_topics.is_some().then(|| Route::of(&record));
+        // The route is taken before the transforms, which may change the topic.
+        let route = if self.merged_topics.is_some() { Some(Route::of(&record)) } else { None };
         let Some(record) = &self.values()?.transform(record)? else {
             return Ok(Some((None, writer)));
         };
@@ -327,24 +339,28 @@ impl Running {
                     None => tokio::select! {
                         biased;
                         outcome = converting.as_mut() => Some(outcome?),
-                        () = cut(self.stop.clone(), self.in_transaction) => None,
+                        () = wait_for_stop(self.stop.clone(), self.in_transaction) => None,
                     },
                 }
             };
             let Some(outcome) = converted else { return Ok(None) };
-            self.trouble = None;
+
+            self.retry_reason = None;
             let (pause, why) = match outcome {
                 Outcome::Send(outgoing) => return Ok(Some((Some(outgoing), writer))),
                 Outcome::LeaveOut => return Ok(Some((None, writer))),
                 Outcome::Again(pause, why) => (pause, why),
             };
+
             tracing::warn!(why, "a record cannot be converted yet");
-            self.trouble = Some(format!("Retrying a record: {why}"));
+            self.retry_reason = Some(format!("Retrying a record: {why}"));
+
+            // Release the writer, so that the offsets of earlier records are stored during the pause.
             drop(writer);
             self.turn().await?;
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                () = cut(self.stop.clone(), self.in_transaction) => return Ok(None),
+                () = wait_for_stop(self.stop.clone(), self.in_transaction) => return Ok(None),
             }
             writer = Arc::clone(&self.writer).lock_owned().await;
         }
@@ -364,19 +380,22 @@ impl Running {
         })
     }
 
+    /// Collects acknowledgements, stores the offset if it is due, and updates the status.
     async fn turn(&mut self) -> Result<(), ConnectorError> {
         let is_awaited = self.task.awaits_commit() && !self.in_transaction;
         let (acknowledged, position) = {
             let mut writer = self.writer.lock().await;
             writer.collect()?;
-            let position = match is_awaited {
-                true => writer.store().await?,
-                false => writer.store_due(self.flush_interval, self.in_transaction).await?,
+            let position = if is_awaited {
+                writer.store().await?
+            } else {
+                writer.store_due(self.flush_interval, self.in_transaction).await?
             };
             (writer.take_acknowledged(), position)
         };
         self.unreported.acknowledged += acknowledged;
-        self.tell(position).await?;
+        self.confirm(position).await?;
+
         if self.unreported.is_due() {
             if let Some(merged) = &mut self.merged_topics {
                 Box::pin(merged.check(&self.name, &mut *self.task)).await;
@@ -393,12 +412,13 @@ impl Running {
             let mut writer = self.writer.lock().await;
             writer.close(self.in_transaction).await?
         };
-        self.tell(position).await?;
+        self.confirm(position).await?;
         self.report().await;
         Ok(())
     }
 
-    pub(super) async fn tell(
+    /// Confirms a stored position to the source (rule P1).
+    pub(super) async fn confirm(
         &mut self,
         position: Option<Arc<dyn Position>>,
     ) -> Result<(), ConnectorError> {
@@ -411,6 +431,7 @@ impl Running {
     pub(super) async fn report(&mut self) {
         let Unreported { acknowledged, .. } = std::mem::take(&mut self.unreported);
         self.unreported.last = Some(Instant::now());
+
         let activity = self.activity();
         let facts = self.facts();
         let hold = self.task.hold().map(|hold| hold.of(&self.name));
@@ -426,17 +447,20 @@ impl Running {
             }
 
             let known = status.held.as_ref().and_then(|held| held.hold.as_ref().ok()?.as_ref());
-            let news = hold.is_some() && known != hold.as_ref();
-            if news {
+            let is_new_hold = hold.is_some() && known != hold.as_ref();
+            if is_new_hold {
                 status.held = Some(Held::now(Ok(hold)));
             }
 
-            let changed = news
+            let changed = is_new_hold
                 || status.activity != activity
                 || status.facts != facts
                 || status.stale_tables != stale_tables
                 || status.position != stored;
-            (status.activity, status.facts, status.stale_tables) = (activity, facts, stale_tables);
+
+            status.activity = activity;
+            status.facts = facts;
+            status.stale_tables = stale_tables;
             if stored.is_some() {
                 status.position = stored;
             }
@@ -446,7 +470,7 @@ impl Running {
 }
 
 /// Splits a value record into the record, its `hw` header, its position and its boundary flag.
-fn divided(record: ValueRecord) -> (Record, Option<Hw>, Arc<dyn Position>, bool) {
+fn into_parts(record: ValueRecord) -> (Record, Option<Hw>, Arc<dyn Position>, bool) {
     let ValueRecord { topic, partition, key, value, headers, timestamp, hw, position, boundary } =
         record;
     let record = Record { topic, partition, key, value, timestamp, headers, offset: None };
@@ -455,7 +479,7 @@ fn divided(record: ValueRecord) -> (Record, Option<Hw>, Arc<dyn Position>, bool)
 
 /// Waits for the stop signal. If `in_transaction` is true, also waits for the stop deadline, so
 /// that the source transaction has time to finish.
-async fn cut(mut stop: StopSignal, in_transaction: bool) {
+async fn wait_for_stop(mut stop: StopSignal, in_transaction: bool) {
     let deadline = stop.wait_for(Option::is_some).await.map(|deadline| *deadline);
     match deadline {
         Ok(Some(deadline)) if in_transaction => tokio::time::sleep_until(deadline).await,

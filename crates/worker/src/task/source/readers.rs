@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::poll_loop::Running;
+use super::poll_loop::RunningSource;
 use super::row_skipper::SKIPPED_ROWS;
 use super::startup;
 use crate::plan::SourcePipeline;
@@ -23,7 +23,7 @@ const REPORT_PAUSE: Duration = Duration::from_millis(200);
 
 /// The poll loops of a task that reads several source partitions, and their shared stop signal.
 pub(crate) struct Readers {
-    running: Vec<Running>,
+    running: Vec<RunningSource>,
     stop: watch::Sender<Option<Instant>>,
     meter: Arc<TaskMetrics>,
 }
@@ -52,7 +52,7 @@ impl Readers {
         }
 
         let running =
-            opened.into_iter().map(|reader| Ok(Running { is_only_reader: false, ..reader? }));
+            opened.into_iter().map(|reader| Ok(RunningSource { is_only_reader: false, ..reader? }));
         let running = running.collect::<Result<_, ConnectorError>>()?;
         Ok(Self { running, stop, meter: Arc::clone(meter) })
     }
@@ -74,7 +74,7 @@ impl Readers {
             meter.stale_tables.set(status.borrow().stale_tables.len().try_into().ok());
         };
         let stop = &stop;
-        let run = |reader: Running| async move {
+        let run = |reader: RunningSource| async move {
             let ended = reader.run().await;
             stop.send_modify(|deadline| *deadline = deadline.or(Some(Instant::now())));
             ended.err()

@@ -78,7 +78,7 @@ impl RecordWriter {
             Contract::ExactlyOnce(_) => Cover::All,
         };
         let tracker = OffsetTracker::new(cover, tail, Instant::now().into_std());
-        let (acknowledged, stored, stall, meter) = Default::default();
+
         Self {
             writer,
             contract,
@@ -87,11 +87,11 @@ impl RecordWriter {
             sending,
             topics,
             headers: HeaderBuffers::default(),
-            acknowledged,
-            stored,
+            acknowledged: 0,
+            stored: None,
             stores: 0,
-            stall,
-            meter,
+            stall: StallDetector::default(),
+            meter: Arc::default(),
             skipper: None,
         }
     }
@@ -148,6 +148,7 @@ impl RecordWriter {
         let is_accepted = self.topics.prepared(&outgoing.topic).is_some_and(|facts| {
             self.limit(facts).admits(size) && (outgoing.key.is_some() || !facts.compacted)
         });
+
         if is_accepted {
             self.note_sending();
             if let Some(sequence) =
@@ -187,6 +188,7 @@ impl RecordWriter {
     ) -> Result<(), ConnectorError> {
         let (limit, rejection) = self.check(&outgoing, position.as_ref()).await?;
         let Some(error) = rejection else { return self.enqueue(outgoing, hw, position).await };
+
         let Some((skipper, place)) = self.skipper.as_ref().zip(hw.as_ref()) else {
             return Err(error);
         };
@@ -230,15 +232,18 @@ impl RecordWriter {
         if facts.compacted && outgoing.key.is_none() {
             return Ok((limit, Some(without_key(outgoing, position))));
         }
-        let mut rejection =
-            (!limit.admits(size)).then(|| too_large(outgoing, size, &limit, position));
-        if let Some(error) = rejection.as_mut().filter(|_| size > MAX_RECORD_BYTES) {
+        if limit.admits(size) {
+            return Ok((limit, None));
+        }
+
+        let mut error = too_large(outgoing, size, &limit, position);
+        if size > MAX_RECORD_BYTES {
             error.remedy = format!(
                 "no setting admits a record above {MAX_RECORD_BYTES} bytes; exclude the large column or \
                  field, then {RESTART_CONNECTOR}"
             );
         }
-        Ok((limit, rejection))
+        Ok((limit, Some(error)))
     }
 
     async fn enqueue(
@@ -254,6 +259,7 @@ impl RecordWriter {
             Ok(Some(sequence)) => Ok(sequence),
             Err(error) => Err(error),
         };
+
         match sent {
             Ok(sequence) => {
                 self.meter.bytes.add(size);
@@ -300,6 +306,7 @@ impl RecordWriter {
             })?;
             self.acknowledged += 1;
         }
+
         if !acks.is_empty() {
             self.stall.taken(self.tracker.in_flight() > 0);
             self.meter.moved_on(acks.len());
@@ -380,6 +387,7 @@ impl RecordWriter {
             self.give_up().await?;
             return Ok(None);
         }
+
         self.settle().await?;
         if self.tracker.is_waiting() { self.store().await } else { Ok(None) }
     }
@@ -451,6 +459,7 @@ impl RecordWriter {
     ) -> Result<Option<Arc<dyn Position>>, ConnectorError> {
         let OffsetSlot { topic, key, mark } = &self.slot;
         let record = offset_store::task_record(topic, key, &pending.offset, &pending.tail, mark);
+
         self.stall.sent();
         let begun = Instant::now();
         let finished = self.finish(record).await;
@@ -458,6 +467,8 @@ impl RecordWriter {
         if let Err(error) = finished {
             return Err(self.fail(&error));
         }
+
+        // Only now is the offset durable, so only now may the source confirm its position.
         self.stall.taken(self.tracker.in_flight() > 0);
         self.stored = Some(pending.offset);
         self.stores += 1;

@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, watch};
 use super::barrier::BarrierPhase;
 use super::convert::SourceConverter;
 use super::merged_topics::MergedTopics;
-use super::poll_loop::{Running, Unreported};
+use super::poll_loop::{RunningSource, Unreported};
 use super::record_writer::{Contract, OffsetSlot, RecordWriter};
 use super::row_skipper::RowSkipper;
 use super::start_position::{self, Known, StartPosition};
@@ -44,7 +44,7 @@ pub(crate) async fn open(
     used: UsedTopics,
     stop: StopSignal,
     shown: (watch::Sender<Status>, Arc<TaskMetrics>),
-) -> Result<Running, ConnectorError> {
+) -> Result<RunningSource, ConnectorError> {
     let Shared { cluster, offsets, .. } = shared;
     let (status, meter) = shown;
     // Create the writer first, because that fences any zombie task. Its last commit is then either
@@ -195,7 +195,7 @@ async fn start(
     record_writer: RecordWriter,
     stop: StopSignal,
     (status, meter): (watch::Sender<Status>, Arc<TaskMetrics>),
-) -> Result<Running, ConnectorError> {
+) -> Result<RunningSource, ConnectorError> {
     let tables = match &pipeline.topics.schema {
         Some(schema) => table_descriptions(cluster, schema).await?,
         None => Vec::new(),
@@ -244,12 +244,12 @@ async fn start(
         meter: Arc::clone(&meter),
         task: pipeline.task,
     });
-    Ok(Running {
+    Ok(RunningSource {
         task,
         writer: record_writer,
         values,
         merged_topics,
-        trouble: None,
+        retry_reason: None,
         flush_interval: pipeline.settings.flush_interval,
         in_transaction,
         stop,

@@ -102,7 +102,7 @@ struct Bench {
     writer: MemoryWriter,
     told: Log,
     stop: watch::Sender<Option<Instant>>,
-    running: Running,
+    running: RunningSource,
 }
 
 fn bench(polls: Vec<Poll>) -> Bench {
@@ -131,7 +131,7 @@ fn bench_under(contract: Contract, polls: Vec<Poll>) -> Bench {
         ProducerSettings::up_to(1 << 20),
         TaskTopics::fixed([]),
     );
-    let running = Running {
+    let running = RunningSource {
         task: Box::new(ScriptedTask {
             polls: polls.into(),
             told: told.clone(),
@@ -140,7 +140,7 @@ fn bench_under(contract: Contract, polls: Vec<Poll>) -> Bench {
         writer: Arc::new(Mutex::new(record_writer)),
         values: None,
         merged_topics: None,
-        trouble: None,
+        retry_reason: None,
         flush_interval: Duration::from_secs(1),
         in_transaction: false,
         stop: stopped,
@@ -366,7 +366,7 @@ async fn source_metrics_count_records_batches_and_commits() {
     let record_writer =
         Arc::into_inner(running.writer).unwrap().into_inner().metered(&running.meter);
     let meter = Arc::clone(&running.meter);
-    let running = Running { writer: Arc::new(Mutex::new(record_writer)), ..running };
+    let running = RunningSource { writer: Arc::new(Mutex::new(record_writer)), ..running };
     let running = tokio::spawn(running.run());
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!((meter.records.get(), meter.batches.get()), (3, 2));
