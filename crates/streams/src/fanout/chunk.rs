@@ -10,7 +10,7 @@ use crate::format::batch::{Batch, Piece};
 use crate::format::close_reason::CloseReason;
 use crate::format::gap::Gap;
 use crate::pipeline::processor::{Outcome, Processor, RequiredTable};
-use crate::pipeline::transaction::{Extent, Transactions};
+use crate::pipeline::transaction::{TransactionExtent, Transactions};
 use crate::resource::qos::OnGone;
 use crate::source::cursor::{Cursor, Interruption};
 use crate::source::overlap;
@@ -18,7 +18,7 @@ use crate::source::schema_cache::{SchemaCache, SchemaTopic};
 
 /// Maximum size in bytes of the JSON that is formatted in one step (a chunk). The fetch size is not
 /// a sufficient limit, because formatting can make records much larger.
-const LONGEST: usize = 4 << 20;
+const MAX_CHUNK_BYTES: usize = 4 << 20;
 
 /// The formatted records of one fetch, shared by all connections at the same position.
 pub(crate) struct Chunk {
@@ -50,11 +50,11 @@ pub(crate) struct ReadState {
 impl ReadState {
     /// Returns true if reading from this state and from `other` yields the same formatted records.
     /// Both states must belong to the same `FanoutGroup`.
-    pub(crate) fn stands_with(&self, other: &Self) -> bool {
+    pub(crate) fn is_equivalent_to(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
-            || (self.cursor.stands_with(&other.cursor)
+            || (self.cursor.is_equivalent_to(&other.cursor)
                 && self.pos == other.pos
-                && self.processor.stands_with(&other.processor))
+                && self.processor.is_equivalent_to(&other.processor))
     }
 
     /// Waits for records and formats them as a chunk.
@@ -85,11 +85,12 @@ impl ReadState {
     ) -> Result<(), CloseReason> {
         let mut rest = records;
         let mut last = None;
-        while let [record, behind @ ..] = rest {
-            if last.is_some() && (record.offset >= end || batch.bytes() >= LONGEST) {
+        while let [record, later @ ..] = rest {
+            if last.is_some() && (record.offset >= end || batch.bytes() >= MAX_CHUNK_BYTES) {
                 break;
             }
 
+            // A `Needs…` outcome leaves the record in `rest`, so it is passed again after the load.
             match self.processor.take(record, batch)? {
                 Outcome::NeedsTable(needed) => self.describe(&needed, batch).await?,
                 Outcome::NeedsAliases(missing) => {
@@ -97,7 +98,7 @@ impl ReadState {
                 }
                 Outcome::NeedsOverlap(from) => self.read_back(record.offset, from).await?,
                 Outcome::NeedsEnd(mut extent) => {
-                    self.extend(&mut extent, behind).await?;
+                    self.extend(&mut extent, later).await?;
                     // Send the records before this transaction now, instead of waiting for its end.
                     if extent.is_open() && last.is_some() {
                         break;
@@ -106,13 +107,14 @@ impl ReadState {
                 }
                 outcome => {
                     *suppressed += u64::from(outcome == Outcome::Suppressed);
-                    (rest, last) = (behind, Some(record));
+                    rest = later;
+                    last = Some(record);
                 }
             }
         }
 
         let Some(last) = last else { return Ok(()) };
-        self.pos = self.processor.pos_behind(last);
+        self.pos = self.processor.pos_after(last);
         if let Some(next) = rest.first() {
             self.cursor.go_back(last, next.offset);
         }
@@ -123,7 +125,11 @@ impl ReadState {
     ///
     /// Filter rules also match the names that tables and columns had before a rename, so those
     /// names are loaded as needed.
-    async fn extend(&self, extent: &mut Extent, records: &[ReadRecord]) -> Result<(), CloseReason> {
+    async fn extend(
+        &self,
+        extent: &mut TransactionExtent,
+        records: &[ReadRecord],
+    ) -> Result<(), CloseReason> {
         while let Some(missing) = self.processor.extend(extent, records)? {
             self.processor.context().load_aliases(&missing).await?;
         }
@@ -139,12 +145,13 @@ impl ReadState {
 
     /// Reads ahead in the topic to find the end of the transaction that `extent` tracks. Gives up
     /// if the transaction's next record does not arrive within `transaction_wait`.
-    async fn read_ahead(&mut self, mut extent: Extent) -> Result<(), CloseReason> {
+    async fn read_ahead(&mut self, mut extent: TransactionExtent) -> Result<(), CloseReason> {
         let mut ahead = self.cursor.clone();
-        let patience = ahead.limits.transaction_wait;
-        let mut deadline = Instant::now() + patience;
+        let timeout = ahead.limits.transaction_wait;
+        let mut deadline = Instant::now() + timeout;
         // Records that are already in the log are read regardless of the timeout.
         let known = ahead.edges().borrow().last_stable;
+
         while extent.is_open() {
             let reached = extent.reached();
             match timeout_at(deadline, ahead.read()).await {
@@ -156,7 +163,7 @@ impl ReadState {
                 }
             }
             if extent.reached() > reached || ahead.next() < known {
-                deadline = Instant::now() + patience;
+                deadline = Instant::now() + timeout;
             }
         }
         self.processor.learn(extent);
@@ -175,9 +182,12 @@ impl ReadState {
             Interruption::Purged { log_start } if self.on_gone != OnGone::Fail => log_start,
             other => return Err(CloseReason::interrupted(&self.cursor, other)),
         };
-        while let Some(needed) = self.processor.let_go(batch)? {
+
+        // The create that a held delete waits for may be among the deleted records.
+        while let Some(needed) = self.processor.release_held(batch)? {
             self.describe(&needed, batch).await?;
         }
+
         batch.add(
             &Gap::Purged { after: self.cursor.next() - 1, until }.record(self.processor.encoding()),
         );

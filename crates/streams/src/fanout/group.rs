@@ -78,7 +78,7 @@ impl FanoutKey {
 pub(crate) struct FanoutGroup {
     pub(crate) terms: FanoutKey,
     pub(crate) log_status: LogStatusCache,
-    shelf: Mutex<ChunkCache>,
+    cache: Mutex<ChunkCache>,
 }
 
 /// A chunk of formatted records that is built or being built. Dropping the last reference cancels
@@ -105,46 +105,51 @@ struct ChunkCache {
 
 impl FanoutGroup {
     pub(crate) fn new(terms: FanoutKey) -> Arc<Self> {
-        Arc::new(Self { terms, log_status: LogStatusCache::default(), shelf: Mutex::default() })
+        Arc::new(Self { terms, log_status: LogStatusCache::default(), cache: Mutex::default() })
     }
 
     /// Returns the next chunk of formatted records for a connection whose read state is `from`.
     /// Starts building the chunk unless a matching one already exists.
     pub(crate) fn next(self: &Arc<Self>, from: &Arc<ReadState>) -> Arc<PendingChunk> {
-        let mut shelf = self.shelf.lock();
-        let known = shelf.known.get(&from.cursor.next()).into_iter().flatten().rev();
+        let mut cache = self.cache.lock();
+        let known = cache.known.get(&from.cursor.next()).into_iter().flatten().rev();
         let found = known.filter_map(Weak::upgrade).find(|it| it.serves(from));
-        found.unwrap_or_else(|| shelf.note(Arc::new_cyclic(|own| self.begin(from, own.clone()))))
+        found.unwrap_or_else(|| cache.note(Arc::new_cyclic(|own| self.begin(from, own.clone()))))
     }
 
     fn begin(self: &Arc<Self>, from: &Arc<ReadState>, own: Weak<PendingChunk>) -> PendingChunk {
         let mut task = JoinSet::new();
-        task.spawn(make(Arc::downgrade(self), from.clone(), own));
+        task.spawn(build_chunk(Arc::downgrade(self), from.clone(), own));
         let chunk = async move { task.join_next().await?.ok() };
         PendingChunk { from: from.clone(), chunk: chunk.boxed().shared() }
     }
 }
 
-async fn make(
+/// Builds the chunk that starts at `from`, and caches it for slower connections.
+async fn build_chunk(
     group: Weak<FanoutGroup>,
     from: Arc<ReadState>,
     own: Weak<PendingChunk>,
 ) -> Arc<Chunk> {
-    let meeting = |end| group.upgrade()?.shelf.lock().last_beginning(from.cursor.next(), end);
-    let mut reading = Box::pin(ReadState::clone(&from).read(|end| meeting(end).unwrap_or(end)));
+    // The chunk ends where a known chunk starts, so that a slow connection shares chunks again.
+    let shared_start = |end| group.upgrade()?.cache.lock().last_beginning(from.cursor.next(), end);
+    let mut reading =
+        Box::pin(ReadState::clone(&from).read(|end| shared_start(end).unwrap_or(end)));
     let chunk = match timeout(QUIET, &mut reading).await {
         Ok(chunk) => chunk,
         Err(_) => {
             if let Some(group) = group.upgrade() {
-                group.shelf.lock().trim(0);
+                group.cache.lock().trim(0);
             }
             reading.await
         }
     };
+
+    // A single connection shares nothing, so it gets no cache.
     let room =
         MAX_CACHE_BYTES.min(group.strong_count().saturating_sub(1) * CACHE_BYTES_PER_CONNECTION);
     if let Some(group) = group.upgrade() {
-        group.shelf.lock().keep(&own, chunk.bytes + OVERHEAD, room);
+        group.cache.lock().keep(&own, chunk.bytes + OVERHEAD, room);
     }
     Arc::new(chunk)
 }
@@ -154,22 +159,24 @@ impl PendingChunk {
     /// whose read failed is not reused, so that the read is retried.
     fn serves(&self, from: &ReadState) -> bool {
         let is_good = |chunk: Arc<Chunk>| chunk.next.is_ok();
-        self.from.stands_with(from)
+        self.from.is_equivalent_to(from)
             && self.chunk.clone().now_or_never().is_none_or(|made| made.is_some_and(is_good))
     }
 }
 
 impl ChunkCache {
-    fn note(&mut self, coming: Arc<PendingChunk>) -> Arc<PendingChunk> {
-        self.known.entry(coming.from.cursor.next()).or_default().push(Arc::downgrade(&coming));
+    fn note(&mut self, pending: Arc<PendingChunk>) -> Arc<PendingChunk> {
+        self.known.entry(pending.from.cursor.next()).or_default().push(Arc::downgrade(&pending));
         self.until_sweep = self.until_sweep.checked_sub(1).unwrap_or_else(|| self.sweep());
-        coming
+        pending
     }
 
     /// Removes the weak references to chunks that were dropped. Returns the number of start offsets
     /// that still have a chunk.
     fn sweep(&mut self) -> usize {
-        self.known.values_mut().for_each(|all| all.retain(|it| it.strong_count() > 0));
+        for chunks in self.known.values_mut() {
+            chunks.retain(|chunk| chunk.strong_count() > 0);
+        }
         self.known.retain(|_, all| !all.is_empty());
         self.known.len()
     }
@@ -180,9 +187,9 @@ impl ChunkCache {
         Some(*self.known.range(..=end).next_back()?.0).filter(|offset| *offset > from)
     }
 
-    fn keep(&mut self, coming: &Weak<PendingChunk>, weight: usize, room: usize) {
-        let Some(coming) = coming.upgrade() else { return };
-        self.kept.push_back((coming, weight));
+    fn keep(&mut self, pending: &Weak<PendingChunk>, weight: usize, room: usize) {
+        let Some(pending) = pending.upgrade() else { return };
+        self.kept.push_back((pending, weight));
         self.bytes += weight;
         self.trim(room);
     }

@@ -165,8 +165,11 @@ impl DataRecord<'_> {
                 record.value("code", envelope.code.as_deref().unwrap_or_default());
                 record.value("what", envelope.what.as_deref().unwrap_or_default());
                 // A key cannot be truncated, so it is left out of an oversized record.
-                let key = self.change.key.filter(|_| self.longest.is_none());
-                key.inspect(|key| self.write_key(record, "key", key, omissions));
+                if let Some(key) = self.change.key
+                    && self.longest.is_none()
+                {
+                    self.write_key(record, "key", key, omissions);
+                }
             }
             _ => {}
         }
@@ -231,8 +234,8 @@ impl DataRecord<'_> {
     fn write_images(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
         let Self { encoding, change, .. } = self;
         let after = change.envelope.after;
-        let before =
-            change.envelope.before.filter(|_| encoding.model == Model::Op || after.is_none());
+        let shows_before = encoding.model == Model::Op || after.is_none();
+        let before = if shows_before { change.envelope.before } else { None };
         for (name, image) in
             [(&encoding.before_image_name, before), (&encoding.after_image_name, after)]
         {
@@ -275,8 +278,11 @@ impl DataRecord<'_> {
         omissions: &mut Omissions,
     ) {
         let Self { encoding, change, .. } = self;
-        let after =
-            change.envelope.after.filter(|_| !change.states.is_empty()).and_then(Image::parse);
+        let after = if change.states.is_empty() {
+            None
+        } else {
+            change.envelope.after.and_then(Image::parse)
+        };
         for (column, value) in &columns.0 {
             if self.redaction.withholds(change.qualified_table(), column) {
                 omissions.get_or_insert_default().withheld.insert(column.to_string());

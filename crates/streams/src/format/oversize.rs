@@ -24,8 +24,9 @@ pub(crate) fn add(
     let mut text = Vec::new();
     record.write(&mut text, &sent.pos);
     if text.len() > most && record.encoding.truncate_or_chunk == Some(Oversize::Chunk) {
-        chunks(&String::from_utf8_lossy(&text), most, record.encoding)
-            .for_each(|chunk| out.add(&chunk));
+        for chunk in chunks(&String::from_utf8_lossy(&text), most, record.encoding) {
+            out.add(&chunk);
+        }
         return Ok(());
     }
 

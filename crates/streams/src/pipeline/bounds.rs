@@ -105,7 +105,9 @@ pub(crate) async fn scan(
         let next = scan.next().await?;
         if scan.take_skipped() {
             // Retention has also deleted everything that was read so far.
-            (dedup, transactions, last) = Default::default();
+            dedup = DedupState::default();
+            transactions = Transactions::default();
+            last = None;
         }
         let Some(record) = next else { break };
         // An undecodable record ends a session that reaches it, but this scan skips it.

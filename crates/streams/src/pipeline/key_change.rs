@@ -20,7 +20,7 @@ use crate::format::batch::Sent;
 /// The delete record of a primary key change. It is buffered until the matching create record
 /// arrives, so that both can be sent as one update.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Held {
+pub(crate) struct HeldDelete {
     pub(crate) record: ReadRecord,
     pub(crate) hw: Hw,
     /// The offset and resume token of the delete record. They are used only if the delete is sent
@@ -33,7 +33,7 @@ pub(crate) struct Held {
 /// A key change is written as a delete, a tombstone and a create. It is pending from the delete
 /// until the create is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Part {
+pub(crate) enum KeyChangePart {
     /// The record is a duplicate of the key change's delete record. The source connector writes the
     /// delete again if it stopped before the matching create was stored.
     Again,
@@ -43,18 +43,18 @@ pub(crate) enum Part {
     Other,
 }
 
-impl Held {
-    pub(crate) fn part(&self, change: &ChangeEvent<'_>) -> Part {
+impl HeldDelete {
+    pub(crate) fn part(&self, change: &ChangeEvent<'_>) -> KeyChangePart {
         let mine = &self.hw;
         let other = &change.hw;
         let same = (mine.generation, &mine.lane, &mine.position, mine.index)
             == (other.generation, &other.lane, &other.position, other.index);
         match change.operation {
-            _ if !same => Part::Other,
-            Operation::Delete => Part::Again,
-            Operation::Tombstone => Part::Tombstone,
-            Operation::Insert => Part::Create,
-            _ => Part::Other,
+            _ if !same => KeyChangePart::Other,
+            Operation::Delete => KeyChangePart::Again,
+            Operation::Tombstone => KeyChangePart::Tombstone,
+            Operation::Insert => KeyChangePart::Create,
+            _ => KeyChangePart::Other,
         }
     }
 }

@@ -8,13 +8,13 @@ use highwater_cdc::decode::{ChangeEvent, DedupState, Operation, Overlap};
 use highwater_connector::{Hw, TableDescription, TableKey, schema_topic};
 use highwater_kafka::{ReadRecord, partition_of};
 
-use super::key_change::{Held, Part};
+use super::key_change::{HeldDelete, KeyChangePart};
 use super::shaping::ShapedChange;
 use super::sharding::Share;
 use super::snapshot_start::SnapshotStart;
 use super::stream_context::StreamContext;
 use super::table_aliases::MissingAliases;
-use super::transaction::{self, Extent, Transactions};
+use super::transaction::{self, TransactionExtent, Transactions};
 use crate::format::batch::{Batch, Sent};
 use crate::format::close_reason::CloseReason;
 use crate::format::data_record::{DataRecord, TransactionInfo};
@@ -45,7 +45,7 @@ pub(crate) enum Outcome {
     NeedsAliases(MissingAliases),
     /// The record cannot be processed until the end of its transaction is known. Read ahead, give
     /// the result to [`Processor::learn`], then pass the record again.
-    NeedsEnd(Extent),
+    NeedsEnd(TransactionExtent),
     /// The record cannot be checked for being a duplicate yet. Load the earlier records committed
     /// since this time (in Unix microseconds), and give them to [`Processor::recall`].
     NeedsOverlap(i64),
@@ -72,7 +72,7 @@ pub(crate) struct Processor {
     /// The table descriptions that were already added to the current batch of output, by table
     /// name.
     described: BTreeMap<String, Arc<TableDescription>>,
-    held: Option<Held>,
+    held: Option<HeldDelete>,
     sending: TransactionDelivery,
     transactions: Transactions,
     snapshots: Option<SnapshotStart>,
@@ -116,7 +116,9 @@ impl Processor {
     fn leave_snapshots(&mut self) {
         self.snapshots = None;
         if !self.counts() {
-            self.dedup.lanes.values_mut().for_each(|mark| mark.shown = 0);
+            for mark in self.dedup.lanes.values_mut() {
+                mark.shown = 0;
+            }
         }
         if !self.reads_ahead() {
             self.transactions = Transactions::default();
@@ -150,7 +152,7 @@ impl Processor {
     }
 
     /// Stores the result of reading ahead to a transaction's end.
-    pub(crate) fn learn(&mut self, extent: Extent) {
+    pub(crate) fn learn(&mut self, extent: TransactionExtent) {
         self.transactions.learn(extent);
     }
 
@@ -168,10 +170,11 @@ impl Processor {
     ///
     /// Returns `None` if resuming there is unsafe: the delete of a key change is still buffered, or
     /// a transaction is still open.
-    pub(crate) fn pos_behind(&self, last: &ReadRecord) -> Option<String> {
-        self.context
-            .pos_behind(last, &self.dedup, self.snapshots_until())
-            .filter(|_| self.held.is_none() && self.transactions.have_ended())
+    pub(crate) fn pos_after(&self, last: &ReadRecord) -> Option<String> {
+        if self.held.is_some() || !self.transactions.have_ended() {
+            return None;
+        }
+        self.context.pos_after(last, &self.dedup, self.snapshots_until())
     }
 
     pub(crate) fn context(&self) -> &StreamContext {
@@ -182,9 +185,12 @@ impl Processor {
         &self.context.encoding
     }
 
-    pub(crate) fn stands_with(&self, other: &Self) -> bool {
-        (&self.dedup, &self.held, &self.transactions, &self.overlap)
-            == (&other.dedup, &other.held, &other.transactions, &other.overlap)
+    /// Returns true if both processors produce the same output for the same records.
+    pub(crate) fn is_equivalent_to(&self, other: &Self) -> bool {
+        self.dedup == other.dedup
+            && self.held == other.held
+            && self.transactions == other.transactions
+            && self.overlap == other.overlap
             && self.snapshots == other.snapshots
     }
 
@@ -208,11 +214,14 @@ impl Processor {
     /// can then safely repeat the search.
     pub(crate) fn extend(
         &self,
-        extent: &mut Extent,
+        extent: &mut TransactionExtent,
         records: &[ReadRecord],
     ) -> Result<Option<MissingAliases>, CloseReason> {
-        let mut records = records.iter();
-        while let Some(record) = records.next().filter(|_| extent.is_open()) {
+        for record in records {
+            if !extent.is_open() {
+                break;
+            }
+
             let change = self.decode(record)?;
             if let Some(missing) = self.context.missing_aliases(&change) {
                 return Ok(Some(missing));
@@ -246,30 +255,34 @@ impl Processor {
             self.leave_snapshots();
         }
 
-        if let Some(from) = change.hw.repeats_from_us.filter(|_| self.qos.suppresses()) {
+        if let Some(from) = change.hw.repeats_from_us
+            && self.qos.suppresses()
+        {
             return self.show_unordered(record, &change, from, out);
         }
 
+        // On a per-table topic, a key change is a delete, a tombstone and a create (rule R3).
+        // The delete is held until a later record shows whether the create follows.
         let Some(held) = self.held.take() else { return self.show(record, &change, out) };
         match held.part(&change) {
-            Part::Again => {
+            KeyChangePart::Again => {
                 self.hold(record, &change);
                 Ok(Outcome::Passed)
             }
-            Part::Tombstone => {
+            KeyChangePart::Tombstone => {
                 self.dedup.advance(&change.hw);
                 self.held = Some(held);
                 Ok(Outcome::Passed)
             }
-            Part::Create => self.join(held, record, change, out),
+            KeyChangePart::Create => self.join(held, record, change, out),
             // The source is replaying from an earlier point, so the held delete will be repeated
             // too.
-            Part::Other if self.dedup.is_duplicate(&change.hw) => {
+            KeyChangePart::Other if self.dedup.is_duplicate(&change.hw) => {
                 let outcome = self.show(record, &change, out);
                 self.held.get_or_insert(held);
                 outcome
             }
-            Part::Other => match self.release(held, out)? {
+            KeyChangePart::Other => match self.release(held, out)? {
                 Some(needed) => Ok(Outcome::NeedsTable(needed)),
                 None => self.show(record, &change, out),
             },
@@ -283,7 +296,10 @@ impl Processor {
     ///
     /// # Errors
     /// Never fails in practice, because the buffered record was already decoded once.
-    pub(crate) fn let_go(&mut self, out: &mut Batch) -> Result<Option<RequiredTable>, CloseReason> {
+    pub(crate) fn release_held(
+        &mut self,
+        out: &mut Batch,
+    ) -> Result<Option<RequiredTable>, CloseReason> {
         match self.held.take() {
             Some(held) => self.release(held, out),
             None => Ok(None),
@@ -337,7 +353,9 @@ impl Processor {
             {
                 out.add(&Gap::Cut.record(self.encoding()));
             }
-            self.transactions.late_end(&change.hw, is_shown).inspect(|last| self.commit(last, out));
+            if let Some(last) = self.transactions.late_end(&change.hw, is_shown) {
+                self.commit(&last, out);
+            }
             self.transactions.enter(&change.hw, &self.dedup);
         }
 
@@ -379,20 +397,27 @@ impl Processor {
     ) -> Result<Outcome, CloseReason> {
         let hw = &change.hw;
         if self.transactions.needs_extent(hw) {
-            return Ok(Outcome::NeedsEnd(Extent::from(hw)));
+            return Ok(Outcome::NeedsEnd(TransactionExtent::from(hw)));
         }
+
         let info = self.transactions.info(hw, self.shown(hw));
         let sent = self.pass(record, change);
         self.write(record, change, info, sent, out)?;
+
         self.transactions.shown(hw, change.operation == Operation::Gap);
-        self.transactions.end(hw, info).inspect(|last| self.commit(last, out));
+        if let Some(last) = self.transactions.end(hw, info) {
+            self.commit(last, out);
+        }
         Ok(Outcome::Sent)
     }
 
     /// Returns how many records of this record's transaction the filter rules have let through so
     /// far. Returns `None` if the stream does not count them.
     fn shown(&self, hw: &Hw) -> Option<u64> {
-        self.counts().then(|| self.dedup.within(hw).map_or(0, |mark| mark.shown))
+        if !self.counts() {
+            return None;
+        }
+        Some(self.dedup.within(hw).map_or(0, |mark| mark.shown))
     }
 
     fn commit(&self, last: &Hw, out: &mut Batch) {
@@ -404,7 +429,7 @@ impl Processor {
 
     fn hold(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) {
         let sent = self.pass(record, change);
-        self.held = Some(Held { record: record.clone(), hw: change.hw.clone(), sent });
+        self.held = Some(HeldDelete { record: record.clone(), hw: change.hw.clone(), sent });
     }
 
     /// Returns true if the record is the delete of a primary key change whose matching create will
@@ -416,15 +441,16 @@ impl Processor {
             return false;
         }
 
-        let new_key = change.other_key.filter(|_| change.operation == Operation::Delete);
-        new_key
-            .is_some_and(|key| partition_of(&change.as_key(key), *partitions) == source.partition)
+        change.operation == Operation::Delete
+            && change.other_key.is_some_and(|key| {
+                partition_of(&change.as_key(key), *partitions) == source.partition
+            })
     }
 
     /// Emits the buffered delete of a key change and the matching create as one update.
     fn join(
         &mut self,
-        held: Held,
+        held: HeldDelete,
         record: &ReadRecord,
         create: ChangeEvent<'_>,
         out: &mut Batch,
@@ -433,9 +459,12 @@ impl Processor {
             self.held = Some(held);
             return Ok(Outcome::NeedsTable(needed));
         }
+
         let delete = self.decode(&held.record)?;
         let mut update = ChangeEvent { operation: Operation::Update, other_key: None, ..create };
         update.envelope.before = delete.envelope.before;
+
+        // The duplicate-suppression state advances even if the rules exclude the update.
         let sent = self.pass(record, &update);
         if !self.context.shows(record, &update) {
             return Ok(Outcome::Passed);
@@ -448,7 +477,7 @@ impl Processor {
     /// record is marked as half of a key change.
     fn release(
         &mut self,
-        held: Held,
+        held: HeldDelete,
         out: &mut Batch,
     ) -> Result<Option<RequiredTable>, CloseReason> {
         let delete = self.decode(&held.record)?;

@@ -198,7 +198,9 @@ impl StreamContext {
         record: &ReadRecord,
         change: &ChangeEvent<'_>,
     ) -> Result<(), KafkaError> {
-        if let Some(missing) = self.missing_aliases(change).filter(|_| self.counts) {
+        if let Some(missing) = self.missing_aliases(change)
+            && self.counts
+        {
             self.load_aliases(&missing).await?;
         }
         self.advance(dedup, record, change, self.counts);
@@ -230,7 +232,7 @@ impl StreamContext {
     }
 
     /// Decodes a record and returns its resume token, or `None` if the record cannot be decoded.
-    pub(crate) fn pos_behind(
+    pub(crate) fn pos_after(
         &self,
         record: &ReadRecord,
         dedup: &DedupState,

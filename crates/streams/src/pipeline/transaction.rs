@@ -49,17 +49,17 @@ const fn indicator(is_first: bool, is_last: bool) -> &'static str {
 /// The progress of a search for the end of one transaction, which reads ahead of the records sent
 /// to the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Extent {
+pub(crate) struct TransactionExtent {
     /// The header of the transaction's last record read so far.
     reached: Hw,
     /// The index within the transaction of the last record that the stream's filter rules let
     /// through.
     last_shown: u64,
-    end: End,
+    end: ExtentEnd,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum End {
+enum ExtentEnd {
     Ahead,
     Found,
     /// The transaction's end will never arrive, because the source connector restarted from a
@@ -67,16 +67,16 @@ enum End {
     Cut,
 }
 
-impl Extent {
+impl TransactionExtent {
     /// Starts a search for the end of a transaction. `hw` is the header of a record of that
     /// transaction that the stream's filter rules let through.
     pub(crate) fn from(hw: &Hw) -> Self {
-        let end = if is_last(hw) { End::Found } else { End::Ahead };
+        let end = if is_last(hw) { ExtentEnd::Found } else { ExtentEnd::Ahead };
         Self { reached: hw.clone(), last_shown: hw.index, end }
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.end == End::Ahead
+        self.end == ExtentEnd::Ahead
     }
 
     /// Returns the index of the transaction's last record read so far.
@@ -88,13 +88,13 @@ impl Extent {
     /// duplicate or belong to another transaction, because such records can be interleaved.
     pub(crate) fn take(&mut self, hw: &Hw, is_shown: impl FnOnce() -> bool) {
         if hw.generation != self.reached.generation {
-            self.end = End::Cut;
+            self.end = ExtentEnd::Cut;
         } else if self.has(hw) && hw.index > self.reached.index {
             let last_shown = if is_shown() { hw.index } else { self.last_shown };
             *self = Self { last_shown, ..Self::from(hw) };
         } else if hw.lane == self.reached.lane && hw.position > self.reached.position {
             // The transaction's last change is missing because it became a dead letter.
-            self.end = End::Found;
+            self.end = ExtentEnd::Found;
         }
     }
 
@@ -108,7 +108,8 @@ impl Extent {
 /// of the source's changes).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Transactions {
-    extents: HashMap<String, Extent>,
+    extents: HashMap<String, TransactionExtent>,
+    /// The lanes whose open transaction began before the client's first record.
     headless: HashSet<String>,
     open: HashSet<String>,
     /// The lanes in which the last record sent to the client was a `GAP` record. A lane is an
@@ -130,7 +131,7 @@ impl Transactions {
     pub(super) fn are_cut_by(&mut self, hw: &Hw) -> bool {
         let earlier =
             self.extents.extract_if(|_, extent| extent.reached.generation != hw.generation);
-        earlier.filter(|(_, extent)| extent.end != End::Found).count() > 0
+        earlier.filter(|(_, extent)| extent.end != ExtentEnd::Found).count() > 0
     }
 
     /// Updates the set of open transactions for a newly read record, whether or not the record is
@@ -139,24 +140,19 @@ impl Transactions {
         if dedup.generation != Some(hw.generation) {
             self.open.clear();
         }
+
         let Some(lane) = &hw.lane else { return };
-        let note = |lanes: &mut HashSet<String>, holds| match holds {
-            true => lanes.insert(lane.clone()),
-            false => lanes.remove(lane),
-        };
-        note(&mut self.open, is_inside(hw));
+        set_member(&mut self.open, lane, is_inside(hw));
+        // If the first record seen of a transaction is not its first event, the beginning is missing.
         if dedup.within(hw).is_none() {
-            note(&mut self.headless, hw.index > 0);
+            set_member(&mut self.headless, lane, hw.index > 0);
         }
     }
 
     /// Records whether the record just sent to the client was a gap record.
     pub(super) fn shown(&mut self, hw: &Hw, is_gap: bool) {
         let Some(lane) = &hw.lane else { return };
-        match is_gap {
-            true => self.after_gap.insert(lane.clone()),
-            false => self.after_gap.remove(lane),
-        };
+        set_member(&mut self.after_gap, lane, is_gap);
     }
 
     /// Returns true if the last record sent to the client from `hw.lane` was a `GAP` record. A lane
@@ -181,10 +177,10 @@ impl Transactions {
             return None;
         }
         extent.take(hw, || false);
-        (extent.end == End::Found).then(|| extent.reached.clone())
+        (extent.end == ExtentEnd::Found).then(|| extent.reached.clone())
     }
 
-    fn extent(&self, hw: &Hw) -> Option<&Extent> {
+    fn extent(&self, hw: &Hw) -> Option<&TransactionExtent> {
         let extent = self.extents.get(hw.lane.as_ref()?)?;
         (extent.has(hw) && hw.index <= extent.reached()).then_some(extent)
     }
@@ -195,8 +191,10 @@ impl Transactions {
         hw.lane.is_some() && self.extent(hw).is_none()
     }
 
-    pub(crate) fn learn(&mut self, extent: Extent) {
-        self.extents.extend(extent.reached.lane.clone().map(|lane| (lane, extent)));
+    pub(crate) fn learn(&mut self, extent: TransactionExtent) {
+        if let Some(lane) = extent.reached.lane.clone() {
+            self.extents.insert(lane, extent);
+        }
     }
 
     /// Returns the transaction info for a record that is about to be sent. `ordinal` is the number
@@ -204,7 +202,7 @@ impl Transactions {
     pub(crate) fn info(&mut self, hw: &Hw, ordinal: Option<u64>) -> TransactionInfo {
         let is_headless = hw.lane.as_ref().is_some_and(|lane| self.headless.remove(lane));
         let Some(extent) = self.extent(hw) else { return TransactionInfo::default() };
-        let is_unfinished = extent.end != End::Found;
+        let is_unfinished = extent.end != ExtentEnd::Found;
         let is_first = ordinal.unwrap_or(hw.index) == 0 && !is_headless;
         let indicator = Some(indicator(is_first, hw.index == extent.last_shown && !is_unfinished));
         TransactionInfo { indicator, ordinal, is_headless, is_unfinished }
@@ -213,8 +211,18 @@ impl Transactions {
     /// Returns the header of the transaction's final record if the client receives nothing of the
     /// transaction after this record. Filter rules may have excluded the final record.
     pub(crate) fn end(&self, hw: &Hw, info: TransactionInfo) -> Option<&Hw> {
-        let extent = self.extent(hw).filter(|_| matches!(info.indicator, Some("E" | "W")))?;
-        Some(&extent.reached)
+        if !matches!(info.indicator, Some("E" | "W")) {
+            return None;
+        }
+        Some(&self.extent(hw)?.reached)
+    }
+}
+
+fn set_member(lanes: &mut HashSet<String>, lane: &str, is_member: bool) {
+    if is_member {
+        lanes.insert(lane.to_owned());
+    } else {
+        lanes.remove(lane);
     }
 }
 

@@ -95,11 +95,12 @@ impl Sealer {
     pub(crate) fn new(stream: &str, source: &TopicPartition, topic_id: Uuid) -> Self {
         let mut head = [0; HEAD];
         head[0] = VERSION;
-        head[1..5].copy_from_slice(&short("stream", stream.as_bytes()));
-        head[5..9].copy_from_slice(&short("topic", source.to_string().as_bytes()));
-        head[9..13].copy_from_slice(&short("topic id", topic_id.as_bytes()));
+        head[1..5].copy_from_slice(&short_hash("stream", stream.as_bytes()));
+        head[5..9].copy_from_slice(&short_hash("topic", source.to_string().as_bytes()));
+        head[9..13].copy_from_slice(&short_hash("topic id", topic_id.as_bytes()));
         let check = checksum(&head);
         head[13..].copy_from_slice(&check);
+
         let key = Sha256::new()
             .chain_update(b"highwater stream position key 1")
             .chain_update(topic_id.as_bytes())
@@ -115,6 +116,7 @@ impl Sealer {
         let mut token = Vec::with_capacity(160);
         token.extend_from_slice(&self.head);
         write_body(&mut token, place, dedup);
+
         let (head, body) = token.split_at_mut(HEAD);
         // The cipher fails only for messages of many gigabytes.
         let seal = |cipher: &LessSafeKey| {
@@ -158,7 +160,7 @@ fn nonce() -> Nonce {
 
 /// Returns a 4-byte hash of a stream name, topic or topic ID. Resume tokens store these hashes, so
 /// that the server can reject a token from another stream or topic.
-fn short(kind: &str, what: &[u8]) -> [u8; 4] {
+fn short_hash(kind: &str, what: &[u8]) -> [u8; 4] {
     first(&Sha256::new().chain_update(kind).chain_update([0]).chain_update(what).finalize())
 }
 
@@ -173,6 +175,8 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
     varint(out, u64::from(place.leader_epoch as u32));
     out.extend_from_slice(&place.contract.0);
     out.extend_from_slice(&place.fingerprint.0);
+
+    // One bit for each optional field. The first flag is the lowest bit.
     let flags = [
         dedup.generation.is_some(),
         place.grants.is_some(),
@@ -182,9 +186,12 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
         place.snapshots_until.is_some_and(|end| end.mark.is_some()),
     ];
     out.push(flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag)));
-    for number in place.grants.into_iter().chain((place.vacant > 0).then_some(place.vacant.into()))
-    {
-        varint(out, number);
+
+    if let Some(grants) = place.grants {
+        varint(out, grants);
+    }
+    if place.vacant > 0 {
+        varint(out, place.vacant.into());
     }
 
     if let Some(Shard { index, count }) = place.shard {
@@ -193,7 +200,9 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
     }
     if let Some(until) = place.snapshots_until {
         varint(out, until.offset as u64);
-        out.extend(until.mark.into_iter().flat_map(|mark| mark.0));
+        if let Some(mark) = until.mark {
+            out.extend_from_slice(&mark.0);
+        }
     }
 
     out.extend_from_slice(&dedup.generation.map_or(0, Generation::bits).to_be_bytes());
@@ -207,16 +216,19 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
 
     // Tokens of streams without rules omit these counts.
     if dedup.lanes.values().any(|mark| mark.shown > 0) {
-        dedup.lanes.values().for_each(|mark| varint(out, mark.shown));
+        for mark in dedup.lanes.values() {
+            varint(out, mark.shown);
+        }
     }
 }
 
 pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
-    let mut body = Body(body);
+    let mut body = TokenBody(body);
     let offset = i64::try_from(body.varint()?).ok()?;
     let leader_epoch = u32::try_from(body.varint()?).ok()? as i32;
     let contract = ContractHash(body.array()?);
     let fingerprint = Fingerprint(body.array()?);
+
     let [flags] = body.array()?;
     let [has_generation, has_grants, has_vacant, has_shard, has_snapshots, has_mark] =
         [1, 2, 4, 8, 16, 32].map(|bit| flags & bit != 0);
@@ -236,6 +248,7 @@ pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
         shard,
         snapshots_until,
     };
+
     let generation = Generation::from_bits(u64::from_be_bytes(body.array()?));
     let mut dedup =
         DedupState { generation: has_generation.then_some(generation), lanes: Default::default() };
@@ -270,9 +283,9 @@ fn text(out: &mut Vec<u8>, text: &str) {
 }
 
 /// The unread remainder of a token's body.
-struct Body<'a>(&'a [u8]);
+struct TokenBody<'a>(&'a [u8]);
 
-impl Body<'_> {
+impl TokenBody<'_> {
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (array, rest) = self.0.split_first_chunk::<N>()?;
         self.0 = rest;

@@ -124,7 +124,8 @@ impl Queue {
         }
         ready!(self.socket.as_mut().poll_flush(cx))?;
         self.unsent.shrink_to(AT_ONCE);
-        (self.has_message, self.controls) = (false, 0);
+        self.has_message = false;
+        self.controls = 0;
         Poll::Ready(Ok(()))
     }
 

@@ -99,9 +99,10 @@ pub(super) async fn add_stale_tables(record: &mut Value, session: &Session, tabl
     let stream = &session.admission.stream;
     let mut late = tables.late_columns.suspects(rules, stream.creation.late_columns.as_ref());
     late.retain(|column| column.affects_all_readers() && stream.resource.reads_trail());
-    let trail = match late.is_empty() {
-        true => None,
-        false => stream.checker.row_versions(&stream.resource, &session.service.config).await,
+    let trail = if late.is_empty() {
+        None
+    } else {
+        stream.checker.row_versions(&stream.resource, &session.service.config).await
     };
     let received =
         tables.stale.iter().filter(|(table, it)| rules.selects_table(table, it.as_ref()));

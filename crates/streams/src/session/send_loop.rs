@@ -118,8 +118,8 @@ impl<'a> SendLoop<'a> {
         let status =
             group.log_status.get(&*service.log, &service.config.writer_of, context, edges).await;
         let mut record = heartbeat::record(op_type, reading, edges, &status);
-        if let Some(baselines) =
-            service.config.baselines.as_ref().filter(|_| status.capture.is_object())
+        if let Some(baselines) = service.config.baselines.as_ref()
+            && status.capture.is_object()
         {
             let stale =
                 Box::pin(service.stale_tables.get(&context.source, baselines, &service.schemas))

@@ -70,12 +70,13 @@ impl Snapshots<'_> {
 
     /// Returns the first offset at which the stream may start a consumer.
     pub(super) async fn floor(&self) -> Result<i64, ApiError> {
-        match self.stream.creation.skips_hidden_history {
-            true => match self.hidden_before().await? {
-                i64::MAX => Err(pending("the source has yet to start with its new settings")),
-                offset => Ok(offset),
-            },
-            false => Ok(0),
+        if !self.stream.creation.skips_hidden_history {
+            return Ok(0);
+        }
+
+        match self.hidden_before().await? {
+            i64::MAX => Err(pending("the source has yet to start with its new settings")),
+            offset => Ok(offset),
         }
     }
 
@@ -106,10 +107,11 @@ impl Snapshots<'_> {
         tables.sort_by_key(|table| table.description.version);
         for table in tables {
             let name = &table.description.table;
-            match rules.selects_table(name, Some(&table.aliases)) {
-                true => excluded.remove(name),
-                false => excluded.insert(name.clone()),
-            };
+            if rules.selects_table(name, Some(&table.aliases)) {
+                excluded.remove(name);
+            } else {
+                excluded.insert(name.clone());
+            }
         }
         Ok(excluded)
     }
@@ -128,11 +130,10 @@ impl Snapshots<'_> {
         until: SnapshotsEnd,
         next: i64,
     ) -> Result<SnapshotStart, ApiError> {
-        let filter = match next < until.offset {
-            true => {
-                search(self.baselines()?.resume(&self.context.source.topic, until.offset)).await?
-            }
-            false => Filter::default(),
+        let filter = if next < until.offset {
+            search(self.baselines()?.resume(&self.context.source.topic, until.offset)).await?
+        } else {
+            Filter::default()
         };
         Ok(SnapshotStart { until, filter })
     }

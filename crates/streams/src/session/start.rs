@@ -225,10 +225,10 @@ impl<'a> StartResolver<'a> {
     async fn behind(&self, requested: &'static str, edges: Watermarks) -> Result<Start, ApiError> {
         let scanned = bounds::scan(self.log.as_ref(), self.context, edges, self.limits.look_back);
         let (dedup, transactions, last) = scanned.await.map_err(|error| self.unavailable(error))?;
-        // Issue no `pos` inside a transaction, because a client resuming from it would not be told
+        // Issue no `pos` inside a transaction, because a client resuming from it would not learn
         // that the beginning is missing.
-        let between = last.as_ref().filter(|_| transactions.have_ended());
-        let pos = between.and_then(|last| self.context.pos_behind(last, &dedup, None));
+        let between = if transactions.have_ended() { last.as_ref() } else { None };
+        let pos = between.and_then(|last| self.context.pos_after(last, &dedup, None));
         let last =
             last.map(|ReadRecord { offset, leader_epoch, .. }| LastRead { offset, leader_epoch });
         Ok(Start { dedup, last, pos, transactions, ..Start::new(requested, edges.last_stable) })

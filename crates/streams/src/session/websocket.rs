@@ -149,9 +149,11 @@ fn ping(writer: &FrameWriter, silence: Duration) -> Result<(), CloseReason> {
         writer.control(Control::Ping, Bytes::new());
         return Ok(());
     }
-    let (close, code) = match writer.has_message() {
-        true => (CloseCode::Slow, "client_slow"),
-        false => (CloseCode::Liveness, "client_silent"),
+
+    let (close, code) = if writer.has_message() {
+        (CloseCode::Slow, "client_slow")
+    } else {
+        (CloseCode::Liveness, "client_silent")
     };
     let what = format!("the client neither responded nor read any data for {silence:?}");
     let remedy =

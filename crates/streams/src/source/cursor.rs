@@ -79,7 +79,7 @@ impl Cursor {
         self.edges.clone()
     }
 
-    pub(crate) fn stands_with(&self, other: &Self) -> bool {
+    pub(crate) fn is_equivalent_to(&self, other: &Self) -> bool {
         (self.next, self.last) == (other.next, other.last)
     }
 
@@ -183,9 +183,9 @@ impl Cursor {
             self.verify().await?;
         }
 
-        let fetched = match self.log.polled(&self.source, self.next).filter(|_| !after_outage) {
-            Some(polled) => Ok(polled),
-            None => self.log.fetch(&self.source, self.next, self.limits.fetch_bytes).await,
+        let fetched = match self.log.polled(&self.source, self.next) {
+            Some(polled) if !after_outage => Ok(polled),
+            _ => self.log.fetch(&self.source, self.next, self.limits.fetch_bytes).await,
         };
         match fetched {
             Ok(fetched) => {

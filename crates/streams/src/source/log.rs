@@ -187,7 +187,8 @@ impl<'a> Scan<'a> {
                     if start <= self.unread.start {
                         return Err(error);
                     }
-                    (self.unread.start, self.has_skipped) = (start, true);
+                    self.unread.start = start;
+                    self.has_skipped = true;
                     continue;
                 }
                 fetched => fetched?,
@@ -195,7 +196,9 @@ impl<'a> Scan<'a> {
             if fetched.next_offset <= self.unread.start {
                 break;
             }
-            (self.unread.start, self.read) = (fetched.next_offset, fetched.records.into_iter());
+
+            self.unread.start = fetched.next_offset;
+            self.read = fetched.records.into_iter();
         }
         Ok(self.read.next().filter(|record| record.offset < self.unread.end))
     }

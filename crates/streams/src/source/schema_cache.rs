@@ -152,7 +152,10 @@ impl SchemaTopic {
                 }
                 other => other?,
             };
-            fetched.records.iter().for_each(|record| self.take(record));
+            for record in &fetched.records {
+                self.take(record);
+            }
+
             if fetched.next_offset <= *next {
                 return Ok(());
             }
