@@ -38,6 +38,7 @@ pub fn encode(
     if !is_supported(settings) {
         return None;
     }
+
     let mut row = vec![Cell::Absent; table.columns().len()];
     for &(name, text) in values {
         let at = table.columns().iter().position(|column| column.name == name)?;

@@ -85,16 +85,16 @@ pub enum Rows {
     End(u64),
 }
 
-struct Published {
+struct PublishedOffer {
     sink: String,
     offer: Offer,
     /// The time of the publication, or of the sink's last progress since then.
     progress: Instant,
 }
 
-static OFFERS: Mutex<BTreeMap<String, Published>> = Mutex::new(BTreeMap::new());
+static OFFERS: Mutex<BTreeMap<String, PublishedOffer>> = Mutex::new(BTreeMap::new());
 
-fn offers() -> MutexGuard<'static, BTreeMap<String, Published>> {
+fn offers() -> MutexGuard<'static, BTreeMap<String, PublishedOffer>> {
     OFFERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -118,7 +118,7 @@ impl Ticket {
     /// Publishes an offer that only `sink` can take.
     pub fn publish(sink: &str, offer: Offer) -> Self {
         let id = Generation::mint().to_string();
-        let published = Published { sink: sink.to_owned(), offer, progress: Instant::now() };
+        let published = PublishedOffer { sink: sink.to_owned(), offer, progress: Instant::now() };
         offers().insert(id.clone(), published);
         Self(id)
     }

@@ -17,7 +17,9 @@ pub struct Inputs(BTreeMap<String, BTreeSet<String>>);
 impl Inputs {
     /// Notes that the column with the id `column` reads `inputs`.
     pub fn add(&mut self, column: Option<&String>, inputs: &[String]) {
-        if let Some(column) = column.filter(|_| !inputs.is_empty()) {
+        if let Some(column) = column
+            && !inputs.is_empty()
+        {
             self.0.entry(column.clone()).or_default().extend(inputs.iter().cloned());
         }
     }

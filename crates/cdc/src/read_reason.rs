@@ -59,7 +59,7 @@ impl ReadReason {
         mark.headers.push((REASON_HEADER, Bytes::from_static(self.name().as_bytes())));
     }
 
-    /// Returns the reason that a mark carries. A mark without one is nobody's consent.
+    /// Returns the reason that a mark carries. A mark without one does not count as consent.
     pub fn of_mark(headers: &[(String, Bytes)]) -> Self {
         if baseline::is_baseline(headers) {
             return Self::Baseline;
@@ -76,7 +76,7 @@ pub fn attach_hidden_rows(end_mark: &mut SourceRecord) {
     end_mark.headers.push((HIDDEN_ROWS_HEADER, Bytes::from_static(b"1")));
 }
 
-/// Returns true if a mark says that the source has hidden rows from its read.
+/// Returns true if a mark reports that the source has hidden rows from its read.
 pub fn has_hidden_rows(headers: &[(String, Bytes)]) -> bool {
     headers.iter().any(|(name, _)| name == HIDDEN_ROWS_HEADER)
 }

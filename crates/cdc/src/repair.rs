@@ -51,7 +51,7 @@ pub struct Repair {
 }
 
 #[derive(Deserialize)]
-struct Signal {
+struct RepairSignal {
     #[serde(rename = "type")]
     kind: String,
     repair: Repair,
@@ -64,7 +64,7 @@ impl Repair {
     }
 
     pub(crate) fn of_signal(value: &[u8]) -> Option<Self> {
-        let Signal { kind, repair } = serde_json::from_slice(value).ok()?;
+        let RepairSignal { kind, repair } = serde_json::from_slice(value).ok()?;
         (kind == SIGNAL_TYPE).then_some(repair)
     }
 
@@ -105,14 +105,15 @@ impl Repair {
     }
 }
 
-/// Turns a record that is addressed to `sink` into the snapshot row, mark or delete that it stands
-/// for. Leaves any other record unchanged.
+/// Turns a record that is addressed to `sink` into the snapshot row, mark or delete that it
+/// carries. Leaves any other record unchanged.
 #[inline]
 pub fn receive(record: &mut LogRecord, sink: &str) {
     let headers = &mut record.headers;
     if !headers.iter().any(|(name, value)| name == HEADER && value == sink.as_bytes()) {
         return;
     }
+
     headers.retain(|(name, _)| name != baseline::HEADER);
     if let Some(at) = headers.iter().position(|(name, _)| name == REMOVAL_HEADER) {
         record.value = Some(headers.remove(at).1);

@@ -91,7 +91,9 @@ pub fn topics(config: &Config) -> Topics {
         own(signals_topic(prefix), Retention::For(SIGNAL_RETENTION)),
     ];
     // Beside a trail, the worker creates only the topics that are declared.
-    if let (false, Ok(options)) = (is_per_table(config), Options::read(config, prefix, false)) {
+    if !is_per_table(config)
+        && let Ok(options) = Options::read(config, prefix, false)
+    {
         let topics = options.heartbeat.map(|it| it.0).into_iter().chain(options.notification_topic);
         side.extend(topics.map(|name| own(name.to_string(), Retention::For(SIGNAL_RETENTION))));
     }

@@ -69,11 +69,14 @@ impl RowId {
     pub fn of_record(hw: &Hw, topic: &str, key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
         let is_change = hw.lane.is_some() || hw.repeats_from_us.is_some();
         let json: Value = serde_json::from_slice(value.unwrap_or_default()).unwrap_or_default();
-        let envelope =
-            json.get("payload").filter(|_| json.get("schema").is_some()).unwrap_or(&json);
+        let envelope = match json.get("payload") {
+            Some(payload) if json.get("schema").is_some() => payload,
+            _ => &json,
+        };
         let [database, schema, table] = ["db", "schema", "table"].map(|it| &envelope["source"][it]);
-        // The rest of an envelope has the time of the attempt.
-        let unwrapped = value.filter(|_| key.is_none());
+
+        // Only `after` is hashed, because the rest of an envelope has the time of the attempt.
+        let unwrapped = if key.is_none() { value } else { None };
         let values = || envelope.get("after").map(Value::to_string).ok_or(unwrapped);
         let place = is_change.then_some((hw.position.as_str(), hw.index));
         Self::new(place, (&format!("{topic} {database} {schema} {table}"), key), values)
@@ -91,12 +94,12 @@ impl RowId {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Entry {
+struct SkipEntry {
     row: RowId,
     reason: String,
 }
 
-impl Entry {
+impl SkipEntry {
     fn check(&self) -> Result<(), String> {
         let Self { row: RowId(id), reason } = self;
         if id.len() != 2 * ID_BYTES || !id.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
@@ -116,7 +119,7 @@ impl Entry {
 /// The rows that an operator has allowed the source to skip, oldest first. It is the parsed value
 /// of [`SKIP_ROWS`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct SkipList(Vec<Entry>);
+pub struct SkipList(Vec<SkipEntry>);
 
 impl SkipList {
     /// Parses the JSON value of the [`SKIP_ROWS`] setting.
@@ -127,12 +130,14 @@ impl SkipList {
         if text.trim().is_empty() {
             return Ok(Self::default());
         }
-        let entries = serde_json::from_str::<Vec<Entry>>(text).ok();
+
+        let entries = serde_json::from_str::<Vec<SkipEntry>>(text).ok();
         let entries = entries.filter(|it| it.len() <= MAX_ROWS).ok_or_else(|| {
             let form = r#"{"row": ID, "reason": TEXT}"#;
             Problem::new(SKIP_ROWS, format!("must be a JSON array of at most {MAX_ROWS} {form}"))
         })?;
-        let checked = entries.iter().try_for_each(Entry::check);
+
+        let checked = entries.iter().try_for_each(SkipEntry::check);
         checked.map_err(|rule| Problem::new(SKIP_ROWS, format!("is invalid: {rule}")))?;
         Ok(Self(entries))
     }
@@ -155,7 +160,7 @@ impl SkipList {
     /// # Errors
     /// A message if the ID or the reason is invalid.
     pub fn add(&mut self, row: &str, reason: &str) -> Result<bool, String> {
-        let entry = Entry { row: RowId(row.to_owned()), reason: reason.to_owned() };
+        let entry = SkipEntry { row: RowId(row.to_owned()), reason: reason.to_owned() };
         entry.check()?;
         if self.note(&entry.row).is_some() {
             return Ok(false);

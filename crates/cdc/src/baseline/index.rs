@@ -21,19 +21,19 @@ pub struct Start {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Kind {
+enum MarkKind {
     Begin {
         is_baseline: bool,
     },
     End,
-    /// The name ceased to mean the table that it meant, so its earlier records are void.
+    /// The table was renamed, replaced or dropped, so the earlier records under its name are void.
     Void,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct TrailMark {
     offset: i64,
-    kind: Kind,
+    kind: MarkKind,
 }
 
 /// The start that one table's marks allow.
@@ -46,7 +46,7 @@ struct TableStart {
 /// The snapshot marks, renames and drops in the retained part of a trail.
 #[derive(Clone, Debug, Default)]
 pub struct SnapshotIndex {
-    marks: BTreeMap<String, Vec<Mark>>,
+    marks: BTreeMap<String, Vec<TrailMark>>,
     /// The offset of each table's newest gap record.
     gaps: BTreeMap<String, i64>,
     /// The offset of each table's newest record other than DDL, unless its name is void since.
@@ -93,7 +93,11 @@ impl SnapshotIndex {
     ) {
         let is_new = offset >= self.next;
         self.advance(offset + 1);
-        let Some(hw) = hw_header(headers).filter(|_| is_new) else { return };
+        if !is_new {
+            return;
+        }
+
+        let Some(hw) = hw_header(headers) else { return };
         if self.generation.replace(hw.generation) != Some(hw.generation) {
             self.generation_start = offset;
         }
@@ -114,17 +118,17 @@ impl SnapshotIndex {
         }
 
         let mut add = |table: &str, kind| {
-            self.marks.entry(table.to_owned()).or_default().push(Mark { offset, kind });
+            self.marks.entry(table.to_owned()).or_default().push(TrailMark { offset, kind });
         };
         match event.operation {
             Operation::SnapshotBegin => {
-                add(table, Kind::Begin { is_baseline: is_baseline(headers) })
+                add(table, MarkKind::Begin { is_baseline: is_baseline(headers) })
             }
-            Operation::SnapshotEnd => add(table, Kind::End),
+            Operation::SnapshotEnd => add(table, MarkKind::End),
             Operation::Ddl => {
                 for name in voided_names(&event) {
                     self.last_records.remove(&name);
-                    add(&name, Kind::Void);
+                    add(&name, MarkKind::Void);
                 }
             }
             Operation::Gap if !is_baseline(headers) => {
@@ -203,25 +207,26 @@ fn voided_names(event: &ChangeEvent<'_>) -> Vec<String> {
     names.collect()
 }
 
-fn table_start(marks: &[Mark], until: i64) -> Option<TableStart> {
+fn table_start(marks: &[TrailMark], until: i64) -> Option<TableStart> {
     let mut start = None::<TableStart>;
     let mut begun = None;
-    for &Mark { offset, kind } in marks.iter().take_while(|mark| mark.offset < until) {
+    for &TrailMark { offset, kind } in marks.iter().take_while(|mark| mark.offset < until) {
         let after = offset + 1;
         match (kind, &mut start) {
             // Every consumer empties the table at this mark.
-            (Kind::Begin { is_baseline: false }, Some(start)) => {
-                (begun, start.is_complete) = (Some(offset), false);
+            (MarkKind::Begin { is_baseline: false }, Some(start)) => {
+                begun = Some(offset);
+                start.is_complete = false;
             }
-            (Kind::Begin { .. }, _) => begun = Some(offset),
+            (MarkKind::Begin { .. }, _) => begun = Some(offset),
             // A crash can repeat the last chunk and the end mark.
-            (Kind::End, Some(start)) if begun.is_none() => start.offsets.end = after,
+            (MarkKind::End, Some(start)) if begun.is_none() => start.offsets.end = after,
             // Without its first mark, a snapshot serves only the consumers that are inside it.
-            (Kind::End, _) => {
+            (MarkKind::End, _) => {
                 let is_complete = begun.is_some();
                 start = Some(TableStart { offsets: begun.take().unwrap_or(0)..after, is_complete });
             }
-            (Kind::Void, _) => {
+            (MarkKind::Void, _) => {
                 begun = None;
                 start = Some(TableStart { offsets: after..after, is_complete: false });
             }

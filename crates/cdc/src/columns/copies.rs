@@ -66,6 +66,7 @@ impl ColumnRules {
         let is_secret = |column: &&HiddenColumn| {
             column.matched.iter().any(|name| self.is_secret(&name.to_string()))
         };
+
         let mut warnings = Vec::new();
         for other in history.hiding().filter(|other| other.identity.id != table.identity.id) {
             if !other.columns.iter().all(|column| has(&column.name))
@@ -73,6 +74,7 @@ impl ColumnRules {
             {
                 continue;
             }
+
             let secrets = other.identity.hidden.iter().filter(is_secret);
             warnings.extend(secrets.filter(|column| is_delivered(&column.name)).map(|column| {
                 let name = format!("{}.{}", table.table, column.name);
@@ -89,14 +91,14 @@ impl ColumnRules {
 
 /// A column that is excluded or masked now, but whose values reached consumers before its table was
 /// renamed.
-pub(super) struct Exposed {
+pub(super) struct ExposedColumn {
     /// The column's qualified name before the table was renamed, such as `shop.orders_v2.card`.
     pub(super) name: String,
     /// The column's present name.
     column: String,
 }
 
-impl Exposed {
+impl ExposedColumn {
     pub(super) fn warning(&self, table: &str) -> String {
         let Self { name, column } = self;
         format!(
@@ -116,8 +118,13 @@ pub(super) fn exposed(
     table: &SourceTable<'_>,
     own: Option<&TableDescription>,
     hidden: &[HiddenColumn],
-) -> Vec<Exposed> {
-    let Some(own) = own.filter(|_| !hidden.is_empty()) else { return Vec::new() };
+) -> Vec<ExposedColumn> {
+    let Some(own) = own else { return Vec::new() };
+    if hidden.is_empty() {
+        return Vec::new();
+    }
+
+    // The stored versions in their order, followed by the version that is being built.
     let identity = TableIdentity { hidden: hidden.to_vec(), ..table.identity.clone() };
     let now = TableDescription { table: table.table.to_owned(), identity, ..Default::default() };
     let stored = history.identified(own.identity.id.as_deref()).iter().map(|known| &**known);
@@ -125,13 +132,14 @@ pub(super) fn exposed(
         stored.filter(|known| known.identity.revision <= own.identity.revision).collect();
     versions.sort_by_key(|known| known.identity.revision);
     versions.push(&now);
+
     let mut found = Vec::new();
     for (before, after) in versions.iter().zip(&versions[1..]) {
         let exposed = |id: String| {
             let old = before.columns.iter().find(|old| old.id.as_ref() == Some(&id))?;
             let column = hidden.iter().find(|new| new.id == old.id)?.name.clone();
             let name = format!("{}.{}", name_parts(&before.table).join("."), old.name);
-            Some(Exposed { name, column })
+            Some(ExposedColumn { name, column })
         };
         found.extend(exposed_columns(before, after).into_iter().filter_map(exposed));
     }

@@ -81,30 +81,28 @@ impl ColumnRules {
 
         // A copy that is named after a table gets that table's rules from its first description on.
         let mut related = table.related.to_vec();
-        related.extend(
-            table
-                .names
-                .first()
-                .filter(|_| own.is_none())
-                .map(|name| copies::originals(name))
-                .unwrap_or_default(),
-        );
+        if own.is_none()
+            && let Some(name) = table.names.first()
+        {
+            related.extend(copies::originals(name));
+        }
         let with_originals = &SourceTable { related: &related, ..*table };
-        let mut memory = Memory::new(self, with_originals);
+
+        let mut search = HiddenColumnSearch::new(self, with_originals);
         if let Some(own) = &own {
-            memory.inherit(own);
-            memory.match_optional(history, own);
+            search.inherit(own);
+            search.match_optional(history, own);
         }
         if let Some(newest) = newest.filter(|newest| Some(newest) != own.as_ref()) {
-            memory.inherit_later(&newest, own.as_deref());
+            search.inherit_later(&newest, own.as_deref());
         }
         if !self.is_empty() {
             for other in predecessors(history, with_originals, own.as_deref(), at) {
-                memory.inherit(&other);
+                search.inherit(&other);
             }
         }
 
-        let mut hidden = memory.finish();
+        let mut hidden = search.finish();
         for column in &mut hidden {
             column.listed_as = own.as_ref().and_then(|own| self.listed_name(own, column));
         }
@@ -112,6 +110,7 @@ impl ColumnRules {
         let mut warnings: Vec<_> =
             hidden.iter().filter_map(|column| self.warning(table, column)).collect();
         warnings.extend(self.lookalike_warnings(history, table, &hidden));
+
         let exposed = copies::exposed(history, table, own.as_deref(), &hidden);
         let uncovered = exposed.iter().filter(|exposed| !self.is_restricted(&exposed.name));
         warnings.extend(uncovered.map(|exposed| exposed.warning(table.table)));
@@ -152,6 +151,7 @@ impl ColumnRules {
             !include.is_empty()
                 && !tables.any(|table| include.matches(&format!("{table}.{}", name.column)))
         };
+
         let mut column = column.clone();
         column.matched.retain(|name| self.is_restricted(&name.to_string()));
         column.unlisted.retain(is_unlisted);
@@ -175,6 +175,7 @@ impl ColumnRules {
         });
         let remembered = before.identity.hidden.iter().find(|old| old.id == column.id);
         let name = remembered.and_then(|old| old.listed_as.clone()).or(delivered)?;
+
         let is_unlisted =
             column.is_excluded && column.matched.is_empty() && column.suspected.is_empty();
         let has_left_list =
@@ -190,9 +191,10 @@ impl ColumnRules {
             && is_hidden(&present)
         {
             let name = format!("{}.{}", table.table, column.name);
-            let list = match self.filter.include.is_empty() {
-                true => "the source's `columns`",
-                false => "column.include.list",
+            let list = if self.filter.include.is_empty() {
+                "the source's `columns`"
+            } else {
+                "column.include.list"
             };
             return Some(format!(
                 "column {name} is no longer delivered, because {list} has only its former name \
@@ -288,7 +290,7 @@ const fn is_hidden(column: &HiddenColumn) -> bool {
 
 /// Works out which columns of one table must be excluded or masked, from the configured rules and
 /// the table's earlier versions.
-struct Memory<'a> {
+struct HiddenColumnSearch<'a> {
     rules: &'a ColumnRules,
     table: &'a SourceTable<'a>,
     /// The rule matches found so far for each column, in the table's order.
@@ -298,7 +300,7 @@ struct Memory<'a> {
     absent: Vec<HiddenColumn>,
 }
 
-impl<'a> Memory<'a> {
+impl<'a> HiddenColumnSearch<'a> {
     fn new(rules: &'a ColumnRules, table: &'a SourceTable<'a>) -> Self {
         let entry = |(position, column): (usize, &ColumnName)| {
             let mut entry = HiddenColumn {
@@ -412,6 +414,7 @@ impl<'a> Memory<'a> {
         let is_unproven = |column: &HiddenColumn| {
             !is_own || column.id.is_none() || known().all(|(id, ..)| *id != column.id)
         };
+
         let namesake = self.columns.iter().position(|column| {
             is_unproven(column) && column.name.eq_ignore_ascii_case(&hidden.name)
         });
@@ -436,13 +439,14 @@ impl<'a> Memory<'a> {
                 }
                 None => namesake.is_none(),
             };
+
             let may_be = self.table.columns.get(position).map(|column| &column.may_be);
             let may_be = may_be.zip(hidden.id.as_ref()).is_some_and(|(ids, id)| ids.contains(id));
             if (is_suspect || may_be) && hidden.position.is_some() && is_unproven(column) {
                 // Another table's column ids mean nothing in this one.
                 let vanished =
                     hidden.suspected.iter().chain([hidden]).map(|vanished| HiddenColumn {
-                        id: vanished.id.clone().filter(|_| is_own),
+                        id: if is_own { vanished.id.clone() } else { None },
                         suspected: Vec::new(),
                         ..vanished.clone()
                     });
@@ -469,6 +473,7 @@ impl<'a> Memory<'a> {
             let inputs = inputs.flat_map(|input| input.suspected.iter().chain([input]));
             let mut matched: Vec<_> = inputs.flat_map(secret_names).collect();
             matched.sort();
+
             if let Some(column) = self.columns.get_mut(position)
                 && !matched.is_empty()
                 && secret_names(column).is_empty()
@@ -482,6 +487,7 @@ impl<'a> Memory<'a> {
 
     fn finish(mut self) -> Vec<HiddenColumn> {
         self.withhold_computed();
+
         let exclude = &self.rules.filter.exclude;
         let mut hidden = self.columns;
         hidden.retain(|column| column.is_excluded || is_hidden(column));

@@ -70,6 +70,7 @@ impl ColumnRules {
         }
 
         masks.sort_by_key(|(_, mask)| !mask.hides());
+
         let mut keys = Vec::new();
         for item in config.text(KEY_COLUMNS).split(';').filter(|it| !it.trim().is_empty()) {
             let parts = item.rsplit_once(':').filter(|(_, columns)| !columns.trim().is_empty());
@@ -175,13 +176,19 @@ impl ColumnRules {
         all.extend(self.former_names(&column.name));
         column.is_excluded |= self.memory(&column.name).is_some_and(|hidden| hidden.is_excluded);
         let Some(name) = all.first() else { return };
+
         let is_named = |patterns: &Patterns| all.iter().any(|name| patterns.matches(name));
         let NameFilter { include, exclude } = &self.filter;
         let is_included =
             include.is_empty() || all.iter().take(names.len()).any(|name| include.matches(name));
         column.is_excluded |= !is_included || is_named(exclude);
+        if column.is_excluded {
+            column.mask = None;
+            return;
+        }
+
         let mask = self.masks.iter().find(|(patterns, _)| is_named(patterns));
-        column.mask = match mask.map(|(_, mask)| mask).filter(|_| !column.is_excluded) {
+        column.mask = match mask.map(|(_, mask)| mask) {
             Some(mask) if !mask.fits(&column.logical_type) => {
                 if mask.hides() {
                     tracing::warn!("{name} is left out, because only text can be masked");
@@ -233,9 +240,13 @@ impl ColumnRules {
             .map(ToString::to_string)
             .chain(earlier)
             .collect();
+
         let mut matches = self.matches.lock().unwrap_or_else(PoisonError::into_inner);
-        matches.remove(table_id);
-        matches.extend((!names.is_empty()).then(|| (table_id.to_owned(), names)));
+        if names.is_empty() {
+            matches.remove(table_id);
+        } else {
+            matches.insert(table_id.to_owned(), names);
+        }
     }
 
     /// Returns the configured column patterns that match none of the qualified column `names`.

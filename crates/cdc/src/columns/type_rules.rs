@@ -109,7 +109,7 @@ fn is_jdbc_sink(class: &str) -> bool {
 
 /// The change that a converter makes to the columns that it selects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Effect {
+enum ConverterEffect {
     TinyIntToBoolean { checks_length: bool },
     NumberToBoolean,
     Flag,
@@ -117,7 +117,7 @@ enum Effect {
     Charset,
 }
 
-impl Effect {
+impl ConverterEffect {
     /// Returns the column's new type and the conversion of its values, or `None` if the converter
     /// does not apply to a column of this type.
     fn on(self, kind: &LogicalType, declared: &DeclaredType) -> Option<(LogicalType, Conversion)> {
@@ -145,8 +145,10 @@ impl Effect {
                 is_number.then_some((T::Float32, Conversion::Single))
             }
             Self::Charset => {
-                let charset = declared.charset.clone().filter(|_| *kind == T::Text)?;
-                Some((T::Text, Conversion::Charset(charset)))
+                if *kind != T::Text {
+                    return None;
+                }
+                Some((T::Text, Conversion::Charset(declared.charset.clone()?)))
             }
         }
     }
@@ -158,7 +160,7 @@ impl Effect {
 pub struct TypeRules {
     /// The configured converters, in order, each with the patterns of the columns that it applies
     /// to. No patterns means all columns.
-    converters: Vec<(Patterns, Effect)>,
+    converters: Vec<(Patterns, ConverterEffect)>,
     by_column: Patterns,
     by_type: Patterns,
 }
@@ -170,24 +172,30 @@ impl TypeRules {
                 Problem::new(key, format!("contains an invalid regular expression: {error}"))
             })
         };
+
         let mut converters = Vec::new();
         for name in config.list(CONVERTERS) {
             let option = |option: &str| format!("{name}.{option}");
             let is_on = |name: &str| config.text(&option(name)) != "false";
             let class = config.text(&option("type")).trim();
             if is_jdbc_sink(class) {
-                let real = Effect::Real { is_double: is_on("treat.real.as.double") };
-                for (kind, effect) in
-                    [("boolean", Effect::Flag), ("real", real), ("string", Effect::Charset)]
-                {
+                let real = ConverterEffect::Real { is_double: is_on("treat.real.as.double") };
+                for (kind, effect) in [
+                    ("boolean", ConverterEffect::Flag),
+                    ("real", real),
+                    ("string", ConverterEffect::Charset),
+                ] {
                     let columns = list(&option(&format!("selector.{kind}")))?;
-                    converters.extend((!columns.is_empty()).then_some((columns, effect)));
+                    if !columns.is_empty() {
+                        converters.push((columns, effect));
+                    }
                 }
             } else if class.ends_with(".TinyIntOneToBooleanConverter") {
-                let effect = Effect::TinyIntToBoolean { checks_length: is_on("length.checker") };
+                let effect =
+                    ConverterEffect::TinyIntToBoolean { checks_length: is_on("length.checker") };
                 converters.push((list(&option("selector"))?, effect));
             } else if ORACLE_CONVERTERS.contains(&class) {
-                converters.push((list(&option("selector"))?, Effect::NumberToBoolean));
+                converters.push((list(&option("selector"))?, ConverterEffect::NumberToBoolean));
             }
         }
         Ok(Self { converters, by_column: list(BY_COLUMN)?, by_type: list(BY_TYPE)? })
@@ -230,10 +238,11 @@ impl TypeRules {
         };
         let converted = self.converters.iter().find_map(|(columns, effect)| {
             let is_selected = columns.is_empty() || matches(columns, &column.name);
-            effect.on(&column.logical_type, &declared).filter(|_| is_selected)
+            if is_selected { effect.on(&column.logical_type, &declared) } else { None }
         });
         if let Some((kind, conversion)) = converted {
-            (column.logical_type, column.conversion) = (kind, Some(conversion));
+            column.logical_type = kind;
+            column.conversion = Some(conversion);
         }
 
         // As in Debezium, the declared length of a shortened or replaced value is not reported.

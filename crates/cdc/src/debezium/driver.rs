@@ -62,8 +62,10 @@ pub fn applied(
     for Alias { name, target, translate, .. } in aliases {
         let Some(value) = config.given(name).and_then(translate) else { continue };
         let Some(key) = definition.keys().iter().find(|key| key.name == *target) else { continue };
+
         let problem = |what: String| Problem::new(name, format!("sets {target}, which {what}"));
         key.key_type.check(&value).map_err(problem)?;
+
         let current = config.text(target);
         if current != value && Some(current) != key.default {
             return Err(problem("already has another value; remove one of the keys".to_owned()));

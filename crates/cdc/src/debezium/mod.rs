@@ -32,11 +32,15 @@ const TOPIC_NAMING: &str = "topic.naming.strategy";
 /// A source needs it if dropping an update changes the numbers of the later events in a
 /// transaction.
 pub fn skipping_fingerprint(config: &Config) -> String {
+    if !config.flag(SKIP_UNCHANGED) {
+        return String::new();
+    }
+
     let is_counted = |key: &&str| {
         [SKIP_UNCHANGED, "message.key.columns", "include.unknown.datatypes"].contains(key)
             || key.starts_with("column.")
     };
-    let keys = config.keys().filter(|_| config.flag(SKIP_UNCHANGED)).filter(is_counted);
+    let keys = config.keys().filter(is_counted);
     keys.map(|key| format!("\0{key}={}", config.text(key))).collect::<Vec<_>>().concat()
 }
 
@@ -86,55 +90,56 @@ impl Options {
         let notifications = channels(config, "notification.enabled.channels", &["sink", "log"])?;
         let is_signalled = |channel: &str| signals.iter().any(|it| it == channel);
         let is_notified = |channel: &str| notifications.iter().any(|it| it == channel);
-        let topic = |key: &str, name: String| match is_topic_name(&name) {
-            true => Ok(Arc::from(name)),
-            false => Err(Problem::new(
-                key,
-                format!("results in {name:?}, which is not a valid topic name"),
-            )),
+        let columns = ColumnRules::read(config)?;
+        let snapshot = SnapshotFilter::read(config)?;
+        let heartbeat = heartbeat_setting(config, prefix)?;
+
+        let transaction_topic = if config.flag("provide.transaction.metadata") {
+            let name = format!("{prefix}.{}", config.text("topic.transaction"));
+            Some(checked_topic("topic.transaction", name)?)
+        } else {
+            None
         };
-        let interval = config.millis("heartbeat.interval.ms");
-        let heartbeat =
-            config.given("topic.heartbeat.name").map(str::to_owned).unwrap_or_else(|| {
-                let head = config.given("topic.heartbeat.prefix");
-                format!("{}.{prefix}", head.unwrap_or(config.text("heartbeat.topics.prefix")))
-            });
-        let sink = "notification.sink.topic.name";
-        let transaction = format!("{prefix}.{}", config.text("topic.transaction"));
-        let signal_topic =
-            config.given("signal.kafka.topic").map_or(format!("{prefix}-signal"), Into::into);
+        let notification_topic = if is_notified("sink") {
+            let key = "notification.sink.topic.name";
+            Some(checked_topic(key, config.text(key).into())?)
+        } else {
+            None
+        };
+
+        let signal_table = if is_signalled("source") {
+            config.given("signal.data.collection").map(|it| it.trim().to_owned())
+        } else {
+            None
+        };
+        let signal_topic = if is_signalled("kafka") {
+            Some(config.given("signal.kafka.topic").map_or(format!("{prefix}-signal"), Into::into))
+        } else {
+            None
+        };
+
         let options = Self {
             has_defaults: config.flag(DEBEZIUM_DEFAULTS),
             path: RecordPath::of(config),
             has_context_headers: config.flag("extended.headers.enabled"),
-            columns: ColumnRules::read(config)?,
+            columns,
             skips_unchanged: config.flag(SKIP_UNCHANGED),
             escapes_topics: config.text(TOPIC_NAMING).to_ascii_lowercase().contains("unicode"),
-            snapshot: SnapshotFilter::read(config)?,
-            heartbeat: (!interval.is_zero())
-                .then(|| {
-                    topic("topic.heartbeat.prefix", heartbeat)
-                        .map(|it| (it, interval.max(MIN_INTERVAL)))
-                })
-                .transpose()?,
-            transaction_topic: config
-                .flag("provide.transaction.metadata")
-                .then(|| topic("topic.transaction", transaction))
-                .transpose()?,
-            notification_topic: is_notified("sink")
-                .then(|| topic(sink, config.text(sink).into()))
-                .transpose()?,
+            snapshot,
+            heartbeat,
+            transaction_topic,
+            notification_topic,
             logs_notifications: is_notified("log"),
-            signal_table: config
-                .given("signal.data.collection")
-                .filter(|_| is_signalled("source"))
-                .map(|it| it.trim().to_owned()),
-            signal_topic: is_signalled("kafka").then_some(signal_topic),
+            signal_table,
+            signal_topic,
             skips: SkipList::parse(config.text(SKIP_ROWS))?,
         };
+
         let has_formats =
             ["key.converter", "value.converter"].iter().any(|key| config.given(key).is_some());
-        if let Some(key) = options.columns.types.key().filter(|_| !has_formats) {
+        if let Some(key) = options.columns.types.key()
+            && !has_formats
+        {
             let message = "requires debezium.defaults=true, or key.converter and value.converter";
             return Err(Problem::new(key, message));
         }
@@ -146,10 +151,12 @@ impl Options {
         ];
         let mut used =
             of_tables.into_iter().filter(|it| it.1).map(|it| it.0).chain(options.snapshot.key());
-        match used.next().filter(|_| !is_per_table) {
-            Some(key) => Err(Problem::new(key, "requires a topic per table (topic.routing=table)")),
-            None => Ok(options),
+        if let Some(key) = used.next()
+            && !is_per_table
+        {
+            return Err(Problem::new(key, "requires a topic per table (topic.routing=table)"));
         }
+        Ok(options)
     }
 
     /// Returns true if each record's key is the table's own key, encoded as JSON by the source.
@@ -158,6 +165,33 @@ impl Options {
     pub fn has_row_keys(&self) -> bool {
         self.path == RecordPath::Direct && !self.columns.has_keys()
     }
+}
+
+/// Returns the heartbeat topic and interval, or `None` if heartbeats are disabled.
+fn heartbeat_setting(
+    config: &Config,
+    prefix: &str,
+) -> Result<Option<(Arc<str>, Duration)>, Problem> {
+    let interval = config.millis("heartbeat.interval.ms");
+    if interval.is_zero() {
+        return Ok(None);
+    }
+
+    let name = config.given("topic.heartbeat.name").map(str::to_owned).unwrap_or_else(|| {
+        let head = config.given("topic.heartbeat.prefix");
+        format!("{}.{prefix}", head.unwrap_or(config.text("heartbeat.topics.prefix")))
+    });
+    let topic = checked_topic("topic.heartbeat.prefix", name)?;
+    Ok(Some((topic, interval.max(MIN_INTERVAL))))
+}
+
+/// Checks the topic name that results from the setting `key`.
+fn checked_topic(key: &str, name: String) -> Result<Arc<str>, Problem> {
+    if !is_topic_name(&name) {
+        let message = format!("results in {name:?}, which is not a valid topic name");
+        return Err(Problem::new(key, message));
+    }
+    Ok(Arc::from(name))
 }
 
 fn is_topic_name(name: &str) -> bool {

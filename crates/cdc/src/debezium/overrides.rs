@@ -42,6 +42,7 @@ impl SnapshotFilter {
         let included = Patterns::new(&patterns(config.text(INCLUDED)), false).map_err(|error| {
             Problem::new(INCLUDED, format!("contains an invalid regular expression: {error}"))
         })?;
+
         let mut conditions = Vec::new();
         for table in config.list(OVERRIDES) {
             let name = table.replace(['"', '`'], "");
@@ -50,12 +51,15 @@ impl SnapshotFilter {
                 config.given(&key).or_else(|| config.given(&format!("{OVERRIDES}.{name}")));
             let statement = statement
                 .ok_or_else(|| Problem::new(&key, format!("is required by {OVERRIDES}")))?;
+
             let (read, condition) = select(statement).map_err(|fault| Problem::new(&key, fault))?;
             if !format!(".{}", name.to_lowercase()).ends_with(&format!(".{}", read.to_lowercase()))
             {
                 return Err(Problem::new(&key, format!("reads {read}; it must read {name}")));
             }
-            conditions.extend(condition.map(|condition| (name, condition)));
+            if let Some(condition) = condition {
+                conditions.push((name, condition));
+            }
         }
         Ok(Self { included, conditions })
     }
@@ -63,8 +67,13 @@ impl SnapshotFilter {
     /// Returns the name of a configured setting that limits the tables or rows of snapshots, or
     /// `None` if there is none.
     pub fn key(&self) -> Option<&'static str> {
-        let overrides = (!self.conditions.is_empty()).then_some(OVERRIDES);
-        overrides.or((!self.included.is_empty()).then_some(INCLUDED))
+        if !self.conditions.is_empty() {
+            Some(OVERRIDES)
+        } else if !self.included.is_empty() {
+            Some(INCLUDED)
+        } else {
+            None
+        }
     }
 
     /// Returns all configured SQL conditions, so that a source can check them against its
@@ -94,6 +103,7 @@ impl SnapshotFilter {
         if !self.included.is_empty() && !names.iter().any(|name| self.included.matches(name)) {
             return Some(NO_ROWS);
         }
+
         let of_name = |name: &&str| {
             self.conditions.iter().find(|(table, _)| name.eq_ignore_ascii_case(table))
         };
@@ -107,6 +117,7 @@ pub(super) fn select(statement: &str) -> Result<(String, Option<String>), String
                        leave out columns use column.exclude.list, and put joins and limits in a subquery of \
                        the condition";
     let parts = SELECT.as_ref().and_then(|it| it.captures(statement)).ok_or(unsupported)?;
+
     let condition = parts.get(2).map(|it| it.as_str());
     if let Some(condition) = condition {
         check_condition(condition).map_err(|fault| format!("has a condition that {fault}"))?;

@@ -94,6 +94,7 @@ impl Transaction {
             self.tables.push((table.to_owned(), 0));
             self.tables.len() - 1
         });
+
         let first = (self.total + 1, self.tables[at].1 + 1);
         self.total += events;
         self.tables[at].1 += events;
@@ -108,12 +109,16 @@ impl Transaction {
     /// Returns the key and the value of the `END` record, or `None` if the transaction had no
     /// events.
     pub fn end(&self) -> Option<[SchemaAndValue; 2]> {
+        if self.total == 0 {
+            return None;
+        }
+
         let count = |count: u64| Value::Int64(count.cast_signed());
         let table = |(name, events): &(String, u64)| {
             filled(&TABLE_COUNT, [Value::text(name.as_str()), count(*events)]).value
         };
         let tables = Value::array(self.tables.iter().map(table).collect());
-        (self.total > 0).then(|| self.record("END", count(self.total), tables))
+        Some(self.record("END", count(self.total), tables))
     }
 
     fn record(&self, status: &str, count: Value, tables: Value) -> [SchemaAndValue; 2] {
@@ -142,12 +147,14 @@ impl Notification {
             if self.request.is_some() { "Incremental Snapshot" } else { "Initial Snapshot" };
         let id = self.request.clone().filter(|id| !id.is_empty());
         let id = Value::text(id.unwrap_or_else(|| uuid::Uuid::new_v4().to_string()));
+
         let data = self
             .data
             .iter()
             .map(|(name, text)| (*name, text.as_str()))
             .chain([("connector_name", server)]);
         let data = Value::map(data.map(|(name, text)| (Value::text(name), Value::text(text))));
+
         let values =
             [id.clone(), Value::text(self.kind), Value::text(aggregate), data, millis(now_us)];
         [filled(&NOTIFICATION[0], [id]), filled(&NOTIFICATION[1], values)]

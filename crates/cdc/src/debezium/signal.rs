@@ -136,9 +136,10 @@ fn snapshot(data: Data) -> Result<Action, String> {
         data.additional_conditions.into_iter().chain(for_all)
     {
         // The filter of a blocking snapshot is a whole statement.
-        let condition = match data.kind.eq_ignore_ascii_case("blocking") {
-            true => select(&filter).map(|(_, condition)| condition),
-            false => check_condition(&filter).map(|()| Some(filter)).map_err(str::to_owned),
+        let condition = if data.kind.eq_ignore_ascii_case("blocking") {
+            select(&filter).map(|(_, condition)| condition)
+        } else {
+            check_condition(&filter).map(|()| Some(filter)).map_err(str::to_owned)
         };
         if let Some(condition) = condition.map_err(|fault| format!("a filter {fault}"))? {
             conditions.push((tables(&[data_collection])?, condition));

@@ -31,6 +31,8 @@ pub(super) fn parse(kind: &LogicalType, modes: &ValueModes, text: &str) -> Optio
         LogicalType::Point => {
             let (x, y) = between(text, '(', ')')?.split_once(',')?;
             let [x_bytes, y_bytes] = [x, y].map(|it| it.parse().ok().map(f64::to_le_bytes));
+
+            // The WKB header: little-endian byte order, and geometry type 1, which is a point.
             let wkb = [&[1, 1, 0, 0, 0][..], &x_bytes?, &y_bytes?].concat();
             let [x, y] = [x, y].map(|it| double(it.to_owned().into()));
             let wkb = Datum::Bytes(wkb.into());
@@ -39,9 +41,12 @@ pub(super) fn parse(kind: &LogicalType, modes: &ValueModes, text: &str) -> Optio
         LogicalType::Geometry { .. } => geometry(text),
         LogicalType::Spatial { is_point } => spatial(text, *is_point),
         LogicalType::Vector { is_double } => {
-            let number = |text: &str| match is_double {
-                true => text.parse().ok().map(Datum::Float64),
-                false => text.parse().ok().map(Datum::Float32),
+            let number = |text: &str| {
+                if *is_double {
+                    text.parse().ok().map(Datum::Float64)
+                } else {
+                    text.parse().ok().map(Datum::Float32)
+                }
             };
             items(between(text, '[', ']')?).map(number).collect::<Option<_>>().map(Datum::Array)
         }
@@ -74,8 +79,14 @@ pub(crate) fn item(text: &str) -> Option<(Option<Cow<'_, str>>, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let (bare, rest) = text.split_at(text.find(',').unwrap_or(text.len()));
         // A brace starts a second dimension.
-        return (!bare.starts_with('{')).then(|| ((bare != "NULL").then(|| bare.into()), rest));
+        if bare.starts_with('{') {
+            return None;
+        }
+
+        let element = if bare == "NULL" { None } else { Some(Cow::Borrowed(bare)) };
+        return Some((element, rest));
     };
+
     let mut letters = quoted.chars();
     let mut unescaped = String::new();
     loop {
@@ -105,10 +116,12 @@ fn pairs(mut text: &str, is_map: bool) -> Option<Datum<'static>> {
         pairs.push((key?.into_owned(), value.map(Cow::into_owned)));
         text = if rest.is_empty() { rest } else { rest.strip_prefix(", ")? };
     }
+
     if !is_map {
         let members = pairs.into_iter().map(|(key, value)| (key, value.into()));
         return Some(Datum::Text(serde_json::Value::Object(members.collect()).to_string().into()));
     }
+
     let text = |text: Option<String>| text.map_or(Datum::Null, |it| Datum::Text(it.into()));
     let entries = pairs.into_iter().map(|(key, value)| (text(Some(key)), text(value))).collect();
     Some(Datum::Map { has_text_keys: true, entries })
@@ -119,8 +132,10 @@ fn spatial(text: &str, is_point: bool) -> Option<Datum<'static>> {
     let (srid, wkb) = bytes.split_first_chunk()?;
     let srid = Some(i32::from_le_bytes(*srid)).filter(|srid| *srid != 0);
     let srid = srid.map_or(Datum::Null, |srid| Datum::Integer(srid.into()));
+
     let mut fields = vec![("wkb", Datum::Bytes(wkb.to_vec().into())), ("srid", srid)];
     if is_point {
+        // The coordinates follow the five bytes of the WKB header.
         let number =
             |at: usize| Some(Datum::Float64(f64::from_le_bytes(*wkb.get(at..)?.first_chunk()?)));
         fields.splice(..0, [("x", number(5)?), ("y", number(13)?)]);

@@ -38,6 +38,7 @@ pub(super) fn type_schema(kind: &LogicalType, modes: Option<&ValueModes>) -> Sch
         (_, Some(modes)) if modes.covers(kind) => modes,
         _ => return Type::String.into(),
     };
+
     match kind {
         T::Bit => Type::Boolean.into(),
         T::Year => debezium(Type::Int32, "time.Year"),
@@ -183,6 +184,7 @@ impl Format {
                 Some(_) => (name, schema.parameter("masked", "true")),
             }
         };
+
         let names = self.modes.unwrap_or_default().schema_names;
         let name = |suffix: &str| names.adjust(&format!("{}.{suffix}", table.topic), true);
         let key = match table.key {
@@ -191,6 +193,7 @@ impl Format {
         };
         let row = named(Schema::of_fields(table.captured().map(masked)), &name("Value"), None);
         let row = row.optional(true);
+
         let transaction = Schema::of_fields([
             ("id", Type::String.into()),
             ("total_order", Type::Int64.into()),
@@ -198,6 +201,7 @@ impl Format {
         ]);
         let transaction = named(transaction, "event.block", Some(1)).optional(true);
         let source = self.source_schema(table.is_binlog);
+
         let mut fields = vec![
             ("before", row.clone()),
             ("after", row.clone()),
@@ -217,6 +221,7 @@ impl Format {
             ],
         };
         fields.extend(more.iter().map(|(name, kind)| (*name, optional(kind.clone()))));
+
         let envelope = named(Schema::of_fields(fields), &name("Envelope"), Some(2));
         ConnectSchemas { key: named(key, &name("Key"), None), row, source, transaction, envelope }
     }
@@ -289,14 +294,17 @@ impl Format {
             ("ts_us", optional(Type::Int64)),
             ("ts_ns", optional(Type::Int64)),
         ];
-        let names = match is_binlog {
-            true => vec![("table", optional(Type::String))],
-            false => vec![("schema", Type::String.into()), ("table", Type::String.into())],
+
+        let names = if is_binlog {
+            vec![("table", optional(Type::String))]
+        } else {
+            vec![("schema", Type::String.into()), ("table", Type::String.into())]
         };
         let own = self.source_fields.iter().map(|(name, kind)| {
             let is_required = is_binlog && ["server_id", "file", "pos", "row"].contains(name);
             (*name, Schema::new(kind.clone()).optional(!is_required))
         });
+
         let name = format!("connector.{}.Source", self.connector);
         debezium(Schema::of_fields(common.into_iter().chain(names).chain(own)), &name)
     }

@@ -125,10 +125,16 @@ impl Format {
             }
         };
         list.push(column.name.clone());
-        let placeholder = self.placeholder.as_deref().filter(|_| cell != Cell::Absent);
-        let filler = || self.default(column).unwrap_or_else(|| self.substitute(column, ""));
-        let substitute = placeholder.map(|text| self.substitute(column, text));
-        Ok(substitute.or_else(|| is_required.then(filler)))
+
+        if let Some(placeholder) = self.placeholder.as_deref()
+            && cell != Cell::Absent
+        {
+            return Ok(Some(self.substitute(column, placeholder)));
+        }
+        if !is_required {
+            return Ok(None);
+        }
+        Ok(Some(self.default(column).unwrap_or_else(|| self.substitute(column, ""))))
     }
 
     /// Converts a column value to its output representation. Returns `None` if the cell is absent,
@@ -384,9 +390,10 @@ fn decimal(text: Cow<'_, str>, is_variable: bool, mode: DecimalMode) -> Option<D
             let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
             let fraction = if is_variable { fraction.trim_end_matches('0') } else { fraction };
             let unscaled = [whole, fraction].concat().parse::<BigInt>().ok()?.to_signed_bytes_be();
-            match is_variable {
-                true => Datum::VariableDecimal(fraction.len(), unscaled),
-                false => Datum::Bytes(unscaled.into()),
+            if is_variable {
+                Datum::VariableDecimal(fraction.len(), unscaled)
+            } else {
+                Datum::Bytes(unscaled.into())
             }
         }
     })

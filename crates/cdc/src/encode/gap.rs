@@ -10,11 +10,11 @@ use serde_json::value::RawValue;
 #[derive(Debug)]
 pub struct EncodedChange<'a> {
     schema: Option<&'a RawValue>,
-    envelope: Envelope<'a>,
+    envelope: RowlessEnvelope<'a>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-struct Envelope<'a> {
+struct RowlessEnvelope<'a> {
     #[serde(skip_deserializing)]
     before: (),
     #[serde(skip_deserializing)]
@@ -35,7 +35,7 @@ struct Envelope<'a> {
 struct WithSchema<'a> {
     #[serde(borrow)]
     schema: &'a RawValue,
-    payload: Envelope<'a>,
+    payload: RowlessEnvelope<'a>,
 }
 
 impl<'a> EncodedChange<'a> {
@@ -60,7 +60,7 @@ impl<'a> EncodedChange<'a> {
     /// Returns the value of a gap record, which reports that this change was skipped. `code` is the
     /// error code. `what` is the reason, and must not quote column values.
     pub fn gap(&self, code: &str, what: &str) -> Bytes {
-        let payload = Envelope { op: "gap", code, what, ..self.envelope };
+        let payload = RowlessEnvelope { op: "gap", code, what, ..self.envelope };
         let json = match self.schema {
             Some(schema) => serde_json::to_vec(&WithSchema { schema, payload }),
             None => serde_json::to_vec(&payload),

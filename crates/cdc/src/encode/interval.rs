@@ -28,6 +28,7 @@ impl Interval {
                 interval.micros = clock(word)?;
                 continue;
             }
+
             let number: i128 = word.parse().ok()?;
             match words.next()?.trim_end_matches('s') {
                 "year" => interval.years = number,
@@ -50,6 +51,7 @@ impl Interval {
         let sign = if micros < 0 { "-" } else { "" };
         let size = micros.abs();
         let signed = |part: i128| if part == 0 { "0".to_owned() } else { format!("{sign}{part}") };
+
         let whole = size / 1_000_000 % 60;
         let fraction = size % 1_000_000;
         let seconds = if fraction == 0 {
@@ -57,6 +59,7 @@ impl Interval {
         } else {
             format!("{sign}{whole}.{}", format!("{fraction:06}").trim_end_matches('0'))
         };
+
         let hours = signed(size / 3_600_000_000);
         let minutes = signed(size / 60_000_000 % 60);
         format!("P{years}Y{months}M{days}DT{hours}H{minutes}M{seconds}S")

@@ -41,8 +41,16 @@ impl JsonEncoder {
             serde_json::Value::from(&*format.server)
         );
         let json = format.writer();
-        let (scratch, time_us, times, before) = Default::default();
-        Self { format, json, scratch, source_head, time_us, times, before }
+
+        Self {
+            format,
+            json,
+            scratch: Scratch::default(),
+            source_head,
+            time_us: None,
+            times: Json::default(),
+            before: Vec::new(),
+        }
     }
 
     /// Encodes only the `before` and `after` members of an envelope, as a JSON object.
@@ -103,6 +111,7 @@ impl JsonEncoder {
                 continue;
             }
 
+            // An unchanged value is copied from the JSON of the old row, and not converted again.
             if !IS_BEFORE
                 && let Some(written) = before.get(index).filter(|written| !written.is_empty())
                 && row.repeats_before(index)
@@ -165,6 +174,7 @@ impl JsonEncoder {
         json.raw(after_sequence);
         change.source.write(json);
         json.raw(r#"},"transaction":"#);
+
         let Some(table_order) = origin.table_order else { return json.raw("null") };
         json.raw(r#"{"id":"#);
         let (id, total_order) = origin.transaction();
@@ -193,6 +203,7 @@ impl Encoder for JsonEncoder {
         let json = &mut self.json;
         json.discard();
         json.raw(&layout.prefixes[0]);
+
         match (&table.key, row_id) {
             (Key::Columns(_), _) => {
                 for (nth, (index, column)) in table.key_columns().enumerate() {
@@ -222,13 +233,16 @@ impl Encoder for JsonEncoder {
         self.json.raw(prefix);
         self.images(change.table, &change.op, states)?;
         self.source(change);
+
         let json = &mut self.json;
         json.raw(r#","op":"#);
         json.plain_string(&[change.op.code()]);
         match change.op {
             Op::Ddl { statement, is_inferred, change } => {
                 json.text("ddl", Some(statement));
-                json.raw(if is_inferred { r#","ddl_inferred":true"# } else { "" });
+                if is_inferred {
+                    json.raw(r#","ddl_inferred":true"#);
+                }
                 if let Some(change) = change {
                     json.raw(r#","schema_change":"#);
                     // Strings and numbers always serialise.
@@ -273,6 +287,7 @@ impl Format {
             let schema = JsonConverter::schema_json(schema).unwrap_or_default();
             format!(r#"{{"schema":{schema},"payload":"#)
         };
+
         let key = self.modes.filter(|it| it.key_schema).map(|_| &self.schemas(table).key);
         let value = self.modes.filter(|it| it.value_schema).map(|_| &self.schemas(table).envelope);
         let [database, schema, name] = &table.names;
@@ -281,9 +296,10 @@ impl Format {
             members: table.columns.iter().map(|column| member(&self.field_name(column))).collect(),
             source: [
                 format!(r#"","db":{},"sequence":"#, serde_json::Value::from(&**database)),
-                match table.is_binlog {
-                    true => format!(r#","table":{name}"#),
-                    false => format!(r#","schema":{schema},"table":{name}"#),
+                if table.is_binlog {
+                    format!(r#","table":{name}"#)
+                } else {
+                    format!(r#","schema":{schema},"table":{name}"#)
                 },
             ],
             prefixes: [key, value].map(|schema| schema.map(prefix).unwrap_or_default()),
@@ -367,6 +383,7 @@ fn write_composite(json: &mut Json, datum: &Datum<'_>) {
         }
         json.raw(ends[1]);
     }
+
     match datum {
         Datum::VariableDecimal(scale, unscaled) => {
             json.raw(&format!(r#"{{"scale":{scale},"value":"#));

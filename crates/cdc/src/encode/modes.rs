@@ -162,7 +162,7 @@ const REQUIRED_FORMAT_KEYS: [(&str, &str); 5] = [
 /// converter is configured.
 ///
 /// Without a converter, column values are delivered as the database's text.
-const TEXT: [(&str, &str); 6] = [
+const TEXT_FORMAT_KEYS: [(&str, &str); 6] = [
     ("schema.name.adjustment.mode", "none"),
     ("field.name.adjustment.mode", "none"),
     ("decimal.handling.mode", "string"),
@@ -181,7 +181,7 @@ impl ValueModes {
     pub fn read(config: &Config, is_per_table: bool) -> Result<Option<Self>, String> {
         let converters = ["key.converter", "value.converter"];
         if converters.iter().all(|key| config.text(key).is_empty()) {
-            return text_alone(config).map(|()| None);
+            return check_text_formats(config).map(|()| None);
         }
 
         let missing: Vec<String> = REQUIRED_FORMAT_KEYS
@@ -269,8 +269,8 @@ impl ValueModes {
     }
 }
 
-fn text_alone(config: &Config) -> Result<(), String> {
-    let other = TEXT.iter().find(|(key, text)| !["", text].contains(&config.text(key)));
+fn check_text_formats(config: &Config) -> Result<(), String> {
+    let other = TEXT_FORMAT_KEYS.iter().find(|(key, text)| !["", text].contains(&config.text(key)));
     match other {
         None => Ok(()),
         Some((key, _)) => Err(format!(

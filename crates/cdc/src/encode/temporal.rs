@@ -16,6 +16,7 @@ pub(super) fn timestamp(text: &str) -> Option<i128> {
         "-infinity" => return Some(MINUS_INFINITY),
         _ => {}
     }
+
     let (text, bc) = text.strip_suffix(" BC").map_or((text, ""), |rest| (rest, " BC"));
     let (day, time) = text.split_once(' ')?;
     let (micros, offset) = zoned_time(time)?;
@@ -31,8 +32,13 @@ pub(crate) fn date(text: &str) -> Option<i128> {
     let year = next()?;
     let month = next()?;
     let day = next()?;
+
+    // The year 1 BC is year 0.
     let year = if bc { 1 - year } else { year };
-    ((1..=12).contains(&month) && (1..=31).contains(&day)).then(|| days(year, month, day))
+    if !(1..=12).contains(&month) || !(1..=31).contains(&day) {
+        return None;
+    }
+    Some(days(year, month, day))
 }
 
 /// Parses a time of day such as `13:14:15.123456` or `24:00:00` into microseconds.

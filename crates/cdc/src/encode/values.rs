@@ -29,7 +29,7 @@ impl ValuesEncoder {
         states: &mut ColumnStates,
     ) -> Result<Value, R::Error> {
         let Some(row) = row else { return Ok(Value::Null) };
-        let mut image = Builder::new(&self.format.schemas(table).row);
+        let mut image = StructBuilder::new(&self.format.schemas(table).row);
         for (place, (index, column)) in table.captured().enumerate() {
             let cell = row.cell(index, &mut self.scratch)?;
             let datum = self.format.datum(column, cell, true, states)?;
@@ -64,7 +64,8 @@ impl ValuesEncoder {
     ) -> Result<[SchemaAndValue; 2], ValueError> {
         let [key_schema, block_schema, value_schema] = self.format.message_schemas(change.table);
         let [mut key, mut block, mut value] =
-            [&key_schema, &block_schema, &value_schema].map(Builder::new);
+            [&key_schema, &block_schema, &value_schema].map(StructBuilder::new);
+
         key.text("prefix", Some(prefix));
         block.text("prefix", Some(prefix));
         block.datum("content", binary(content.into(), self.format.binary_mode()));
@@ -86,8 +87,9 @@ impl ValuesEncoder {
         statement: &str,
     ) -> Result<[SchemaAndValue; 2], ValueError> {
         let [key_schema, value_schema] = self.format.schema_change_schemas(change.table);
-        let [mut key, mut value] = [&key_schema, &value_schema].map(Builder::new);
+        let [mut key, mut value] = [&key_schema, &value_schema].map(StructBuilder::new);
         let database = Some(change.table.names[0].as_str());
+
         key.text("databaseName", database);
         value.put("source", Some(self.source(change)?));
         value.times(change.now_us, false);
@@ -102,7 +104,7 @@ impl ValuesEncoder {
 
     fn transaction<R, S>(&self, change: &Change<'_, R, S>) -> Result<Value, ValueError> {
         let Some(table_order) = change.origin.table_order else { return Ok(Value::Null) };
-        let mut block = Builder::new(&self.format.schemas(change.table).transaction);
+        let mut block = StructBuilder::new(&self.format.schemas(change.table).transaction);
         let (id, total_order) = change.origin.transaction();
         block.text("id", Some(id));
         block.integer("total_order", Some(total_order));
@@ -113,8 +115,9 @@ impl ValuesEncoder {
     fn source<R, S: SourceFields>(&self, change: &Change<'_, R, S>) -> Result<Value, ValueError> {
         let origin = &change.origin;
         let [database, schema, table] = &change.table.names;
-        let mut source = Builder::new(&self.format.schemas(change.table).source);
+        let mut source = StructBuilder::new(&self.format.schemas(change.table).source);
         let sequence = origin.sequence.map(|(first, second)| format!(r#"["{first}","{second}"]"#));
+
         source.text("version", Some(env!("CARGO_PKG_VERSION")));
         source.text("connector", Some(self.format.connector));
         source.text("name", Some(&self.format.server));
@@ -142,7 +145,7 @@ impl Encoder for ValuesEncoder {
         row_id: Option<&str>,
     ) -> Result<Option<SchemaAndValue>, R::Error> {
         let schema = &self.format.schemas(table).key;
-        let mut key = Builder::new(schema);
+        let mut key = StructBuilder::new(schema);
         match (&table.key, row_id) {
             (Key::Columns(_), _) => {
                 for (place, (index, column)) in table.key_columns().enumerate() {
@@ -164,13 +167,15 @@ impl Encoder for ValuesEncoder {
     ) -> Result<SchemaAndValue, R::Error> {
         let schemas = self.format.schemas(change.table);
         let (before, after) = change.op.images();
-        let mut envelope = Builder::new(&schemas.envelope);
+
+        let mut envelope = StructBuilder::new(&schemas.envelope);
         envelope.put("before", Some(self.image(change.table, before, states)?));
         envelope.put("after", Some(self.image(change.table, after, states)?));
         envelope.put("source", Some(self.source(change)?));
         envelope.put("transaction", Some(self.transaction(change)?));
         envelope.text("op", Some(change.op.code()));
         envelope.times(change.now_us, self.format.modes.is_some());
+
         match change.op {
             Op::Ddl { statement, is_inferred, .. } => {
                 envelope.text("ddl", Some(statement));
@@ -190,9 +195,9 @@ impl Encoder for ValuesEncoder {
 
 /// Builds a Kafka Connect struct. It keeps the error for the first value that does not match its
 /// field's schema.
-struct Builder(Result<Struct, ValueError>);
+struct StructBuilder(Result<Struct, ValueError>);
 
-impl Builder {
+impl StructBuilder {
     fn new(schema: &Schema) -> Self {
         Self(Struct::new(schema).ok_or_else(|| ValueError::SchemaMismatch(String::new())))
     }
@@ -235,7 +240,7 @@ impl Builder {
     }
 }
 
-impl FieldWriter for Builder {
+impl FieldWriter for StructBuilder {
     fn text(&mut self, name: &'static str, value: Option<&str>) {
         self.put(name, Some(value.map_or(Value::Null, Value::text)));
     }
@@ -260,7 +265,7 @@ pub(super) fn connect_value(schema: &Schema, datum: Datum<'_>) -> Option<Value> 
         (Type::Int32, Datum::Integer(number)) => Value::Int32(number.try_into().ok()?),
         (_, Datum::Integer(number)) => Value::Int64(number.try_into().ok()?),
         (_, Datum::VariableDecimal(scale, unscaled)) => {
-            let mut decimal = Builder::new(schema);
+            let mut decimal = StructBuilder::new(schema);
             decimal.put("scale", scale.try_into().ok().map(Value::Int32));
             decimal.put("value", Some(Value::Bytes(unscaled.into())));
             decimal.finish().ok()?
@@ -273,12 +278,15 @@ pub(super) fn connect_value(schema: &Schema, datum: Datum<'_>) -> Option<Value> 
             Value::map(entries.into_iter().map(entry).collect::<Option<Vec<_>>>()?)
         }
         (_, Datum::Struct(fields)) => {
-            let mut built = Builder::new(schema);
-            fields.into_iter().for_each(|(name, datum)| built.datum(name, datum));
+            let mut built = StructBuilder::new(schema);
+            for (name, datum) in fields {
+                built.datum(name, datum);
+            }
             built.finish().ok()?
         }
         (_, Datum::Array(_) | Datum::Map { .. }) => return None,
     };
+
     match Logical::of(schema) {
         Some(logical) => logical.from_plain(schema, &plain).ok(),
         None => Some(plain),

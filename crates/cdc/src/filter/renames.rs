@@ -1,6 +1,6 @@
 //! Keeps a table in a pipeline after a rename, if the source's include list has its exact name.
 //!
-//! The entry then stands for the new name, until another table takes the listed one. A wildcard
+//! The entry then selects the new name, until another table takes the listed one. A wildcard
 //! follows no table, and neither does a connector outside a pipeline, as in Debezium.
 //!
 //! Names are `SCHEMA.TABLE` without quotes, which is the form that lists match.
@@ -47,7 +47,9 @@ impl TableRenames {
 
         let mut successors = BTreeMap::new();
         for (name, id) in parent_ids {
-            successors.extend(parent_names.get(id).map(|new| (plain(name), plain(new))));
+            if let Some(new) = parent_names.get(id) {
+                successors.insert(plain(name), plain(new));
+            }
         }
         for name in history.tables() {
             let holder =
@@ -77,7 +79,7 @@ impl TableRenames {
         self.0.iter().map(|(old, new)| (old.as_str(), new.as_str()))
     }
 
-    /// Lets the name `listed` stand for the table `name`.
+    /// Makes the name `listed` select the table `name`.
     pub fn insert(&mut self, listed: String, name: String) {
         self.0.insert(listed, name);
     }
@@ -87,7 +89,7 @@ impl TableRenames {
         self.0.retain(|old, _| !exists(old));
     }
 
-    /// Returns the names that stand for the table `name`.
+    /// Returns the former names that select the table `name`.
     pub fn other_names<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.pairs().filter(move |(_, new)| *new == name).map(|(old, _)| old)
     }
@@ -118,7 +120,7 @@ impl TableRenames {
     }
 }
 
-/// The exact names in a pipeline's include list, and the tables that they stand for. Clones share
+/// The exact names in a pipeline's include list, and the tables that they select. Clones share
 /// the renames, so that every part of a task selects the same tables.
 #[derive(Clone, Debug, Default)]
 pub struct ListedTables {

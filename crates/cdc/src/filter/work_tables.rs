@@ -105,13 +105,15 @@ pub fn work_table_notice(names: impl IntoIterator<Item = impl ToString>) -> Opti
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    (!named.is_empty()).then(|| {
-        format!(
-            "work tables of online rebuild tools are not captured: {}{more}; to capture one, add its \
-             exact name to the table include list",
-            named.join(", ")
-        )
-    })
+    if named.is_empty() {
+        return None;
+    }
+
+    Some(format!(
+        "work tables of online rebuild tools are not captured: {}{more}; to capture one, add its \
+         exact name to the table include list",
+        named.join(", ")
+    ))
 }
 
 #[cfg(test)]

@@ -66,28 +66,37 @@ impl Route {
             Op::Delete(_) => (message(encoder, change)?, None),
             Op::Update { before: Some(old), after, key_changed: true } if self.is_per_table() => {
                 let mut deleted = message(encoder, &Change { op: Op::Delete(old), ..*change })?;
+
                 // In Debezium's transaction block, a key change counts as two events.
                 let mut origin = change.origin;
                 if let Some(((_, total), table)) =
                     origin.block.as_mut().zip(origin.table_order.as_mut())
                 {
-                    (*total, *table) = (*total + 1, *table + 1);
+                    *total += 1;
+                    *table += 1;
                 }
                 let created = Change { op: Op::Create(after), origin, ..*change };
                 let mut created = message(encoder, &created)?;
-                (deleted.other_key, created.other_key) = (created.key.clone(), deleted.key.clone());
+
+                deleted.other_key = created.key.clone();
+                created.other_key = deleted.key.clone();
                 (deleted, Some(created))
             }
             _ => return Ok([Some(message(encoder, change)?), None, None]),
         };
+
         let has_tombstone = self == Self::PerTable { tombstones: true } && deleted.key.is_some();
-        let tombstone = has_tombstone.then(|| Message {
+        if !has_tombstone {
+            return Ok([Some(deleted), None, created]);
+        }
+
+        let tombstone = Message {
             key: deleted.key.clone(),
             value: None,
             states: ColumnStates::default(),
             other_key: deleted.other_key.clone(),
-        });
-        Ok([Some(deleted), tombstone, created])
+        };
+        Ok([Some(deleted), Some(tombstone), created])
     }
 }
 

@@ -15,6 +15,9 @@ use crate::change::{Change, Op, Row, SnapshotMark, SourceFields, ValueError};
 use crate::debezium::Options;
 use crate::encode::{Format, JsonEncoder, ValuesEncoder};
 
+/// The part of a key change that creates the row under its new key (rule R3).
+const CREATE_PART: u32 = 2;
+
 /// Turns one connector's changes into records.
 #[derive(Debug)]
 pub struct RecordFactory {
@@ -32,12 +35,14 @@ pub struct RecordFactory {
     pub(super) server: String,
     path: RecordPath,
     has_debezium_defaults: bool,
-    /// Whether the key (index 0) and the value (index 1) of heartbeats and similar JSON records
-    /// include their schema.
-    has_schemas: [bool; 2],
-    /// The `__debezium.context` headers in two forms: as bytes for records written directly as
-    /// JSON, and as Connect headers for records that go through converters.
-    context: (Vec<(&'static str, Bytes)>, Vec<Header>),
+    /// Whether the JSON key of a heartbeat or a similar record includes its schema.
+    has_key_schema: bool,
+    /// Whether the JSON value of a heartbeat or a similar record includes its schema.
+    has_value_schema: bool,
+    /// The `__debezium.context` headers of records that are written directly as JSON.
+    direct_context: Vec<(&'static str, Bytes)>,
+    /// The same headers, for records that go through converters.
+    connect_context: Vec<Header>,
 }
 
 impl RecordFactory {
@@ -49,18 +54,22 @@ impl RecordFactory {
             ("__debezium.context.connectorName", format.connector.to_owned()),
             ("__debezium.context.runId", uuid::Uuid::new_v4().to_string()),
         ];
-        let headers = |(name, text): (&'static str, String)| {
-            let value = SchemaAndValue::of(Type::String, Value::text(text.as_str()));
-            ((name, Bytes::from(text)), Header { name: name.into(), value })
-        };
+        let mut direct_context = Vec::new();
+        let mut connect_context = Vec::new();
+        if options.has_context_headers {
+            for (name, text) in context {
+                let value = SchemaAndValue::of(Type::String, Value::text(text.as_str()));
+                direct_context.push((name, Bytes::from(text)));
+                connect_context.push(Header { name: name.into(), value });
+            }
+        }
+
         let modes = format.modes.unwrap_or_default();
         Self {
-            context: context
-                .into_iter()
-                .filter(|_| options.has_context_headers)
-                .map(headers)
-                .unzip(),
-            has_schemas: [modes.key_schema, modes.value_schema],
+            direct_context,
+            connect_context,
+            has_key_schema: modes.key_schema,
+            has_value_schema: modes.value_schema,
             connector: format.connector,
             server: format.server.clone(),
             values: ValuesEncoder::new(format.clone()),
@@ -110,14 +119,22 @@ impl RecordFactory {
                 other_key = other_key.map(|key| self.encoder.payload(change.table, &key));
             }
 
-            let mut headers = with_baseline(self.context.0.clone(), change.origin.snapshot);
-            headers.extend(value.is_none().then(|| self.source_header(change)));
+            let mut headers = with_baseline(self.direct_context.clone(), change.origin.snapshot);
+            if value.is_none() {
+                // A tombstone has no envelope that could name its table.
+                headers.push(self.source_header(change));
+            }
+
             out.push(SourceRecord {
                 // A keyless record stays in one partition, where a repeat of it is recognised.
                 partition: if self.route.is_per_table() && key.is_some() { None } else { Some(0) },
                 key,
                 value,
-                other_key: other_key.map(if part == 2 { OtherKey::Old } else { OtherKey::New }),
+                other_key: other_key.map(if part == CREATE_PART {
+                    OtherKey::Old
+                } else {
+                    OtherKey::New
+                }),
                 headers,
                 ..self.empty(change, part, states, position(last == Some(part as usize)))
             });
@@ -142,14 +159,21 @@ impl RecordFactory {
         let last = messages.iter().rposition(Option::is_some);
         for (part, message) in (0..).zip(&mut messages) {
             let Some(Message { key, value, states, other_key }) = message.take() else { continue };
-            let name = if part == 2 { OLD_KEY_HEADER } else { NEW_KEY_HEADER };
+            let name = if part == CREATE_PART { OLD_KEY_HEADER } else { NEW_KEY_HEADER };
             let other_key = other_key.map(|value| Header { name: name.into(), value });
-            let headers = other_key.into_iter().chain(self.context.1.iter().cloned()).collect();
-            let own = Vec::from_iter(value.is_none().then(|| self.source_header(change)));
+            let headers =
+                other_key.into_iter().chain(self.connect_context.iter().cloned()).collect();
+
+            // These headers bypass the transforms and converters.
+            let mut own = Vec::new();
+            if value.is_none() {
+                own.push(self.source_header(change));
+            }
+
             let [key, value] =
                 [key, value].map(|it| it.unwrap_or(SchemaAndValue::schemaless(Value::Null)));
             out.push(SourceRecord {
-                partition: (!self.route.is_per_table()).then_some(0),
+                partition: if self.route.is_per_table() { None } else { Some(0) },
                 values: Some(Box::new(RecordValues { key, value, headers })),
                 headers: with_baseline(own, change.origin.snapshot),
                 ..self.empty(change, part, states, position(last == Some(part as usize)))
@@ -226,8 +250,8 @@ impl RecordFactory {
     ) -> Result<SourceRecord, ValueError> {
         let mut record = self.side(topic, self.values.schema_change(change, statement)?, position);
         match &mut record.values {
-            Some(values) => values.headers.clone_from(&self.context.1),
-            None => record.headers.clone_from(&self.context.0),
+            Some(values) => values.headers.clone_from(&self.connect_context),
+            None => record.headers.clone_from(&self.direct_context),
         }
         Ok(SourceRecord { partition: Some(0), ..record })
     }
@@ -245,14 +269,16 @@ impl RecordFactory {
             let converter = JsonConverter::new(options).ok()?;
             converter.from_connect(part.schema.as_ref(), &part.value).ok()?
         };
+
         let plain = plain_record(topic, Bytes::new(), Bytes::new(), position);
         let record =
             SourceRecord { partition: None, key: None, value: None, boundary: false, ..plain };
         if self.path == RecordPath::Direct {
-            let key = json(&key, self.has_schemas[0]);
-            let value = json(&value, self.has_schemas[1]);
+            let key = json(&key, self.has_key_schema);
+            let value = json(&value, self.has_value_schema);
             return SourceRecord { key, value, ..record };
         }
+
         let values = RecordValues { key, value, headers: Vec::new() };
         SourceRecord { values: Some(Box::new(values)), ..record }
     }

@@ -13,7 +13,7 @@ use crate::decode::{SOURCE_HEADER, TABLE_HEADER};
 
 /// The fields of an envelope's `source` that identify a table.
 #[derive(Serialize)]
-struct Names<'a> {
+struct TombstoneSource<'a> {
     connector: &'a str,
     name: &'a str,
     db: &'a str,
@@ -24,7 +24,7 @@ struct Names<'a> {
     pdb: Option<String>,
 }
 
-impl FieldWriter for Names<'_> {
+impl FieldWriter for TombstoneSource<'_> {
     fn text(&mut self, name: &'static str, value: Option<&str>) {
         if name == "pdb" {
             self.pdb = value.map(str::to_owned);
@@ -49,11 +49,18 @@ impl RecordFactory {
     ) -> Result<(), R::Error> {
         self.records(truncate, |_| Arc::clone(position), out)?;
         let Some(record) = out.last_mut() else { return Ok(()) };
-        (record.partition, record.key) = (Some(partition), Some(key));
+        record.partition = Some(partition);
+        record.key = Some(key);
+
         // The key is already converted, so the record bypasses the converters.
-        (record.value, record.values) = (None, None);
-        // A tombstone is the second part of a delete, which also tells it from the row with its index.
-        record.hw.iter_mut().for_each(|hw| hw.part = 1);
+        record.value = None;
+        record.values = None;
+
+        // A tombstone is the second part of a delete. This also distinguishes its identity from
+        // that of a row with the same index.
+        if let Some(hw) = &mut record.hw {
+            hw.part = 1;
+        }
 
         let [db, schema, table] = &truncate.table.names;
         let name = qualified_name(if schema.is_empty() { db } else { schema }, table);
@@ -67,8 +74,14 @@ impl RecordFactory {
     ) -> (&'static str, Bytes) {
         let [db, schema, table] = &change.table.names;
         let schema = Some(schema.as_str()).filter(|name| !name.is_empty());
-        let mut names =
-            Names { connector: self.connector, name: &self.server, db, schema, table, pdb: None };
+        let mut names = TombstoneSource {
+            connector: self.connector,
+            name: &self.server,
+            db,
+            schema,
+            table,
+            pdb: None,
+        };
         change.source.write(&mut names);
         (SOURCE_HEADER, serde_json::to_vec(&names).unwrap_or_default().into())
     }

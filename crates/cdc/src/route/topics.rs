@@ -126,10 +126,14 @@ impl TopicRegistry {
         if self.escapes {
             return escaped(wanted).into();
         }
+
         let is_debezium = self.rule == TopicRule::Debezium;
-        let valid = |c: char| match c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-') {
-            true => std::iter::repeat_n(c, 1),
-            false => std::iter::repeat_n('_', if is_debezium { c.len_utf16() } else { 1 }),
+        let valid = |c: char| {
+            if c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-') {
+                std::iter::repeat_n(c, 1)
+            } else {
+                std::iter::repeat_n('_', if is_debezium { c.len_utf16() } else { 1 })
+            }
         };
         wanted.chars().flat_map(valid).collect::<String>().into()
     }
@@ -198,6 +202,8 @@ pub fn distinct_tables<'a>(
 ) -> impl Iterator<Item = &'a TableDescription> {
     let mut tables = Vec::from_iter(tables);
     tables.sort_by_key(|it| it.identity.revision);
+
+    // A later entry replaces an earlier one, so each map keeps one description for its key.
     let by_id = tables.into_iter().map(|it| (it.identity.id.as_ref().unwrap_or(&it.table), it));
     let by_name = by_id.collect::<HashMap<_, _>>().into_values().map(|it| (&it.table, it));
     by_name.collect::<HashMap<_, _>>().into_values()

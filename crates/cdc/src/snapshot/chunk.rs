@@ -107,9 +107,11 @@ impl<P, C, R> Chunk<P, C, R> {
 
     /// Updates `progress` to record that all rows of this chunk were delivered.
     pub fn advance(&self, progress: &mut Progress) {
-        match self.rows.last().filter(|_| !self.is_last) {
-            Some((_, frontier)) => progress.reach(&self.table, &self.order, frontier),
-            None => progress.finish(&self.table),
+        match self.rows.last() {
+            Some((_, frontier)) if !self.is_last => {
+                progress.reach(&self.table, &self.order, frontier)
+            }
+            _ => progress.finish(&self.table),
         }
     }
 
@@ -131,30 +133,42 @@ impl<P, C, R> Chunk<P, C, R> {
             progress.records += 1;
             Step::Advance(progress.clone(), has_marks.then_some((edge, progress.records - 1)))
         };
-        let begin = self.after.is_none().then(|| {
+
+        let begin = if self.after.is_none() {
             progress.reach(&self.table, &self.order, &[]);
-            marked(&mut progress, SnapshotEdge::Begin)
-        });
+            Some(marked(&mut progress, SnapshotEdge::Begin))
+        } else {
+            None
+        };
+
+        // Each row's progress is derived from the progress before the chunk's rows.
         let chunk = Arc::new((progress.clone(), self.table.clone(), self.order.clone()));
         let first = progress.records;
         let is_scoped = progress.is_scoped();
         let is_new = progress.is_untouched();
+
         self.advance(&mut progress);
         progress.records += self.rows.len() as u64;
         let after_rows = progress.records;
-        let end = match self.is_last {
-            true => marked(&mut progress, SnapshotEdge::End),
-            false => Step::Advance(progress, None),
+        let end = if self.is_last {
+            marked(&mut progress, SnapshotEdge::End)
+        } else {
+            Step::Advance(progress, None)
         };
+
         let rows = (first..).zip(std::mem::take(&mut self.rows));
         let rows = rows.map(move |(index, (row, frontier))| {
             let records = index + 1;
-            let mark = match () {
-                () if is_baseline => SnapshotMark::Baseline,
-                () if is_scoped => SnapshotMark::Incremental,
-                () if ends_snapshot && records == after_rows => SnapshotMark::Last,
-                () if is_new && index == first => SnapshotMark::First,
-                () => SnapshotMark::True,
+            let mark = if is_baseline {
+                SnapshotMark::Baseline
+            } else if is_scoped {
+                SnapshotMark::Incremental
+            } else if ends_snapshot && records == after_rows {
+                SnapshotMark::Last
+            } else if is_new && index == first {
+                SnapshotMark::First
+            } else {
+                SnapshotMark::True
             };
             Step::Row(
                 row,

@@ -77,9 +77,15 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
     /// Returns the snapshot progress as it will be after the buffered chunks are delivered. Returns
     /// `None` if the buffer is full.
     pub fn read_ahead(&self) -> Option<Progress> {
+        if self.held.len() >= self.settings.held_chunks {
+            return None;
+        }
+
         let mut ahead = self.progress.clone();
-        self.held.iter().for_each(|chunk| chunk.advance(&mut ahead));
-        (self.held.len() < self.settings.held_chunks).then_some(ahead)
+        for chunk in &self.held {
+            chunk.advance(&mut ahead);
+        }
+        Some(ahead)
     }
 
     /// Creates an empty chunk for the source to fill with the next rows of `table`. `ahead` is the
@@ -98,9 +104,7 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
             (configured, asked) => configured.or(asked).map(str::to_owned),
         };
         let after = ahead.frontier(&table, &order).map(<[String]>::to_vec);
-        let rows = Vec::new();
-        let max_rows = self.rows;
-        let bytes = 0;
+
         Chunk {
             table,
             until,
@@ -109,9 +113,9 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
             after,
             condition,
             is_last: true,
-            rows,
-            max_rows,
-            bytes,
+            rows: Vec::new(),
+            max_rows: self.rows,
+            bytes: 0,
         }
     }
 
@@ -130,6 +134,7 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
             self.rows = rule!("snapshot.halved", (self.rows / 2).max(MIN_CHUNK_ROWS) => self.rows);
             return Retry::Smaller;
         }
+
         self.failures += 1;
         if self.failures <= self.settings.retries {
             return Retry::Again;

@@ -18,10 +18,10 @@ impl Pending {
     /// array is used only if a comma-separated list would not round-trip.
     pub fn write(&self) -> Option<String> {
         let listed = Vec::from_iter(self.0.iter().map(String::as_str)).join(",");
-        match Self::read(Some(&listed)) == *self {
-            true => Some(listed).filter(|listed| !listed.is_empty()),
-            false => serde_json::to_string(&self.0).ok(),
+        if Self::read(Some(&listed)) != *self {
+            return serde_json::to_string(&self.0).ok();
         }
+        if listed.is_empty() { None } else { Some(listed) }
     }
 }
 

@@ -125,14 +125,17 @@ impl Progress {
 
     /// Describes the progress to an operator. Returns `None` if no snapshot is running.
     pub fn explain(&self) -> Option<String> {
+        if !self.is_running() {
+            return None;
+        }
+
         let (done, begun): (Vec<_>, Vec<_>) = self.tables.iter().partition(|(_, it)| it.done);
         let of = self.scope.as_ref().map_or("all tables".to_owned(), |scope| scope.join(", "));
         let state = if self.paused { "is paused" } else { "is running" };
         let at = begun.first().map(|(table, _)| format!(", and {table} is in progress"));
         let done = done.len();
         let at = at.unwrap_or_default();
-        self.is_running()
-            .then(|| format!("A snapshot of {of} {state}: {done} tables are complete{at}."))
+        Some(format!("A snapshot of {of} {state}: {done} tables are complete{at}."))
     }
 
     /// Returns true if a snapshot is unfinished.
@@ -184,13 +187,16 @@ impl Progress {
     /// Starts a snapshot of the tables in `scope`, or of all, with an optional SQL condition.
     pub fn begin(&mut self, scope: Option<Vec<String>>, condition: Option<String>) {
         self.end();
-        (self.complete, self.scope, self.condition) = (false, scope, condition);
+        self.complete = false;
+        self.scope = scope;
+        self.condition = condition;
     }
 
     /// Starts a baseline of `tables`.
     pub fn begin_baseline(&mut self, request: String, tables: Vec<String>) {
         self.begin(Some(tables), None);
-        (self.baseline, self.last_baseline) = (true, Some(request));
+        self.baseline = true;
+        self.last_baseline = Some(request);
     }
 
     /// Returns true if the running snapshot is a [baseline](crate::baseline).
@@ -241,7 +247,7 @@ impl Progress {
     pub(super) fn rename(&mut self, from: &str, to: &str) {
         let is_wanted = self.wants(from);
         self.tables.retain(|name, _| name != from && name != to);
-        if let Some(scope) = self.scope.as_mut().filter(|_| is_wanted) {
+        if is_wanted && let Some(scope) = &mut self.scope {
             scope.retain(|name| name != to);
             scope.push(to.to_owned());
         }

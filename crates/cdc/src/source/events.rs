@@ -1,5 +1,5 @@
-//! What a source has handled, so that nobody needs to act (rule U12). A task lists its recent events
-//! in one fact, which the worker removes from the status and stores. No I/O.
+//! Events that a source has handled, so that nobody needs to act (rule U12). A task lists its recent
+//! events in one fact, which the worker removes from the status and stores. No I/O.
 
 use std::time::UNIX_EPOCH;
 
@@ -92,8 +92,12 @@ impl RecentEvents {
 
     /// Returns the fact, unless there are no events.
     pub fn fact(&self) -> Option<Fact> {
+        if self.0.is_empty() {
+            return None;
+        }
+
         let lines: Vec<_> = self.0.iter().map(HandledEvent::line).collect();
-        (!lines.is_empty()).then(|| (Self::FACT, lines.join("\n")))
+        Some((Self::FACT, lines.join("\n")))
     }
 }
 

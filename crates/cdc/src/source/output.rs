@@ -290,12 +290,14 @@ impl Output {
     ) -> Result<usize, Rejected<R::Error>> {
         let from = self.records.len();
         self.factory.records(change, position, &mut self.records).map_err(Rejected::Value)?;
+
         let size =
             |record: &SourceRecord| record.key.iter().chain(&record.value).map(Bytes::len).sum();
         let size = self.records[from..].iter().map(size).max().unwrap_or(0);
         if size <= self.settings.record_limit {
             return Ok(size);
         }
+
         self.records.truncate(from);
         Err(Rejected::TooLarge(size))
     }
@@ -318,6 +320,7 @@ impl Output {
                 ("RECORD_TOO_LARGE", RowFault { cause, fix })
             }
         };
+
         let (before, after) = change.op.images();
         let row = after.or(before);
         let name = table_name(table);
@@ -326,6 +329,7 @@ impl Output {
             key.as_deref().map_or("unknown".into(), |key| row_data(String::from_utf8_lossy(key)));
         let place = origin.lane.map(|_| (origin.position, origin.index));
         let id = RowId::new(place, (&name, key.as_deref()), || row.map(R::values));
+
         let what =
             format!("a row of {name} with key {shown} at {source} cannot be delivered: {cause}");
         let remedy = format!(
@@ -357,8 +361,9 @@ impl Output {
             note => note.unwrap_or_default(),
         };
         error.what += &note;
+
         // Gap records and dead letters bypass the transforms, which may mask the key.
-        let key = key.filter(|_| self.settings.options.path != RecordPath::Transformed);
+        let key = if self.settings.options.path == RecordPath::Transformed { None } else { key };
         let what = format!("a row of {} was skipped: {cause}{note}", table_name(change.table));
         let gap = Change { op: Op::Gap { code: error.code, what: &what }, ..*change };
         self.factory.records(&gap, position, &mut self.records).map_err(|_| error.clone())?;
@@ -366,8 +371,11 @@ impl Output {
             record.key.clone_from(&key);
             record.hw.clone()
         });
-        // Debezium's consumers do not expect gap records.
-        self.records.pop_if(|_| self.settings.is_per_table);
+        if self.settings.is_per_table {
+            // Debezium's consumers do not expect gap records. Only the record's identity is used.
+            self.records.pop();
+        }
+
         let topic = Arc::clone(change.table.topic());
         self.skipped.push(SkippedRow { error, topic, key, value: dead_letter, hw });
         Ok(())
@@ -408,7 +416,12 @@ impl Output {
     ) -> Result<()> {
         let is_text =
             self.settings.modes.is_none() && self.settings.options.path == RecordPath::Direct;
-        let Some(row) = repair.old_row(table, key).filter(|_| is_text) else { return Ok(()) };
+        if !is_text {
+            return Ok(());
+        }
+        let Some(row) = repair.old_row(table, key) else { return Ok(()) };
+
+        // The delete travels in a header of a `ddl` record, so that other consumers do not apply it.
         let carrier = Op::Ddl { statement: REMOVAL_STATEMENT, is_inferred: true, change: None };
         let mut records = Vec::new();
         for op in [Op::Delete(&row[..]), carrier] {

@@ -26,7 +26,7 @@ const REPEAT_US: i64 = 60_000_000;
 const REPEATED_ROWS: &str = "repeated rows";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Cause {
+struct WarningCause {
     kind: &'static str,
     subject: String,
 }
@@ -37,7 +37,7 @@ struct Cause {
 /// A warning means that a person should act (rule U12). Use [`Self::note`] for everything else.
 #[derive(Clone, Debug, Default)]
 pub struct Warnings {
-    current: BTreeMap<Cause, String>,
+    current: BTreeMap<WarningCause, String>,
     events: RecentEvents,
 }
 
@@ -69,7 +69,7 @@ impl Warnings {
     /// Adds or updates the warning identified by `kind` and `subject`, and logs it if its text is
     /// new. `subject` is usually a table name, and may be empty.
     pub fn raise(&mut self, kind: &'static str, subject: impl Display, text: String) {
-        let cause = Cause { kind, subject: subject.to_string() };
+        let cause = WarningCause { kind, subject: subject.to_string() };
         if self.current.get(&cause) != Some(&text) {
             tracing::warn!("{text}");
             if self.current.len() >= KEPT_WARNINGS {
@@ -81,7 +81,7 @@ impl Warnings {
 
     /// Removes the warning identified by `kind` and `subject`.
     pub fn clear(&mut self, kind: &'static str, subject: impl Display) {
-        self.current.remove(&Cause { kind, subject: subject.to_string() });
+        self.current.remove(&WarningCause { kind, subject: subject.to_string() });
     }
 
     /// Removes all warnings about `subject`, such as a table.
@@ -94,7 +94,9 @@ impl Warnings {
     pub fn replace(&mut self, kind: &'static str, texts: impl IntoIterator<Item = String>) {
         let texts: std::collections::BTreeSet<String> = texts.into_iter().collect();
         self.current.retain(|cause, text| cause.kind != kind || texts.contains(text));
-        texts.into_iter().for_each(|text| self.raise(kind, text.clone(), text));
+        for text in texts {
+            self.raise(kind, text.clone(), text);
+        }
     }
 
     /// Raises the warning that a new snapshot duplicated rows, because `table` has no key and
@@ -158,11 +160,14 @@ impl Status {
             1 => self.activity += "; 1 warning",
             count => self.activity += &format!("; {count} warnings"),
         }
+
         if warnings.len() > SHOWN_WARNINGS {
             let hidden = warnings.drain(SHOWN_WARNINGS..).count();
             warnings.push(format!("{hidden} more warnings are in the server's log"));
         }
-        self.facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
+        if !warnings.is_empty() {
+            self.facts.push(("warnings", warnings.join("\n")));
+        }
         Self { stale_tables, ..self }
     }
 }

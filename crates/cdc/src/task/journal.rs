@@ -54,12 +54,12 @@ impl std::fmt::Display for Mark {
 }
 
 #[derive(Serialize, Deserialize)]
-struct RecordKey {
+struct JournalKey {
     sequence: u64,
 }
 
 #[derive(Serialize, Deserialize)]
-struct RecordValue<E> {
+struct JournalValue<E> {
     epoch: String,
     generation: Generation,
     entry: E,
@@ -67,7 +67,7 @@ struct RecordValue<E> {
 
 /// The newest value of each key in the state topic. A value that cannot be parsed is kept as
 /// `None`.
-pub struct StoredRecords<E>(BTreeMap<u64, Option<RecordValue<E>>>);
+pub struct StoredRecords<E>(BTreeMap<u64, Option<JournalValue<E>>>);
 
 impl<E> Default for StoredRecords<E> {
     fn default() -> Self {
@@ -79,7 +79,7 @@ impl<E: Entry> StoredRecords<E> {
     /// Adds the topic's next record.
     pub fn add(&mut self, record: &OwnRecord) {
         let key = record.key.as_deref().and_then(|key| serde_json::from_slice(key).ok());
-        let Some(RecordKey { sequence }) = key else { return };
+        let Some(JournalKey { sequence }) = key else { return };
         match &record.value {
             Some(value) => drop(self.0.insert(sequence, serde_json::from_slice(value).ok())),
             None => drop(self.0.remove(&sequence)),
@@ -106,12 +106,14 @@ impl<I: Eq + Hash> Journal<I> {
     ///
     /// Without a mark, the state starts empty, and all existing records are ignored.
     pub fn open<E: Entry<Id = I>>(records: StoredRecords<E>, mark: Option<Mark>) -> (Self, Vec<E>) {
-        let (epoch, sequence) = mark.map_or_else(
-            || (uuid::Uuid::new_v4().as_u64_pair().0, 0),
-            |it| (it.epoch, it.sequence),
-        );
+        let (epoch, sequence) = match mark {
+            Some(mark) => (mark.epoch, mark.sequence),
+            None => (uuid::Uuid::new_v4().as_u64_pair().0, 0),
+        };
         let mut journal =
             Self { epoch, sequence, current: HashMap::new(), obsolete: VecDeque::new() };
+
+        // No stored offset covers a record after the mark or of another epoch, so it is obsolete.
         let mut entries = Vec::new();
         let epoch = journal.epoch_text();
         for (number, value) in records.0 {
@@ -136,7 +138,7 @@ impl<I: Eq + Hash> Journal<I> {
     pub fn append(&mut self, entry: impl Entry<Id = I>, generation: Generation) -> (Bytes, Bytes) {
         self.sequence += 1;
         self.supersede(&entry, self.sequence, self.sequence);
-        let value = RecordValue { epoch: self.epoch_text(), generation, entry };
+        let value = JournalValue { epoch: self.epoch_text(), generation, entry };
         // Strings, numbers and maps with string keys always serialise.
         (key(self.sequence), serde_json::to_vec(&value).unwrap_or_default().into())
     }
@@ -154,9 +156,14 @@ impl<I: Eq + Hash> Journal<I> {
     fn supersede(&mut self, entry: &impl Entry<Id = I>, number: u64, after: u64) {
         let (id, exists) = entry.id();
         let old = if exists { self.current.insert(id, number) } else { self.current.remove(&id) };
+        if let Some(old) = old {
+            self.obsolete.push_back((after, old));
+        }
+
         // A removal is deleted after the record that it removes.
-        let numbers = old.into_iter().chain((!exists).then_some(number));
-        self.obsolete.extend(numbers.map(|number| (after, number)));
+        if !exists {
+            self.obsolete.push_back((after, number));
+        }
     }
 
     fn epoch_text(&self) -> String {
@@ -165,5 +172,5 @@ impl<I: Eq + Hash> Journal<I> {
 }
 
 fn key(sequence: u64) -> Bytes {
-    serde_json::to_vec(&RecordKey { sequence }).unwrap_or_default().into()
+    serde_json::to_vec(&JournalKey { sequence }).unwrap_or_default().into()
 }

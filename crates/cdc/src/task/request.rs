@@ -65,7 +65,9 @@ pub fn cancellation(prefix: &str) -> Outcome {
 
 fn signal(prefix: &str, mut signal: Value, mut answer: Value) -> Outcome {
     let id = Generation::mint().to_string();
-    (signal["id"], answer["request"]) = (id.as_str().into(), id.as_str().into());
+    signal["id"] = id.as_str().into();
+    answer["request"] = id.as_str().into();
+
     let topic = signals_topic(prefix);
     let key = prefix.to_owned().into();
     let value = signal.to_string().into();
@@ -90,6 +92,8 @@ pub fn table_named<T>(
             [exact == asked, plain.eq_ignore_ascii_case(asked), short.eq_ignore_ascii_case(asked)];
         Some((matches.iter().position(|it| *it)?, exact, table))
     };
+
+    // Only the tables with the most exact kind of match count.
     let mut found: Vec<_> = tables.filter_map(rank).collect();
     let best = found.iter().map(|it| it.0).min();
     found.retain(|it| Some(it.0) == best);

@@ -45,12 +45,12 @@ pub struct Search {
 }
 
 #[derive(Deserialize)]
-struct Envelope {
-    source: Source,
+struct SourceEnvelope {
+    source: SourceNames,
 }
 
 #[derive(Deserialize)]
-struct Source {
+struct SourceNames {
     connector: String,
     name: Option<String>,
     db: String,
@@ -94,6 +94,8 @@ impl Search {
     /// The connector must not write to the topic during the search.
     pub async fn run(self, store: Arc<dyn TaskStore>, found: mpsc::Sender<Vanished>) {
         let hasher = RandomState::new();
+
+        // A share is the keys whose hash modulo `of` is `share`. One that is too large is halved.
         let mut shares = vec![(0_u64, 1_u64)];
         while let Some((share, of)) = shares.pop() {
             let is_in_share = |key: &Bytes| hasher.hash_one(payload(key)) % of == share;
@@ -121,6 +123,8 @@ impl Search {
         let mut bytes = 0;
         let mut vanished = Vec::new();
         let mut delivered = HashSet::new();
+
+        // The topic is read newest first, so the first record of a key decides its state.
         let mut take = |record: LoggedRecord, header: Option<Bytes>| {
             let Some(key) = record.key.filter(&is_in_share) else {
                 return ControlFlow::Continue(());
@@ -149,6 +153,8 @@ impl Search {
             }
         };
         store.read_newest_with_header(&self.topic, SOURCE_HEADER, &mut take).await?;
+
+        // A key that the snapshot delivered with another schema is the same row.
         vanished.retain(|(_, key): &(i32, Bytes)| !delivered.contains(payload(key)));
         Ok((bytes <= PASS_BYTES || seen.len() == 1).then_some(vanished))
     }
@@ -156,13 +162,15 @@ impl Search {
     /// Returns true if a record's envelope, or a tombstone's `header`, names another table.
     fn is_foreign(&self, value: Option<&[u8]>, header: Option<&[u8]>) -> bool {
         let source = match value {
-            Some(value) => serde_json::from_slice(payload(value)).map(|Envelope { source }| source),
+            Some(value) => {
+                serde_json::from_slice(payload(value)).map(|SourceEnvelope { source }| source)
+            }
             None => serde_json::from_slice(header.unwrap_or_default()),
         };
         source.is_ok_and(|source| !self.is_named_by(&source))
     }
 
-    fn is_named_by(&self, source: &Source) -> bool {
+    fn is_named_by(&self, source: &SourceNames) -> bool {
         let Some([database, schema, table]) = &self.names else { return true };
         // A PostgreSQL database can be renamed, and is not part of the topic's name.
         (source.db == *database || source.connector == "postgresql")
@@ -179,7 +187,7 @@ impl Search {
         let value = payload(value);
         match serde_json::from_slice(value) {
             _ if self.names.is_none() => true,
-            Ok(Envelope { source }) => self.is_named_by(&source),
+            Ok(SourceEnvelope { source }) => self.is_named_by(&source),
             // A transform removed the envelope, and may have merged tables.
             Err(_) if value.starts_with(br#"{""#) => false,
             // Formats such as Avro cannot be read here.

@@ -41,7 +41,7 @@ struct RequestedTable<N> {
 }
 
 #[derive(Debug)]
-enum Kind<N> {
+enum CommandKind<N> {
     Snapshot(Vec<RequestedTable<N>>),
     Baseline(Vec<N>),
     Repair(N, Repair),
@@ -61,7 +61,7 @@ enum Kind<N> {
 pub struct Command<N> {
     id: String,
     /// The action, or the reason that the signal is ignored.
-    kind: Result<Kind<N>, String>,
+    kind: Result<CommandKind<N>, String>,
 }
 
 impl<N: Name> Command<N> {
@@ -90,15 +90,17 @@ impl<N: Name> Command<N> {
                     let refusal = fault.clone().or(missing);
                     RequestedTable { name, condition: predicate.clone(), refusal }
                 });
-                Ok(Kind::Snapshot(requested.collect()))
+                Ok(CommandKind::Snapshot(requested.collect()))
             }
             Ok(Request::Baseline { tables: names }) if !settings.is_per_table => {
                 let names = BTreeSet::from_iter(names);
                 let mut captured = tables.captured();
                 captured.retain(|name| names.contains(&name.to_string()));
-                Ok(Kind::Baseline(captured))
+                Ok(CommandKind::Baseline(captured))
             }
-            Ok(Request::Stop) => Ok(Kind::Stop { patterns: Patterns::default(), matched: vec![] }),
+            Ok(Request::Stop) => {
+                Ok(CommandKind::Stop { patterns: Patterns::default(), matched: vec![] })
+            }
             _ => Err("it is not a snapshot request".to_owned()),
         };
         Self { id, kind }
@@ -124,18 +126,18 @@ impl<N: Name> Command<N> {
                     });
                     RequestedTable { name, condition, refusal: None }
                 });
-                Ok(Kind::Snapshot(requested.collect()))
+                Ok(CommandKind::Snapshot(requested.collect()))
             }
             Action::Stop(patterns) => {
-                Ok(Kind::Stop { matched: matching(tables, &patterns), patterns })
+                Ok(CommandKind::Stop { matched: matching(tables, &patterns), patterns })
             }
-            Action::Pause => Ok(Kind::Pause),
-            Action::Resume => Ok(Kind::Resume),
+            Action::Pause => Ok(CommandKind::Pause),
+            Action::Resume => Ok(CommandKind::Resume),
             Action::Log(message) => {
                 tracing::info!(id, "signal: {}", message.escape_debug());
-                Ok(Kind::Nothing)
+                Ok(CommandKind::Nothing)
             }
-            Action::None => Ok(Kind::Nothing),
+            Action::None => Ok(CommandKind::Nothing),
         });
         Self { id, kind }
     }
@@ -145,7 +147,7 @@ fn checked_repair<N: Name>(
     repair: Repair,
     settings: &SourceSettings,
     tables: &impl CapturedTables<N>,
-) -> Result<Kind<N>, String> {
+) -> Result<CommandKind<N>, String> {
     if settings.is_per_table {
         return Err("only a trail can have a repair".to_owned());
     }
@@ -153,7 +155,7 @@ fn checked_repair<N: Name>(
     checked.map_err(|fault| format!("the condition {fault}"))?;
     let name = tables.captured().into_iter().find(|name| name.to_string() == repair.table);
     let name = name.ok_or_else(|| format!("{} is not captured", repair.table))?;
-    Ok(Kind::Repair(name, repair))
+    Ok(CommandKind::Repair(name, repair))
 }
 
 fn matching<N: Name>(tables: &impl CapturedTables<N>, patterns: &Patterns) -> Vec<N> {
@@ -171,6 +173,7 @@ fn selected<N: Name>(
 ) -> Result<Vec<N>, String> {
     let mut found = matching(tables, patterns);
     let known: Vec<String> = found.iter().flat_map(|name| tables.pattern_names(name)).collect();
+
     // A pattern that spells out a name may mean a table that is newer than the last catalog check.
     let spelled =
         written.iter().filter(|text| !text.contains(['*', '+', '?', '|', '[', '(', '\\']));
@@ -179,6 +182,7 @@ fn selected<N: Name>(
         let is_known = known.iter().any(|alias| alias.eq_ignore_ascii_case(&plain));
         patterns.matches(&plain) && !is_known && tables.may_appear(name)
     }));
+
     if found.is_empty() {
         return Err(format!("no captured table matches {}", written.join(", ")));
     }
@@ -190,33 +194,36 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     /// replaced or cancelled.
     pub fn apply(&mut self, Command { id, kind }: Command<N>) {
         match kind {
-            Ok(Kind::Snapshot(tables)) => self.request(&id, tables),
-            Ok(Kind::Baseline(tables)) => {
+            Ok(CommandKind::Snapshot(tables)) => self.request(&id, tables),
+            Ok(CommandKind::Baseline(tables)) => {
                 for name in tables {
                     tracing::info!("a new consumer requested a baseline of {name}");
                     self.queue(&name, Job { baseline: Some(id.clone()), ..Job::default() });
                 }
             }
-            Ok(Kind::Repair(name, repair)) => {
+            Ok(CommandKind::Repair(name, repair)) => {
                 tracing::info!(sink = repair.sink, "a repair of {name} was requested");
                 let cursor = C::requested(repair.condition.as_deref());
                 self.queue(&name, repair.into_job(cursor));
             }
-            Ok(Kind::Stop { patterns, matched }) => {
+            Ok(CommandKind::Stop { patterns, matched }) => {
                 let is_named = |name: &&N| {
                     patterns.is_empty() || matched.contains(name) || patterns.matches(&name.plain())
                 };
                 let names: Vec<N> =
                     self.waiting().map(|(name, _)| name).filter(is_named).cloned().collect();
-                names.iter().for_each(|name| self.cancel(name));
+                for name in &names {
+                    self.cancel(name);
+                }
+
                 let names = names.iter().map(N::plain).collect::<Vec<_>>().join(",");
                 self.notify(Some(&id), "ABORTED", &[("data_collections", &names)]);
             }
-            Ok(kind @ (Kind::Pause | Kind::Resume)) => {
-                self.is_paused = matches!(kind, Kind::Pause);
+            Ok(kind @ (CommandKind::Pause | CommandKind::Resume)) => {
+                self.is_paused = matches!(kind, CommandKind::Pause);
                 self.notify(Some(&id), if self.is_paused { "PAUSED" } else { "RESUMED" }, &[]);
             }
-            Ok(Kind::Nothing) => {}
+            Ok(CommandKind::Nothing) => {}
             Err(reason) => tracing::warn!(id, "a signal is ignored, because {reason}"),
         }
     }
@@ -231,6 +238,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
                 self.queue(&name, job);
                 continue;
             };
+
             tracing::warn!(request = id, "the snapshot of {name} failed: {refusal}");
             // The outcome keeps a waiting client from taking an earlier job's for its own.
             self.change_table(&name, |table| {

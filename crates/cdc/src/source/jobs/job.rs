@@ -96,8 +96,11 @@ impl<C: Cursor> Job<C> {
     /// Returns the reason to mark the table as stale if this job is abandoned. Returns `None` if
     /// the job has not begun or reads only part of the table.
     fn unfinished(&self) -> Option<String> {
-        (self.cursor.has_begun() && self.replaces())
-            .then(|| "its snapshot is incomplete".to_owned())
+        if self.cursor.has_begun() && self.replaces() {
+            Some("its snapshot is incomplete".to_owned())
+        } else {
+            None
+        }
     }
 }
 
@@ -163,7 +166,10 @@ impl Outcome {
     /// Returns the reason that consumers' rows of the table may be out of date, or `None` if they
     /// are up to date.
     pub fn stale_reason(&self) -> Option<&String> {
-        self.stale.as_ref().or(self.reason.as_ref().filter(|_| self.state == Ending::Stale))
+        if self.stale.is_none() && self.state == Ending::Stale {
+            return self.reason.as_ref();
+        }
+        self.stale.as_ref()
     }
 }
 
@@ -223,8 +229,11 @@ impl<C: Cursor> TableJobs<C> {
         if job.request.is_none() && self.jobs.iter().any(covers) {
             return;
         }
+
+        // A full queue is replaced by one snapshot of the whole table.
         if self.jobs.len() >= WAITING_JOBS {
-            (job.condition, job.cursor) = (None, C::requested(None));
+            job.condition = None;
+            job.cursor = C::requested(None);
         }
 
         if job.replaces() {
@@ -265,7 +274,8 @@ impl<C: Cursor> TableJobs<C> {
             && Repair::of_job(&job).is_some()
             && let Some(reason) = job.unfinished()
         {
-            (self.last.get_or_insert_default().stale, self.baseline) = (Some(reason), None);
+            self.last.get_or_insert_default().stale = Some(reason);
+            self.baseline = None;
             return Some(job);
         }
 
@@ -278,7 +288,8 @@ impl<C: Cursor> TableJobs<C> {
         self.baseline = None;
         let was_stale = self.last.as_ref().and_then(Outcome::stale_reason).cloned();
         let stale = match state {
-            Ending::Completed => was_stale.filter(|_| !job.replaces()),
+            Ending::Completed if job.replaces() => None,
+            Ending::Completed => was_stale,
             _ => job.unfinished().or_else(|| job.reason.clone()).or(was_stale),
         };
         let reason = failure.or_else(|| job.reason.clone());
@@ -290,6 +301,7 @@ impl<C: Cursor> TableJobs<C> {
     /// Returns the reason that consumers' rows of the table may be out of date. Returns `None` if
     /// they are up to date, or if a snapshot of the whole table is already queued.
     pub fn stale_reason(&self) -> Option<&String> {
-        self.last.as_ref()?.stale_reason().filter(|_| !self.jobs.iter().any(Job::repairs))
+        let reason = self.last.as_ref()?.stale_reason()?;
+        if self.jobs.iter().any(Job::repairs) { None } else { Some(reason) }
     }
 }

@@ -19,7 +19,7 @@ pub use report::{TableReport, baseline_report, pending_requests, snapshot_report
 
 /// The sort key of a table in the snapshot queue. A table whose job has begun sorts first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Place<N> {
+struct QueuePlace<N> {
     is_waiting: bool,
     name: N,
 }
@@ -35,7 +35,7 @@ pub struct Jobs<N, C> {
     /// Whether a signal has paused the jobs. A table's first snapshot runs regardless.
     pub is_paused: bool,
     tables: BTreeMap<N, TableJobs<C>>,
-    queue: BTreeSet<Place<N>>,
+    queue: BTreeSet<QueuePlace<N>>,
     stale: BTreeSet<N>,
     changed: BTreeSet<N>,
     /// Snapshot progress notifications that are not yet written. `None` if notifications are
@@ -66,19 +66,28 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     /// Calls `change` on a table's jobs and last outcome, and updates the queue to match.
     pub fn change_table<T>(&mut self, name: &N, change: impl FnOnce(&mut TableJobs<C>) -> T) -> T {
         let place = |table: &TableJobs<C>| {
-            Some(Place { is_waiting: !table.jobs.front()?.cursor.has_begun(), name: name.clone() })
+            Some(QueuePlace {
+                is_waiting: !table.jobs.front()?.cursor.has_begun(),
+                name: name.clone(),
+            })
         };
         let before = self.tables.remove(name).unwrap_or_default();
         let mut after = before.clone();
         let result = change(&mut after);
+
         if after != before {
             self.changed.insert(name.clone());
             if let Some(old) = place(&before) {
                 self.queue.remove(&old);
             }
-            self.queue.extend(place(&after));
+            if let Some(new) = place(&after) {
+                self.queue.insert(new);
+            }
+
             self.stale.remove(name);
-            self.stale.extend(after.stale_reason().map(|_| name.clone()));
+            if after.stale_reason().is_some() {
+                self.stale.insert(name.clone());
+            }
         }
 
         if !after.jobs.is_empty() || after.last.is_some() || after.baseline.is_some() {
@@ -155,6 +164,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
             _ => ("ended without completing", "SQL_EXCEPTION"),
         };
         tracing::info!(rows = job.rows, "the snapshot of {name} {result}");
+
         if job.request.is_some() || job.is_first {
             let request = job.request.as_deref();
             self.notify_scanned(request, &name.plain(), &tables, job.rows, status);
@@ -187,7 +197,10 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     pub fn mark_stale(&mut self, name: &N, reason: String) {
         let outcome = Outcome { state: Ending::Stale, reason: Some(reason), ..Outcome::default() };
         self.fail_baseline(name, "it changed without row events");
-        self.change_table(name, |table| (table.last, table.baseline) = (Some(outcome), None));
+        self.change_table(name, |table| {
+            table.last = Some(outcome);
+            table.baseline = None;
+        });
     }
 
     /// Returns the stale tables, except those that a queued job will read again in full.

@@ -58,11 +58,13 @@ impl<C: Cursor> TableJobs<C> {
             Ending::Cancelled => "cancelled",
             Ending::Failed => "failed",
         };
-        let stale = last.stale.clone().filter(|_| last.state != Ending::Failed);
+
+        // The reason of a failure is its error message, and not the staleness that it caused.
+        let stale = if last.state == Ending::Failed { None } else { last.stale.clone() };
         Some(TableReport {
             table,
             state,
-            rows: (state != "stale").then(|| last.rows.to_string()),
+            rows: if state == "stale" { None } else { Some(last.rows.to_string()) },
             reason: stale.or_else(|| last.reason.clone()),
             request: last.request.clone(),
         })
@@ -81,8 +83,11 @@ pub async fn pending_requests(
 ) -> Result<Vec<String>> {
     let mut pending = Vec::new();
     let mut note = |record: OwnRecord| {
-        let value = record.value.filter(|_| record.offset >= next);
-        pending.extend(value.map(|value| Signal::read(&value).id));
+        if let Some(value) = &record.value
+            && record.offset >= next
+        {
+            pending.push(Signal::read(value).id);
+        }
     };
     topics.read(&signals_topic(&settings.scope), &mut note).await?;
     Ok(pending)

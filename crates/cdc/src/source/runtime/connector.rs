@@ -213,17 +213,20 @@ impl<S: DatabaseSource> SourceConnector for DatabaseConnector<S> {
         let settings = own.as_ref();
         let mut records = StoredRecords::<S::Entry>::default();
         topics.read(&state_topic(&settings.scope), &mut |record| records.add(&record)).await?;
+
         // A running task deletes superseded records, so the offset may no longer find its own.
         let newest = Self::state_mark(offset).map(|mark| Mark { sequence: u64::MAX, ..mark });
         let (state, jobs) = State::<S>::load(settings, records, newest);
         let next = state.header().signals.get(&signals_topic(&settings.scope)).copied();
         let pending = pending_requests(settings, next.unwrap_or(i64::MAX), topics).await?;
+
         if name == baseline::REPORT {
             let tables =
                 state.tables().iter().filter(|(name, table)| S::has_rows(&own, name, table));
             let captured = next.map(|_| tables.map(|(name, _)| name).collect());
             return Ok(Some(json!(baseline_report(settings, &pending, captured, &jobs))));
         }
+
         let tables = jobs.tables().iter().filter_map(|(name, table)| table.report(name));
         Ok(Some(snapshot_report(&pending, tables)))
     }
@@ -236,6 +239,7 @@ impl<S: DatabaseSource> SourceConnector for DatabaseConnector<S> {
             Plan::Done(outcome) => return Ok(outcome),
             Plan::Snapshot(arguments) => arguments,
         };
+
         let tables = S::resolve_request(settings, &arguments).await?;
         let mut tables: Vec<String> = tables.iter().map(ToString::to_string).collect();
         tables.sort();

@@ -12,7 +12,7 @@ use highwater_connector::{
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::task::{Links, Message};
+use super::task::{LoopMessage, TaskLinks};
 use super::{DatabaseSource, State, StoredOffset as _};
 use crate::schema::TableSchema;
 use crate::settings::{signals_topic, state_topic};
@@ -53,7 +53,7 @@ pub struct Context<S: DatabaseSource> {
     pub warnings: Warnings,
     /// The handle through which the task reads its topics and stores its offset.
     pub store: Arc<dyn TaskStore>,
-    pub(super) links: Links,
+    pub(super) links: TaskLinks,
     pub(super) signal_topics: Vec<SignalTopic>,
     pub(super) next_tick: Instant,
     pub(super) next_heartbeat: Instant,
@@ -67,7 +67,7 @@ impl<S: DatabaseSource> Context<S> {
         generation: Generation,
         descriptions: Vec<TableDescription>,
         store: Arc<dyn TaskStore>,
-        links: Links,
+        links: TaskLinks,
     ) -> Self {
         let shared = (**settings).as_ref();
         let descriptions = S::own_descriptions(settings, descriptions);
@@ -103,7 +103,9 @@ impl<S: DatabaseSource> Context<S> {
     pub async fn resume(&mut self, offset: S::Offset) -> Result<()> {
         let topic = state_topic(&self.shared().scope);
         let mark = offset.state();
-        (self.sent, self.offset) = (offset.clone(), offset);
+        self.sent = offset.clone();
+        self.offset = offset;
+
         let mut records = StoredRecords::<S::Entry>::default();
         self.store.read_back(&topic, 0, &mut |record| records.add(&record)).await?;
         (self.state, self.jobs) = State::load(self.shared(), records, mark);
@@ -115,6 +117,7 @@ impl<S: DatabaseSource> Context<S> {
                 start_over_remedy("start over with a new snapshot"),
             ));
         }
+
         self.links.shared.stored.store(self.state.mark().sequence, Ordering::Relaxed);
         self.follow_signals().await
     }
@@ -210,7 +213,8 @@ impl<S: DatabaseSource> Context<S> {
     pub fn end_batch(&mut self) {
         let is_between = !self.offset.is_inside_transaction();
         if let Some(last) = self.output.records.last_mut() {
-            (last.position, last.boundary) = (Arc::new(self.offset.clone()), is_between);
+            last.position = Arc::new(self.offset.clone());
+            last.boundary = is_between;
         }
     }
 
@@ -231,10 +235,14 @@ impl<S: DatabaseSource> Context<S> {
         if self.offset.is_inside_transaction() {
             return self.send_first(self.output.records.len()).await;
         }
+
         // A stopping worker waits for a boundary, which state records and heartbeats are not.
         self.end_batch();
+
+        // If no record carries the new offset, an idle item does.
         let is_moved = self.sent != self.offset;
-        let idle = (is_moved && self.output.records.is_empty()).then(|| self.position());
+        let is_idle = is_moved && self.output.records.is_empty();
+        let idle = if is_idle { Some(self.position()) } else { None };
         self.send(self.output.records.len(), idle).await?;
         if is_moved {
             self.sent = self.offset.clone();
@@ -255,16 +263,19 @@ impl<S: DatabaseSource> Context<S> {
         if count == 0 && skipped.is_empty() && idle.is_none() {
             return Ok(());
         }
+
+        // The records leave the buffer only after the last await, so cancellation loses none.
         let permit = self.links.messages.reserve().await;
         let permit = permit.map_err(|_| stopped((*self.settings).as_ref()))?;
         let items =
             records.drain(..count).map(SourceItem::Record).chain(idle.map(SourceItem::Idle));
-        permit.send(Message::Items { items: items.collect(), skipped: std::mem::take(skipped) });
+        permit
+            .send(LoopMessage::Items { items: items.collect(), skipped: std::mem::take(skipped) });
         *bytes = 0;
         Ok(())
     }
 
-    pub(super) async fn tell(&mut self, message: Message) -> Result<()> {
+    pub(super) async fn send_message(&mut self, message: LoopMessage) -> Result<()> {
         self.links.messages.send(message).await.map_err(|_| stopped(self.shared()))
     }
 
@@ -290,7 +301,7 @@ impl<S: DatabaseSource> Context<S> {
         self.save_state();
         self.flush().await?;
         let (done, stored) = oneshot::channel();
-        self.tell(Message::Store { offset: self.offset.offset(), done }).await?;
+        self.send_message(LoopMessage::Store { offset: self.offset.offset(), done }).await?;
         self.links.shared.stored.fetch_max(self.state.mark().sequence, Ordering::Relaxed);
         Ok(stored)
     }
@@ -312,9 +323,11 @@ impl<S: DatabaseSource> Context<S> {
     ) -> Result<()> {
         // The search must not start before the log has all rows of the snapshot.
         self.checkpoint_and_wait().await?;
+
         let (sender, mut found) = mpsc::channel(4);
         let search = Search::new(table, &self.output.topics, began, self.output.generation());
         let _search = Background::spawn(search.run(Arc::clone(&self.store), sender));
+
         let position = self.position();
         let dialect = self.shared().dialect;
         let ended = || Err(dialect.transient("the search for vanished keys ended early"));
@@ -338,14 +351,18 @@ impl<S: DatabaseSource> Context<S> {
         if !self.shared().options.has_row_keys() {
             return Ok(());
         }
+
         let generation = self.output.generation();
         let delivered = &mut self.output.delivered;
         let mut take = |record: LoggedRecord| {
             let hw = record.hw.filter(|hw| hw.generation == generation && *hw.position >= *point);
             let Some(hw) = hw else { return ControlFlow::Break(()) };
             // The key is copied, because it shares its memory with the values of its batch.
-            let key = record.key.filter(|_| hw.position == point);
-            delivered.extend(key.as_deref().map(Bytes::copy_from_slice));
+            if let Some(key) = &record.key
+                && hw.position == point
+            {
+                delivered.insert(Bytes::copy_from_slice(key));
+            }
             ControlFlow::Continue(())
         };
         self.store.read_newest_first(topic, &mut take).await

@@ -68,6 +68,7 @@ impl<S: DatabaseSource> Context<S> {
         let key: Vec<usize> = rules
             .key(&plain, columns.iter().map(|column| column.name.as_str()))
             .unwrap_or_else(primary_key);
+
         let mut schemas = Vec::new();
         let mut listed = Vec::new();
         let mut types = DescribedTypes::default();
@@ -100,6 +101,7 @@ impl<S: DatabaseSource> Context<S> {
             types,
             (since, 0),
         );
+
         if warnings.is_empty() {
             self.warnings.clear(HIDDEN_COLUMN, name);
         } else {
@@ -113,10 +115,8 @@ impl<S: DatabaseSource> Context<S> {
         let key = if key.is_empty() { Key::None } else { Key::Columns(key) };
         let topic = self.output.topic(name)?;
         let version = resolved.description.version;
-        Ok(Described {
-            schema: TableSchema::new(names, topic, version, schemas, key),
-            change: resolved.change.filter(|_| !self.shared().is_per_table),
-        })
+        let change = if self.shared().is_per_table { None } else { resolved.change };
+        Ok(Described { schema: TableSchema::new(names, topic, version, schemas, key), change })
     }
 
     fn follow_rules(&self, name: &S::Name, table: &CatalogTable<'_>) -> Followed {
@@ -143,12 +143,14 @@ impl<S: DatabaseSource> Context<S> {
         if revealed.is_empty() {
             return;
         }
+
         let reason = format!("a rule no longer hides its columns {}", revealed.join(", "));
         if self.shared().handling(ChangeHandling::Warn) == ChangeHandling::Snapshot {
             self.jobs.queue(name, Job { reason: Some(reason), ..Job::default() });
         } else {
             self.jobs.mark_stale(name, reason);
         }
+
         // The description forgets that the columns were hidden, so the job must precede it.
         self.save_state();
     }

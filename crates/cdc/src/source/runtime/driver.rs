@@ -8,7 +8,7 @@ use std::time::Duration;
 use highwater_connector::OwnRecord;
 use tokio::time::Instant;
 
-use super::task::Message;
+use super::task::LoopMessage;
 use super::{Context, DatabaseSource, StoredOffset as _};
 use crate::debezium::Signal;
 use crate::source::{Command, Result, Status};
@@ -20,7 +20,7 @@ const TICK: Duration = Duration::from_millis(50);
 
 /// A pending request to deliver every change that the database committed before the request was
 /// made.
-struct Barrier<E> {
+struct PendingBarrier<E> {
     /// The request's sequence number, counted since the task started.
     number: u64,
     log_end: E,
@@ -35,26 +35,29 @@ pub(super) async fn run<S: DatabaseSource>(mut source: S) {
     let ended = work(&mut source).await;
     let context = source.context();
     let message = match ended {
-        Ok(()) => Message::Complete,
+        Ok(()) => LoopMessage::Complete,
         Err(error) => {
             // The whole transactions before the error are delivered.
             let last = context.output.records.iter().rposition(|record| record.boundary);
             let _ = context.send_first(last.map_or(0, |index| index + 1)).await;
-            Message::Failed(S::amend_error(&context.settings, error))
+            LoopMessage::Failed(S::amend_error(&context.settings, error))
         }
     };
-    let _ = context.tell(message).await;
+    let _ = context.send_message(message).await;
 }
 
 async fn work<S: DatabaseSource>(source: &mut S) -> Result<()> {
     // A restart can continue a snapshot only if its job is stored.
     source.context().checkpoint().await?;
+
     let mut wait = Duration::ZERO;
     let mut barrier = None;
     let mut passed = 0;
     while !is_complete(source.context()) {
         source.read_changes(wait).await?;
         wait = TICK;
+
+        // A chunk is read only between transactions. After one, the next read does not wait.
         if !source.context().offset.is_inside_transaction()
             && let Some(table) = source.next_job()
             && !waits_for_sinks(source.context(), &table).await
@@ -142,6 +145,7 @@ async fn take_signals<S: DatabaseSource>(source: &mut S) -> Result<()> {
                 source.before_signal().await?;
                 source.take_signal(Signal::of_record(&value));
             }
+
             let context = source.context();
             let topic = context.signal_topics[index].name.clone();
             context.state.header_mut().signals.insert(topic, offset + 1);
@@ -159,9 +163,15 @@ pub fn publish_status<S: DatabaseSource>(source: &mut S) {
         let jobs = &source.context().jobs;
         let (rows, is_first) = jobs.job(&table).map_or((0, false), |job| (job.rows, job.is_first));
         let left = jobs.waiting_count().saturating_sub(1);
+
         status.activity += &format!("; snapshot of {table}: {rows} rows, {left} more tables");
-        status.activity.extend(obstacle.map(|obstacle| format!(", {obstacle}")));
-        status.activity.extend((jobs.is_paused && !is_first).then_some(", paused by a signal"));
+        if let Some(obstacle) = obstacle {
+            status.activity += &format!(", {obstacle}");
+        }
+        if jobs.is_paused && !is_first {
+            status.activity += ", paused by a signal";
+        }
+
         if jobs.runnable().next().is_none() {
             status.facts.push(("snapshot_paused", "true".to_owned()));
         }
@@ -178,7 +188,7 @@ pub fn publish_status<S: DatabaseSource>(source: &mut S) {
 /// `open` is the barrier in progress. `passed` is the number of the last completed barrier.
 async fn advance_barrier<S: DatabaseSource>(
     source: &mut S,
-    open: &mut Option<Barrier<S::LogEnd>>,
+    open: &mut Option<PendingBarrier<S::LogEnd>>,
     passed: &mut u64,
 ) -> Result<()> {
     let number = source.context().links.shared.barriers.load(Ordering::Acquire);
@@ -190,9 +200,10 @@ async fn advance_barrier<S: DatabaseSource>(
         Some(barrier) => barrier,
         None => {
             let signal_ends = signal_ends(source.context()).await?;
-            Barrier { number, log_end: source.log_end().await?, signal_ends }
+            PendingBarrier { number, log_end: source.log_end().await?, signal_ends }
         }
     };
+
     let context = source.context();
     let is_quiet = context.jobs.is_idle()
         && next_signals(context).zip(&barrier.signal_ends).all(|((_, next), end)| next >= *end);
@@ -207,7 +218,7 @@ async fn advance_barrier<S: DatabaseSource>(
     // The answer to the barrier lists the stale tables.
     publish_status(source);
     source.context().checkpoint().await?;
-    source.context().tell(Message::Passed(number)).await
+    source.context().send_message(LoopMessage::Passed(number)).await
 }
 
 /// Returns each signal topic with the offset of the next record to apply.

@@ -135,8 +135,13 @@ impl<S: DatabaseSource> State<S> {
             changed: BTreeSet::new(),
             journal,
         };
-        entries.into_iter().for_each(|entry| entry.restore(&mut state, &mut jobs));
+
+        for entry in entries {
+            entry.restore(&mut state, &mut jobs);
+        }
         jobs.is_paused = state.header.is_paused;
+
+        // Restoring marks the entries as changed, although they are already stored.
         jobs.take_changed();
         state.changed.clear();
         (state, jobs)
@@ -178,7 +183,9 @@ impl<S: DatabaseSource> State<S> {
     /// Modifies the state of a table, if it has one.
     pub fn change_table(&mut self, name: &S::Name, change: impl FnOnce(&mut S::TableState)) {
         let mut table = self.tables.get(name).cloned();
-        table.as_mut().map(change);
+        if let Some(table) = &mut table {
+            change(table);
+        }
         self.set_table(name, table);
     }
 
@@ -202,7 +209,11 @@ impl<S: DatabaseSource> State<S> {
         }
         self.changed.extend(jobs.take_changed().into_iter().map(S::Entry::id_of_jobs));
         output.notify(jobs.take_notifications(), position);
-        self.journal.take_obsolete(stored).for_each(|key| output.state(key, None, position));
+
+        // The tombstones come first, because a new record may reuse one of their keys.
+        for key in self.journal.take_obsolete(stored) {
+            output.state(key, None, position);
+        }
         for id in std::mem::take(&mut self.changed) {
             let entry = S::Entry::current(id, self, jobs);
             let (key, value) = self.journal.append(entry, output.generation());

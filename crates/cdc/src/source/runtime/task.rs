@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_millis(150);
 
 /// A message from the source's background loop to the task that the worker polls. Messages keep
 /// their order.
-pub(super) enum Message {
+pub(super) enum LoopMessage {
     Items {
         items: Vec<SourceItem>,
         skipped: Vec<SkippedRow>,
@@ -41,7 +41,7 @@ pub(super) enum Message {
 }
 
 /// The values shared between the task and the source's background loop.
-pub(super) struct Shared {
+pub(super) struct SharedTaskState {
     pub(super) status: watch::Sender<Status>,
     /// The sequence number of the last state topic record that a restart from the stored offset
     /// would load.
@@ -52,16 +52,16 @@ pub(super) struct Shared {
 }
 
 /// The channel and shared values through which the source's background loop reaches its task.
-pub(super) struct Links {
-    pub(super) messages: mpsc::Sender<Message>,
-    pub(super) shared: Arc<Shared>,
+pub(super) struct TaskLinks {
+    pub(super) messages: mpsc::Sender<LoopMessage>,
+    pub(super) shared: Arc<SharedTaskState>,
 }
 
-enum Phase {
+enum TaskPhase {
     /// The task has not started, or has stopped.
     Closed,
     Running {
-        messages: mpsc::Receiver<Message>,
+        messages: mpsc::Receiver<LoopMessage>,
         store: Arc<dyn TaskStore>,
         _work: Background<()>,
     },
@@ -72,8 +72,8 @@ enum Phase {
 /// returns its records.
 pub(super) struct DatabaseTask<S: DatabaseSource> {
     settings: Arc<S::Settings>,
-    shared: Arc<Shared>,
-    phase: Phase,
+    shared: Arc<SharedTaskState>,
+    phase: TaskPhase,
     /// The number of the last completed barrier, which is a request to deliver everything committed
     /// before it.
     passed: u64,
@@ -81,7 +81,7 @@ pub(super) struct DatabaseTask<S: DatabaseSource> {
 
 impl<S: DatabaseSource> DatabaseTask<S> {
     pub(super) fn new(settings: S::Settings) -> Self {
-        let shared = Shared {
+        let shared = SharedTaskState {
             status: watch::Sender::new(Status::new("not reading", Vec::new())),
             stored: AtomicU64::new(0),
             barriers: AtomicU64::new(0),
@@ -89,7 +89,7 @@ impl<S: DatabaseSource> DatabaseTask<S> {
         Self {
             settings: Arc::new(settings),
             shared: Arc::new(shared),
-            phase: Phase::Closed,
+            phase: TaskPhase::Closed,
             passed: 0,
         }
     }
@@ -103,11 +103,12 @@ impl<S: DatabaseSource> DatabaseTask<S> {
 impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
     async fn start(&mut self, start: Start, store: Arc<dyn TaskStore>) -> Result<()> {
         let (sender, messages) = mpsc::channel(1);
-        let links = Links { messages: sender, shared: Arc::clone(&self.shared) };
+        let links = TaskLinks { messages: sender, shared: Arc::clone(&self.shared) };
         let Start { offset, generation, tables } = start;
         let mut context =
             Context::<S>::new(&self.settings, generation, tables, Arc::clone(&store), links);
         let stored = offset.filter(|offset| !offset.0.is_empty());
+
         // A finished snapshot needs no connection. `open` reports an offset that is unusable.
         if !S::OPENS_WHEN_COMPLETE
             && !self.source_settings().snapshot.streams()
@@ -118,7 +119,7 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
             && !S::has_added_tables(&mut context).await
         {
             context.publish(Status::complete());
-            self.phase = Phase::Complete;
+            self.phase = TaskPhase::Complete;
             return Ok(());
         }
 
@@ -126,31 +127,33 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
         let mut source = opened.map_err(|error| self.source_settings().advised(error))?;
         driver::publish_status(&mut source);
         self.phase =
-            Phase::Running { messages, store, _work: Background::spawn(driver::run(source)) };
+            TaskPhase::Running { messages, store, _work: Background::spawn(driver::run(source)) };
         Ok(())
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceItem>> {
-        let Phase::Running { messages, store, .. } = &mut self.phase else {
+        let TaskPhase::Running { messages, store, .. } = &mut self.phase else {
             tokio::time::sleep(POLL).await;
             return Ok(Vec::new());
         };
 
         match tokio::time::timeout(POLL, messages.recv()).await {
-            Ok(Some(Message::Items { items, skipped })) => {
+            Ok(Some(LoopMessage::Items { items, skipped })) => {
                 for row in skipped {
                     store.skip(row).await?;
                 }
                 return Ok(items);
             }
             // The worker has sent everything that earlier polls returned, so the offset can cover it.
-            Ok(Some(Message::Store { offset, done })) => {
+            Ok(Some(LoopMessage::Store { offset, done })) => {
                 store.store(&offset).await?;
                 let _ = done.send(());
             }
-            Ok(Some(Message::Passed(number))) => self.passed = number,
-            Ok(Some(Message::Complete)) => self.phase = Phase::Complete,
-            Ok(Some(Message::Failed(error))) => return Err(self.source_settings().advised(error)),
+            Ok(Some(LoopMessage::Passed(number))) => self.passed = number,
+            Ok(Some(LoopMessage::Complete)) => self.phase = TaskPhase::Complete,
+            Ok(Some(LoopMessage::Failed(error))) => {
+                return Err(self.source_settings().advised(error));
+            }
             Ok(None) => {
                 return Err(self
                     .source_settings()
@@ -173,7 +176,7 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
     }
 
     async fn stop(&mut self) {
-        self.phase = Phase::Closed;
+        self.phase = TaskPhase::Closed;
     }
 
     fn table_topics(&self, tables: &[TableDescription]) -> Vec<Arc<str>> {
@@ -203,6 +206,6 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
 
     fn has_passed_barrier(&self) -> bool {
         let requested = self.shared.barriers.load(Ordering::Relaxed);
-        requested > 0 && (self.passed == requested || matches!(self.phase, Phase::Complete))
+        requested > 0 && (self.passed == requested || matches!(self.phase, TaskPhase::Complete))
     }
 }
