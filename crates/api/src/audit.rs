@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::open_enum::open_enum;
+use crate::json::open_enum;
 
 open_enum! {
     /// The result of an audit so far.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::open_enum::open_enum;
+use crate::json::open_enum;
 use crate::problem::ErrorObject;
 
 /// A request for a backup.

@@ -5,7 +5,7 @@ use schemars::r#gen::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::open_enum::open_enum;
+use crate::json::open_enum;
 
 open_enum! {
     /// The state of a connector or task.

@@ -25,19 +25,17 @@ pub mod delivery;
 pub mod edits;
 pub mod events;
 pub mod health;
+mod json;
 pub mod lifecycle;
 pub mod moves;
-mod open_enum;
 pub mod openapi;
 pub mod overview;
 pub mod pipeline_edits;
 pub mod pipelines;
 pub mod problem;
-mod received;
 pub mod repair;
 pub mod routes;
 pub mod row_history;
-pub mod scalar;
 pub mod snapshots;
 pub mod streams;
 pub mod target;
@@ -46,7 +44,7 @@ mod tests;
 pub mod topics;
 pub mod verify;
 
-pub use received::Received;
+pub use json::{Received, scalar};
 
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]

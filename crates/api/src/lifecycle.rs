@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::AuditOverview;
-use crate::open_enum::open_enum;
+use crate::json::open_enum;
 use crate::overview::{Concern, Condition};
 
 /// A pipeline file to plan or to apply.

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::open_enum::open_enum;
+use crate::json::open_enum;
 use crate::problem::ErrorObject;
 use crate::scalar::Text;
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::audit::AuditOverview;
-use crate::open_enum::open_enum;
+use crate::json::open_enum;
 use crate::problem::ErrorObject;
 use crate::scalar::present;
 use crate::snapshots::StaleTable;

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::open_enum::open_enum;
+use crate::json::open_enum;
 use crate::scalar::present;
 
 /// The tables whose rows can be searched in a topic.

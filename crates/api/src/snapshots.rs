@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::open_enum::open_enum;
+use crate::json::open_enum;
 use crate::scalar::present;
 
 /// A request to read tables again.

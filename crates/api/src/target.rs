@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::TableAudit;
-use crate::open_enum::open_enum;
+use crate::json::open_enum;
 use crate::problem::ErrorObject;
 
 /// A sink's target and inputs.
