@@ -8,7 +8,7 @@ use crate::connector::Pipeline;
 use crate::endpoint::Endpoint;
 use crate::error::CommandError;
 
-/// What a cut-over without its source knows about the target's rows.
+/// The evidence that a cut-over without its source has about the target's rows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

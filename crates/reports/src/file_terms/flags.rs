@@ -7,7 +7,7 @@ use super::lines::scalar;
 /// The flags whose value is a setting, each with the part that has it.
 const SETTING_FLAGS: [(&str, &str); 2] = [("--sink-set", "destination"), ("--set", "source")];
 
-/// What gives a PostgreSQL target names in lower case.
+/// The setting that gives a PostgreSQL target names in lower case.
 const LOWER_CASE: &str = "`quote.identifiers: false` under the destination's `settings:`";
 
 /// The other flags. A longer form comes before its beginning.

@@ -22,7 +22,7 @@ const NAMED_OBJECTS: usize = 20;
 const GENERAL_REMEDY: &str =
     "look for the cause in the server's log; to check every part, run highwater doctor";
 
-/// What is observed of a pipeline.
+/// The observations from which a pipeline's condition is derived.
 pub(super) struct PipelineEvidence<'a> {
     /// Its origin and its steps.
     pub(super) wiring: &'a PipelineOverview,

@@ -1,5 +1,5 @@
-//! What was asked for: the members of a pipeline's stored record that bear on its condition. The
-//! crate `highwater-pipeline` writes the record. No I/O.
+//! The members of a pipeline's stored record that affect its condition.
+//! The crate `highwater-pipeline` writes the record. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
