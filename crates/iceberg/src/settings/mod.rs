@@ -154,6 +154,10 @@ impl Settings {
         let is_history = config.text(WRITE_MODE) == "history";
         let isolates_tables = config.text(FAILURE_SCOPE) == "table";
         let memory_bytes = config.int(MEMORY) as usize;
+        let interval = match config.int(INTERVAL) {
+            0.. => config.millis(INTERVAL),
+            _ => Duration::from_secs(if target.is_local() { 10 } else { 60 }),
+        };
         Ok(Self {
             connector: config.connector().to_owned(),
             cluster: None,
@@ -162,10 +166,7 @@ impl Settings {
             choices: Choices::read(config)?,
             lowers_names: config.text(NAME_MAPPING) == "lower",
             isolates_tables,
-            interval: match config.int(INTERVAL) {
-                0.. => config.millis(INTERVAL),
-                _ => Duration::from_secs(if target.is_local() { 10 } else { 60 }),
-            },
+            interval,
             string_columns: string_columns.into_iter().map(str::to_owned).collect(),
             selection: Selection::read(config)?,
             rules: Rules {
@@ -186,6 +187,7 @@ impl Settings {
                     ..Retention::default()
                 },
                 erasure_age: age(ERASURE_AGE).filter(|_| !is_history),
+                quiet_time: TableOptions::quiet_time_for(interval),
                 ..TableOptions::new(cache.to_owned())
             },
             namespace: namespace.to_owned(),

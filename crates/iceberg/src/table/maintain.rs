@@ -10,8 +10,10 @@ use super::files::Files;
 use super::manifests::Purpose;
 use crate::catalog::Commit;
 use crate::error::{Error, Result};
-use crate::format::{Properties, Update, now_ms};
-use crate::maintenance::{Activity, References, expired_refs, plan_expiry};
+use crate::format::{Partition, Properties, Update, now_ms};
+use crate::maintenance::{
+    Activity, Consolidation, References, expired_refs, max_file_rows, plan_expiry,
+};
 use crate::storage::{Depth, Listed, Location};
 
 /// The time without a commit after which a table can count as idle.
@@ -27,6 +29,7 @@ pub(super) struct Maintenance {
     /// None until this writer has fenced the others.
     last_commit: Option<Instant>,
     has_run_since_commit: bool,
+    consolidation: Consolidation<Partition>,
     /// The snapshots that existed at the last check for orphans.
     known_snapshots: Option<Vec<i64>>,
     /// Whether the files were checked for an interrupted erasure.
@@ -84,6 +87,7 @@ impl TableWriter {
             && (self.expiry_frees_files()
                 || self.is_erasure_due()
                 || self.shows_removed_partitions()
+                || !self.files_to_consolidate().is_empty()
                 || self.has_unerased_files()?)
         {
             self.fence()?;
@@ -159,6 +163,7 @@ impl TableWriter {
         let is_due = self.is_erasure_due()
             || activity == Activity::Idle && self.shows_removed_partitions()
             || self.contents.files.has_stray_deletes()
+            || !self.files_to_consolidate().is_empty()
             || !self.contents.files_to_compact(activity, |_| true).is_empty();
         if !is_due || self.has_draft() {
             return Ok(());
@@ -168,9 +173,15 @@ impl TableWriter {
         let mut ids = self.contents.files_to_compact(activity, |_| true);
         if self.is_erasure_due() {
             ids.extend(self.files_to_erase());
-            ids.sort_unstable();
-            ids.dedup();
         }
+
+        let consolidated = self.files_to_consolidate();
+        if !consolidated.is_empty() {
+            self.maintenance.consolidation.note_pass(Instant::now());
+            ids.extend(consolidated);
+        }
+        ids.sort_unstable();
+        ids.dedup();
 
         self.contents.rewrite(&ids, &[])?;
         match self.attempt(Properties::new(), Purpose::Compaction)? {
@@ -190,6 +201,21 @@ impl TableWriter {
             }
         }
         Ok(())
+    }
+
+    /// Returns the files of the small partitions that are due to become one file each.
+    fn files_to_consolidate(&mut self) -> Vec<u32> {
+        if self.has_draft() {
+            return Vec::new();
+        }
+
+        let now = Instant::now();
+        let options = &self.contents.options;
+        let max_rows = max_file_rows(self.contents.schema.fields.len());
+        let partitions = self.contents.files_by_partition(|_| true);
+        let consolidation = &mut self.maintenance.consolidation;
+        consolidation.observe(&partitions, options.target_file_bytes, max_rows, now);
+        consolidation.plan(options.target_file_bytes, options.quiet_time, now)
     }
 
     /// Reads Iceberg's standard property for tables whose files must never be deleted.

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use crate::maintenance::Retention;
 
+const MIN_QUIET_TIME: Duration = Duration::from_secs(10);
+
 /// The settings of a writer.
 #[derive(Clone, Debug)]
 pub(crate) struct TableOptions {
@@ -20,6 +22,8 @@ pub(crate) struct TableOptions {
     pub(crate) retention: Retention,
     /// The longest time that a deleted value stays in the current files.
     pub(crate) erasure_age: Option<Duration>,
+    /// The time without changes after which a small partition is rewritten as one file.
+    pub(crate) quiet_time: Duration,
     /// The folder in which key indexes outlive their writers.
     pub(crate) index_folder: Option<PathBuf>,
 }
@@ -34,8 +38,14 @@ impl TableOptions {
             buffer_bytes: 16 << 20,
             retention: Retention::default(),
             erasure_age: None,
+            quiet_time: MIN_QUIET_TIME,
             index_folder: None,
         }
+    }
+
+    /// Returns a `quiet_time` that no partition reaches while every commit changes it.
+    pub(crate) fn quiet_time_for(commit_interval: Duration) -> Duration {
+        commit_interval.saturating_mul(2).max(MIN_QUIET_TIME)
     }
 }
 

@@ -45,12 +45,11 @@ impl Input<'_> {
 }
 
 impl Contents {
-    /// Plans one pass of compaction among the chosen files, each partition by itself.
-    pub(super) fn files_to_compact(
+    /// Groups the chosen files by partition.
+    pub(super) fn files_by_partition(
         &self,
-        activity: Activity,
         is_chosen: impl Fn(&TrackedFile) -> bool,
-    ) -> Vec<u32> {
+    ) -> BTreeMap<&Partition, Vec<Candidate>> {
         let mut partitions = BTreeMap::<_, Vec<_>>::new();
         for (id, file) in self.files.data.iter().filter(|(_, file)| is_chosen(file)) {
             partitions.entry(&file.partition).or_default().push(Candidate {
@@ -60,9 +59,19 @@ impl Contents {
                 deleted_rows: file.deleted.len(),
             });
         }
+        partitions
+    }
+
+    /// Plans one pass of compaction among the chosen files, each partition by itself.
+    pub(super) fn files_to_compact(
+        &self,
+        activity: Activity,
+        is_chosen: impl Fn(&TrackedFile) -> bool,
+    ) -> Vec<u32> {
         let target_bytes = self.options.target_file_bytes;
         let max_rows = max_file_rows(self.schema.fields.len());
-        let plans = partitions
+        let plans = self
+            .files_by_partition(is_chosen)
             .into_values()
             .map(|files| plan_compaction(files, target_bytes, max_rows, activity));
         self.one_pass(plans)

@@ -355,6 +355,35 @@ fn erasure_reaches_an_earlier_data_folder() {
 }
 
 #[test]
+fn a_restarted_writer_leaves_one_file_in_each_quiet_partition() {
+    let field = PartitionField {
+        source_id: 2,
+        field_id: 1000,
+        name: "c2".into(),
+        transform: Transform::Identity,
+    };
+    let design = Design { partition: vec![field], ..Design::default() };
+    let lake = Lake::designed(&schema(&[Type::Long, Type::String], &[1]), &design);
+    let rows = |ids: std::ops::Range<i64>| ids.map(|id| row(id, &(id % 5).to_string()));
+    lake.write(rows(0..10));
+    let mut writer = lake.write(rows(10..20));
+    writer.delete(row(0, "")).unwrap();
+    commit(&mut writer);
+    writer.maintain().unwrap();
+    assert_eq!(lake.summary("total-data-files"), 10);
+
+    let options = TableOptions { quiet_time: Duration::ZERO, ..lake.options() };
+    let mut writer = lake.open(options).unwrap();
+    writer.maintain().unwrap();
+    // The budget for copying grows with each second.
+    std::thread::sleep(Duration::from_secs(1));
+    writer.maintain().unwrap();
+    assert_eq!(lake.summary("total-data-files"), 5);
+    assert_eq!(lake.summary("total-delete-files"), 0);
+    assert_eq!(lake.rows(), super::lake::sorted(rows(1..20).collect()));
+}
+
+#[test]
 fn erasure_leaves_no_partition_value_in_the_manifests() {
     let field = PartitionField {
         source_id: 2,
