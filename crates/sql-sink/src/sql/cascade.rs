@@ -93,6 +93,25 @@ impl ChildRows<'_> {
     ///
     /// The query returns at most `limit` rows, and skips rows with a NULL in those columns.
     pub(crate) fn select(&self, parents: &[KeyValues], wanted: &[&Column], limit: usize) -> String {
+        format!("SELECT DISTINCT {} LIMIT {limit}", self.selection(parents, wanted))
+    }
+
+    /// Like [`Self::select`], for several lists of parents at once. Each result row starts with the
+    /// index of its list.
+    pub(crate) fn select_each(
+        &self,
+        lists: &[&[KeyValues]],
+        wanted: &[&Column],
+        limit: usize,
+    ) -> String {
+        let queries = join(lists.iter().enumerate(), " UNION ALL ", |(at, parents)| {
+            format!("SELECT DISTINCT {at}, {}", self.selection(parents, wanted))
+        });
+        format!("{queries} LIMIT {limit}")
+    }
+
+    /// Returns the columns, the table and the condition of a query for child rows.
+    fn selection(&self, parents: &[KeyValues], wanted: &[&Column]) -> String {
         let list = join(wanted, ", ", |column| match (self.engine, column.kind) {
             (Engine::MySql, SqlType::Binary(_)) => {
                 format!("CONCAT('\\x', HEX({}))", self.quoted(column))
@@ -104,7 +123,7 @@ impl ChildRows<'_> {
             join(wanted, "", |column| format!(" AND {} IS NOT NULL", self.quoted(column)));
         let rows = self.table.rows(self.engine);
         let condition = self.live(&self.refer_to(parents));
-        format!("SELECT DISTINCT {list} FROM {rows} WHERE {condition}{present} LIMIT {limit}")
+        format!("{list} FROM {rows} WHERE {condition}{present}")
     }
 
     /// Returns the child table's foreign key columns that have a collation, each with its position

@@ -3,6 +3,7 @@
 //!
 //! `table` compares a record's columns with the target table. `net` reduces changes to one per key.
 //! `batch` groups changes into steps, which are groups of changes that can share statements.
+//! `stages` orders changes around unlogged foreign key actions.
 //! `postgres` and `mysql` write the statements of a step.
 //!
 //! Names and values from records reach a statement only through the functions of this module, or as
@@ -21,6 +22,7 @@ mod new_table;
 mod postgres;
 mod snapshot;
 mod spelling;
+mod stages;
 mod table;
 mod value_list;
 pub(crate) mod whole_row;
@@ -35,6 +37,7 @@ pub(crate) use net::{Coupling, Reordering, UniqueValues, net_changes};
 pub(crate) use new_table::{NewColumn, NewTable};
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys, removal_count};
 pub(crate) use spelling::Spelling;
+pub(crate) use stages::{Ancestry, Footprint, Link, ParentEffect, RowChange, TableColumns, stages};
 pub(crate) use table::{
     Binding, Column, MARKER, Marker, NARROWED, Table, addition, alterations, creation,
     declared_type, position, redefinition,

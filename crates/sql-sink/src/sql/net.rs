@@ -80,7 +80,7 @@ impl Key {
 
 /// Returns true if `text` has the one spelling of its value that is accepted here. Two different
 /// texts that pass are therefore different values.
-fn is_canonical(column: &Column, text: &str) -> bool {
+pub(super) fn is_canonical(column: &Column, text: &str) -> bool {
     let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     match column.kind {
         SqlType::Integer(_) | SqlType::Decimal(_) => {

@@ -16,6 +16,7 @@ use super::evolution::{Mode, not_settled};
 use super::key_change::{join_key_changes, join_whole_rows, mark_replaced_rows};
 use super::merging::name_partition;
 use super::removal::keyless_read;
+use super::rows::Order;
 use super::status::Counts;
 use super::tables::{Destination, Tables};
 use super::waiting::Waiting;
@@ -79,6 +80,11 @@ pub(super) fn kind(entry: &Entry) -> Kind {
         _ if is_cleanup(entry) => Kind::Cleanups,
         _ => Kind::Rows,
     }
+}
+
+/// Returns true if a record is a row change that may leave its place among similar records.
+fn is_movable(entry: &Entry) -> bool {
+    kind(entry) == Kind::Rows && keyless_read(entry).is_none()
 }
 
 /// Returns true if two adjacent records can be applied in one group.
@@ -255,17 +261,24 @@ impl Applier {
         self.convert(&mut batch[loaded..]);
         self.is_ordered = false;
         self.write_ahead(&mut batch[loaded..]).await.map_err(|error| (0, error))?;
-        let batch = &*batch;
         let groups = batch[loaded..].chunk_by(belong_together);
         let ends = groups
             .scan(loaded, |end, group| Some(std::mem::replace(end, *end + group.len())..*end));
         let mut ranges: Vec<_> = ends.collect();
         ranges.reverse();
         let mut failed_until = 0;
+        let mut staged_until = 0;
         while let Some(range) = ranges.pop() {
             let start = range.start;
-            let entries = &batch[range.clone()];
             self.is_ordered = start < failed_until;
+            if start >= staged_until {
+                staged_until =
+                    start + batch[start..].iter().take_while(|it| is_movable(it)).count();
+                let movable = &mut batch[start..staged_until];
+                Box::pin(self.write_stages(movable)).await.map_err(|error| (start, error))?;
+            }
+
+            let entries = &batch[range.clone()];
             self.read_states(&batch[start..]).await.map_err(|error| (start, error))?;
             let outcome = self.attempt(entries).await;
             self.note_spellings(entries);
@@ -329,7 +342,10 @@ impl Applier {
                 self.truncate(entries).await
             }
             _ if self.is_declined(first).await? => Ok(()),
-            _ => self.write_with_actions(entries).await,
+            _ => {
+                let unwritten: Vec<_> = entries.iter().filter(|entry| !entry.is_written).collect();
+                self.write_with_actions(&unwritten, Order::Source).await
+            }
         }
     }
 

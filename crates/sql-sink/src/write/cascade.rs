@@ -5,7 +5,9 @@
 //! keys may change some of them too. If an action cannot be replayed, its child table is reported
 //! as stale.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+mod staging;
+
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use highwater_connector::{CascadeColumn, KeyAction, Retry};
@@ -13,6 +15,7 @@ use highwater_connector::{CascadeColumn, KeyAction, Retry};
 use super::Entry;
 use super::apply::Applier;
 use super::near_matches::Search;
+use super::rows::{Order, split};
 use super::tables::check_names;
 use crate::error::Result;
 use crate::evolve::Mapping;
@@ -24,6 +27,9 @@ use crate::target::{CopyEvent, CopyName, Violation};
 /// The maximum number of child row keys that are kept in memory while following multi-level foreign
 /// key cascades for one group of changes.
 const MAX_FOLLOWED_ROWS: usize = 1_000_000;
+
+/// The most lists of parent rows whose children one query finds.
+const LISTS_PER_QUERY: usize = 50;
 
 /// A foreign key action to replay: the delete or update of the child rows that refer to the given
 /// parent rows.
@@ -54,6 +60,11 @@ impl Effect {
             KeyAction::SetNull => Some(vec![None; source.columns.len()]),
         };
         Some(Self { key, parents, values })
+    }
+
+    /// Returns true if both effects delete, or both update, the child rows of one foreign key.
+    fn is_similar(&self, other: &Self) -> bool {
+        self.key == other.key && self.values.is_some() == other.values.is_some()
     }
 }
 
@@ -111,6 +122,8 @@ struct Plan {
     statements: Vec<String>,
     /// The indexes of the foreign keys whose actions cannot be replayed in the target.
     failed: HashSet<usize>,
+    /// The number of child rows that have been read to find the next level.
+    followed_rows: usize,
 }
 
 /// Returns true if two consecutive records can be written together. Either neither triggers a
@@ -149,14 +162,19 @@ fn referenced(
 /// referenced values of a foreign key are unknown, its index is added to `failed` instead.
 fn first_effects(
     settings: &Settings,
-    entries: &[Entry],
+    entries: &[&Entry],
     first: &ParentChange,
     failed: &mut HashSet<usize>,
-) -> VecDeque<Effect> {
+) -> Vec<Effect> {
     let appends = settings.write_mode == WriteMode::History
         || settings.insert_mode == InsertMode::Insert
         || settings.key_mode == KeyMode::Kafka;
-    let effect = |key: usize| {
+    if appends || !first.is_trail {
+        failed.extend(&first.acting);
+        return Vec::new();
+    }
+
+    let effect = |key: usize, entries: &[&Entry]| {
         let columns = &first.cascades.keys[key].source.parent_columns;
         let mut parents = Vec::new();
         let mut new = None;
@@ -172,26 +190,35 @@ fn first_effects(
         }
         Effect::of(&first.cascades, key, parents, new)
     };
-    let mut effects = VecDeque::new();
+
+    // Each update has its own new values.
+    let entries_per_effect = if first.new.is_some() { 1 } else { entries.len() };
+    let mut effects = Vec::new();
     for key in &first.acting {
-        match (first.is_trail && !appends).then(|| effect(*key)).flatten() {
-            Some(effect) => effects.push_back(effect),
-            None => failed.extend([*key]),
+        for entries in entries.chunks(entries_per_effect) {
+            match effect(*key, entries) {
+                Some(effect) => effects.push(effect),
+                None => failed.extend([*key]),
+            }
         }
     }
     effects
 }
 
 impl Applier {
-    /// Applies row changes and their foreign key actions. The entries must satisfy [`are_alike`]. If a
-    /// record is rejected, the transaction is left as it was before the call.
-    pub(super) async fn write_with_actions(&mut self, entries: &[Entry]) -> Result<()> {
+    /// Applies row changes and their foreign key actions. The entries must satisfy [`are_alike`], or
+    /// form a stage. If a record is rejected, the transaction is left as it was before the call.
+    pub(super) async fn write_with_actions(
+        &mut self,
+        entries: &[&Entry],
+        order: Order,
+    ) -> Result<()> {
         let Some(first) = entries.first().and_then(|entry| entry.parent_change.as_deref()) else {
-            return self.write_rows(entries).await;
+            return self.write_in_order(entries, order).await;
         };
         let counts = self.counts;
         self.target.execute("SAVEPOINT actions").await?;
-        let outcome = Box::pin(self.write_parents(entries, first)).await;
+        let outcome = Box::pin(self.write_parents(entries, first, order)).await;
         match &outcome {
             Err(error) if error.retry != Retry::Never => return outcome,
             Err(_) => {
@@ -203,108 +230,147 @@ impl Applier {
         self.target.execute("RELEASE SAVEPOINT actions").await.and(outcome)
     }
 
-    async fn write_parents(&mut self, group: &[Entry], first: &ParentChange) -> Result<()> {
+    async fn write_parents(
+        &mut self,
+        group: &[&Entry],
+        first: &ParentChange,
+        order: Order,
+    ) -> Result<()> {
         let mut plan = self.plan_actions(group, first).await?;
         // This order satisfies foreign keys of the target that have no actions of their own.
         if first.new.is_none() {
             plan.statements.reverse();
-            self.run_actions(&mut plan, first).await?;
-            self.write_rows(group).await?;
+            self.run_actions(&mut plan, first, order).await?;
+            self.write_in_order(group, order).await?;
         } else {
-            self.write_rows(group).await?;
-            self.run_actions(&mut plan, first).await?;
+            self.write_in_order(group, order).await?;
+            self.run_actions(&mut plan, first, order).await?;
         }
         self.report_children(first, plan.failed).await
     }
 
     /// Runs the statements that replay foreign key actions.
     ///
-    /// If they violate a unique index, the actions are marked as failed and no error is returned.
-    /// The source accepted the same actions, so the violation shows that a child table differs from
-    /// its source.
-    async fn run_actions(&mut self, plan: &mut Plan, change: &ParentChange) -> Result<()> {
+    /// If they violate a unique index in the source's order, the actions are marked as failed and no
+    /// error is returned. The source accepted the same actions, so the violation shows that a child
+    /// table differs from its source.
+    async fn run_actions(
+        &mut self,
+        plan: &mut Plan,
+        change: &ParentChange,
+        order: Order,
+    ) -> Result<()> {
         if plan.statements.is_empty() {
             return Ok(());
         }
-        match self.try_statements(&plan.statements).await? {
-            Some(error) if Violation::of(&error) != Some(Violation::Unique) => return Err(error),
-            Some(_) => plan.failed.extend(&change.acting),
-            None => {}
+        let Some(error) = self.try_statements(&plan.statements).await? else { return Ok(()) };
+        if order != Order::Source || Violation::of(&error) != Some(Violation::Unique) {
+            return Err(error);
         }
+
+        plan.failed.extend(&change.acting);
         Ok(())
     }
 
     /// Finds the child rows that a group of parent row changes affects, at every cascade level, and
     /// plans the statements that change them.
-    async fn plan_actions(&mut self, group: &[Entry], first: &ParentChange) -> Result<Plan> {
-        let settings = Arc::clone(&self.settings);
-        let cascades = &*first.cascades;
+    async fn plan_actions(&mut self, group: &[&Entry], first: &ParentChange) -> Result<Plan> {
         let mut plan = Plan::default();
-        let mut effects = first_effects(&settings, group, first, &mut plan.failed);
+        let mut effects = first_effects(&self.settings, group, first, &mut plan.failed);
         // Rows can refer to each other in a cycle.
         let mut seen = HashMap::<_, HashSet<_>>::new();
-        let mut room = MAX_FOLLOWED_ROWS;
-        while let Some(mut effect) = effects.pop_front() {
-            let seen = seen.entry((effect.key, effect.values.clone())).or_default();
-            effect.parents.retain(|values| seen.insert(values.clone()));
-            if effect.parents.is_empty() {
-                continue;
+        while !effects.is_empty() {
+            let mut level = std::mem::take(&mut effects);
+            for effect in &mut level {
+                let seen = seen.entry((effect.key, effect.values.clone())).or_default();
+                effect.parents.retain(|values| seen.insert(values.clone()));
             }
+            level.retain(|effect| !effect.parents.is_empty());
 
-            let key = &cascades.keys[effect.key];
-            let child = self.child(key, true).await?;
-            let found = child.as_ref().filter(|child| !child.is_shared);
-            let Some((child, rows)) =
-                found.and_then(|child| Some((child, child.rows(&settings, key)?)))
-            else {
-                plan.failed.insert(effect.key);
-                continue;
-            };
-
-            // No statement reaches a row that waits outside its table.
-            if self.waiting.as_ref().is_some_and(|all| all.may_refer(&rows, &effect.parents)) {
-                plan.failed.insert(effect.key);
-            }
-
-            let parent = match cascades.keys.iter().find(|other| is_parent(other, key)) {
-                Some(other) if !rows.text_columns().is_empty() => self.child(other, true).await?,
-                _ => None,
-            };
-            for parents in effect.parents.chunks(MAX_KEYS) {
-                let sql = match &effect.values {
-                    Some(values) => rows.set(parents, values),
-                    None => rows.delete(parents),
-                };
-                plan.statements.push(sql);
-                let referenced = match &parent {
-                    Some(parent) => parent.referenced(&settings, key),
-                    None => changed_parent(group, key),
-                };
-                let values = effect.values.as_deref();
-                let search = Search { rows: &rows, referenced, parents, values };
-                if self.has_near_match(&search).await? {
-                    plan.failed.insert(effect.key);
-                }
-
-                for next in next_keys(cascades, &effect) {
-                    let wanted =
-                        child.columns(&settings, &cascades.keys[next].source.parent_columns);
-                    let found = match wanted {
-                        Some(wanted) => {
-                            Some(self.target.query(&rows.select(parents, &wanted, room)).await?)
-                        }
-                        None => None,
-                    };
-                    let Some(found) = found.filter(|found| found.len() < room) else {
-                        plan.failed.insert(next);
-                        continue;
-                    };
-                    room -= found.len();
-                    effects.extend(next_effects(cascades, &effect, next, found));
-                }
+            let runs: Vec<_> = level.chunk_by(Effect::is_similar).collect();
+            for similar in runs {
+                effects.extend(self.plan_effects(&mut plan, similar, group, first).await?);
             }
         }
         Ok(plan)
+    }
+
+    /// Plans the statements for similar `effects`, and returns the effects that they trigger.
+    async fn plan_effects(
+        &mut self,
+        plan: &mut Plan,
+        effects: &[Effect],
+        group: &[&Entry],
+        first: &ParentChange,
+    ) -> Result<Vec<Effect>> {
+        let settings = Arc::clone(&self.settings);
+        let cascades = &*first.cascades;
+        let Some(leading) = effects.first() else { return Ok(Vec::new()) };
+        let key = &cascades.keys[leading.key];
+        let child = self.child(key, true).await?;
+        let found = child.as_ref().filter(|child| !child.is_shared);
+        let Some((child, rows)) =
+            found.and_then(|child| Some((child, child.rows(&settings, key)?)))
+        else {
+            plan.failed.insert(leading.key);
+            return Ok(Vec::new());
+        };
+
+        let parent = match cascades.keys.iter().find(|other| is_parent(other, key)) {
+            Some(other) if !rows.text_columns().is_empty() => self.child(other, true).await?,
+            _ => None,
+        };
+        let mut parts = Vec::<(&Effect, &[KeyValues])>::new();
+        for effect in effects {
+            parts.extend(effect.parents.chunks(MAX_KEYS).map(|parents| (effect, parents)));
+        }
+
+        for &(effect, parents) in &parts {
+            let values = effect.values.as_deref();
+            plan.statements.push(match values {
+                Some(values) => rows.set(parents, values),
+                None => rows.delete(parents),
+            });
+
+            // No statement reaches a row that waits outside its table.
+            let is_waiting = self.waiting.as_ref().is_some_and(|all| all.may_refer(&rows, parents));
+            let referenced = match &parent {
+                Some(parent) => parent.referenced(&settings, key),
+                None => group.first().and_then(|entry| changed_parent(entry, key)),
+            };
+            let search = Search { rows: &rows, referenced, parents, values };
+            if self.has_near_match(&search).await? || is_waiting {
+                plan.failed.insert(effect.key);
+            }
+        }
+
+        let mut triggered = Vec::new();
+        for next in next_keys(cascades, leading) {
+            let referenced = &cascades.keys[next].source.parent_columns;
+            let Some(wanted) = child.columns(&settings, referenced) else {
+                plan.failed.insert(next);
+                continue;
+            };
+
+            for parts in parts.chunks(LISTS_PER_QUERY) {
+                let lists: Vec<_> = parts.iter().map(|(_, parents)| *parents).collect();
+                let room = MAX_FOLLOWED_ROWS - plan.followed_rows;
+                let found = self.target.query(&rows.select_each(&lists, &wanted, room)).await?;
+                if found.len() >= room {
+                    if group.len() > 1 {
+                        return Err(split());
+                    }
+                    plan.failed.insert(next);
+                    continue;
+                }
+
+                plan.followed_rows += found.len();
+                for ((effect, _), found) in parts.iter().zip(rows_by_list(found, parts.len())) {
+                    triggered.extend(next_effects(cascades, effect, next, found));
+                }
+            }
+        }
+        Ok(triggered)
     }
 
     /// Finds the target table for a foreign key's child table. Returns `None` if the target has no
@@ -388,16 +454,28 @@ fn is_parent(other: &ForeignKey, key: &ForeignKey) -> bool {
     other.source.table_id == key.source.parent_id
 }
 
-/// Returns the target table and columns that the foreign key `key` references, if `group` changes
+/// Returns the target table and columns that the foreign key `key` references, if `entry` changes
 /// that table.
-fn changed_parent<'a>(group: &'a [Entry], key: &ForeignKey) -> Option<ParentRows<'a>> {
-    let first = group.first()?;
-    let binding = first.binding.as_deref()?;
-    let change = first.parent_change.as_deref()?;
+fn changed_parent<'a>(entry: &'a Entry, key: &ForeignKey) -> Option<ParentRows<'a>> {
+    let binding = entry.binding.as_deref()?;
+    let change = entry.parent_change.as_deref()?;
     let column = |wanted| binding.column(binding.shape.index_of(wanted)?);
     let columns = key.source.parent_columns.iter().map(column).collect::<Option<_>>()?;
     let is_changed = change.cascades.table_id == key.source.parent_id;
     is_changed.then(|| ParentRows { table: &binding.table, columns })
+}
+
+/// Divides the result of [`ChildRows::select_each`] into the rows of each list.
+fn rows_by_list(found: Vec<KeyValues>, lists: usize) -> Vec<Vec<KeyValues>> {
+    let mut divided = vec![Vec::new(); lists];
+    for row in found {
+        let mut values = row.into_iter();
+        let list = values.next().and_then(|index| index.parse::<usize>().ok());
+        if let Some(rows) = list.and_then(|list| divided.get_mut(list)) {
+            rows.push(values.collect::<KeyValues>());
+        }
+    }
+    divided
 }
 
 /// Returns the indexes of the foreign keys at the next cascade level: those that `effect` triggers

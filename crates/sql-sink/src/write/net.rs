@@ -22,7 +22,7 @@ use crate::target::Violation;
 const MIN_CHANGES: usize = 8;
 
 impl Applier {
-    fn may_reduce(&self) -> bool {
+    pub(super) fn may_reduce(&self) -> bool {
         !self.is_ordered
             && self.settings.write_mode == WriteMode::Mirror
             && self.settings.insert_mode == InsertMode::Upsert
@@ -78,15 +78,26 @@ impl Applier {
             return Ok(());
         }
 
-        if !self.write_net(&entries).await? {
-            let changes: Vec<_> = entries.iter().filter_map(|entry| entry.action()).collect();
-            match self.write_changes(&entries, &changes, Order::Ahead).await {
-                Err(error) if error.retry == Retry::Never => return Ok(()),
-                written => written?,
-            }
+        match self.write_in_order(&entries, Order::Ahead).await {
+            Err(error) if error.retry == Retry::Never => return Ok(()),
+            written => written?,
         }
         batch.iter_mut().for_each(|entry| entry.is_written = is_free(entry));
         Ok(())
+    }
+
+    /// Applies row changes. Only in the source's order may a violation postpone a row or suspend
+    /// foreign keys, because any other order may have caused it.
+    pub(super) async fn write_in_order(&mut self, entries: &[&Entry], order: Order) -> Result<()> {
+        if order == Order::Source {
+            return self.write_rows(entries).await;
+        }
+        if self.write_net(entries).await? {
+            return Ok(());
+        }
+
+        let changes: Vec<_> = entries.iter().filter_map(|entry| entry.action()).collect();
+        self.write_changes(entries, &changes, order).await
     }
 
     /// Returns the target tables that the special records of `batch` can read or change.

@@ -37,7 +37,7 @@ struct Plan<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
     Source,
-    /// The changes pass records of other tables.
+    /// The changes pass records that are independent of them.
     Ahead,
     /// The changes have been reduced to one per key.
     Net,
@@ -46,7 +46,7 @@ pub(super) enum Order {
 type Changes<'c, 'a> = &'c [(&'a Binding, &'a Action)];
 
 /// Returns a bad-record error that makes the caller retry a group of row changes in smaller groups.
-fn split() -> SinkError {
+pub(super) fn split() -> SinkError {
     bad_record("these changes must be applied one by one").caused_by(Cause::MustSplit)
 }
 
@@ -73,9 +73,7 @@ fn counts_copies(engine: Engine, step: &Step<'_>) -> bool {
 impl Applier {
     /// Applies row changes. If a record is rejected, the transaction is left as it was before the
     /// call.
-    pub(super) async fn write_rows(&mut self, entries: &[Entry]) -> Result<()> {
-        let entries: Vec<_> = entries.iter().filter(|entry| !entry.is_written).collect();
-        let entries = &entries[..];
+    pub(super) async fn write_rows(&mut self, entries: &[&Entry]) -> Result<()> {
         if let Some(waiting) = &self.waiting
             && entries.iter().any(|entry| waiting.is_changed_by(entry))
         {

@@ -1,0 +1,262 @@
+//! Writes row changes in the stages of [`stages`], so that the round trips of a batch do not grow
+//! with its foreign key actions.
+
+use std::sync::Arc;
+
+use foldhash::HashSet;
+use highwater_connector::{CascadeColumn, Retry};
+
+use super::{Child, are_alike, changed_parent, is_parent, referenced};
+use crate::error::Result;
+use crate::record::{ForeignKey, ParentChange, TableName};
+use crate::settings::Settings;
+use crate::sql::{
+    Ancestry, ChildRows, Coupling, Footprint, Link, MAX_KEYS, ParentEffect, RowChange,
+    TableColumns, stages,
+};
+use crate::write::Entry;
+use crate::write::apply::Applier;
+use crate::write::rows::Order;
+use crate::write::waiting::Waiting;
+
+/// The smallest number of groups in the source's order that is worth the search for ancestors.
+const MIN_GROUPS: usize = 6;
+
+/// The most levels of ancestors that are read. Each costs a round trip.
+const MAX_LEVELS: usize = 32;
+
+/// The most rows that one lookup may find. Referenced columns need not be unique.
+const MAX_FOUND_ROWS: usize = 20 * MAX_KEYS;
+
+/// The tables and foreign keys that the actions of a batch concern.
+#[derive(Default)]
+struct Family {
+    tables: HashSet<TableName>,
+    links: Vec<Link>,
+    /// For each group of similar parent changes, the index in `links` of each of its foreign keys.
+    link_indexes: Vec<Vec<Option<usize>>>,
+    /// Whether a key or a value is unknown, so that `links` does not show every dependency.
+    has_gaps: bool,
+    has_triggers: bool,
+}
+
+/// Returns true if two parent changes trigger the same actions.
+fn is_similar(first: &ParentChange, second: &ParentChange) -> bool {
+    Arc::ptr_eq(&first.cascades, &second.cascades)
+        && first.new.is_some() == second.new.is_some()
+        && first.acting == second.acting
+}
+
+fn columns_of(
+    settings: &Settings,
+    child: &Child,
+    wanted: &[CascadeColumn],
+) -> Option<TableColumns> {
+    let columns = child.columns(settings, wanted)?.into_iter().cloned().collect();
+    Some(TableColumns { table: Arc::clone(&child.table), columns })
+}
+
+/// Describes `key` in terms of the target. `copies` has the child tables of the keys that `entry`
+/// can trigger.
+fn link_of(
+    settings: &Settings,
+    entry: &Entry,
+    key: &ForeignKey,
+    copies: &[(&ForeignKey, Option<Child>)],
+) -> Option<Link> {
+    let (_, child) = copies.iter().find(|(other, _)| std::ptr::eq(*other, key))?;
+    let child = child.as_ref().filter(|child| !child.is_shared)?;
+
+    let parent = match changed_parent(entry, key) {
+        Some(rows) => {
+            let table = Arc::clone(&entry.binding.as_ref()?.table);
+            TableColumns { table, columns: rows.columns.into_iter().cloned().collect() }
+        }
+        None => {
+            let (_, parent) = copies.iter().find(|(other, _)| is_parent(other, key))?;
+            columns_of(settings, parent.as_ref()?, &key.source.parent_columns)?
+        }
+    };
+
+    let child = columns_of(settings, child, &key.source.columns)?;
+    let is_whole = child.columns.len() == parent.columns.len();
+    let on_delete = key.source.on_delete;
+    let on_update = key.source.on_update;
+    is_whole.then_some(Link { child, parent, on_delete, on_update })
+}
+
+impl Family {
+    fn add_link(&mut self, link: Link) -> usize {
+        let known = self.links.iter().position(|other| *other == link);
+        known.unwrap_or_else(|| {
+            self.links.push(link);
+            self.links.len() - 1
+        })
+    }
+
+    fn effect(
+        &mut self,
+        settings: &Settings,
+        entry: &Entry,
+        change: &ParentChange,
+        group: usize,
+    ) -> ParentEffect {
+        let old = |key: &usize| {
+            let link = self.link_indexes[group][*key]?;
+            let columns = &change.cascades.keys[*key].source.parent_columns;
+            Some((link, referenced(settings, entry.binding.as_deref()?, &change.old, columns)?))
+        };
+        let old_values: Vec<_> = change.acting.iter().filter_map(old).collect();
+
+        self.has_gaps |= old_values.len() < change.acting.len();
+        ParentEffect { group, is_update: change.new.is_some(), old_values }
+    }
+}
+
+impl Applier {
+    /// Writes consecutive row changes in stages, and marks their entries. If the target rejects a
+    /// stage, its entries and those of the later stages stay unmarked.
+    pub(in crate::write) async fn write_stages(&mut self, batch: &mut [Entry]) -> Result<()> {
+        if !self.may_reduce()
+            || batch.chunk_by(are_alike).count() < MIN_GROUPS
+            || self.waiting.as_ref().is_some_and(Waiting::has_rows)
+        {
+            return Ok(());
+        }
+
+        let planned = self.plan_stages(batch).await?;
+        for stage in planned {
+            let entries: Vec<_> = stage.iter().map(|at| &batch[*at]).collect();
+            match self.write_with_actions(&entries, Order::Ahead).await {
+                Err(error) if error.retry == Retry::Never => break,
+                written => written?,
+            }
+
+            for at in stage {
+                self.note_spellings(&batch[at..=at]);
+                batch[at].is_written = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the stages as indexes into `batch`. Returns none if the source's order must be kept.
+    async fn plan_stages(&mut self, batch: &[Entry]) -> Result<Vec<Vec<usize>>> {
+        let settings = Arc::clone(&self.settings);
+        let mut family = Family::default();
+        let mut groups = Vec::<&ParentChange>::new();
+        let mut changes = Vec::new();
+        let mut positions = Vec::new();
+        for (at, entry) in batch.iter().enumerate() {
+            let parent_change = entry.parent_change.as_deref();
+            let (binding, action) = match entry.action() {
+                Some(found) if parent_change.is_none_or(|change| change.is_trail) => found,
+                None if parent_change.is_none() => continue,
+                _ => return Ok(Vec::new()),
+            };
+            if entry.is_written || action.row().is_none() {
+                continue;
+            }
+
+            let mut parent = None;
+            if let Some(change) = parent_change {
+                let known = groups.iter().position(|first| is_similar(first, change));
+                let group = known.unwrap_or(groups.len());
+                if known.is_none() {
+                    groups.push(change);
+                    family.tables.insert(binding.table.name.clone());
+                    self.add_keys(&mut family, entry, change).await?;
+                }
+                parent = Some(family.effect(&settings, entry, change, group));
+            }
+            changes.push(RowChange { binding, action, parent });
+            positions.push(at);
+        }
+
+        if family.has_triggers || changes.iter().any(RowChange::has_unknown_effects) {
+            return Ok(Vec::new());
+        }
+
+        let footprints = self.read_footprints(&family, &changes).await?;
+        let mut planned = stages(&changes, &family.tables, footprints.as_deref());
+        for index in planned.iter_mut().flatten() {
+            *index = positions[*index];
+        }
+        Ok(planned)
+    }
+
+    /// Adds the foreign keys that a change of the table of `entry` can reach.
+    async fn add_keys(
+        &mut self,
+        family: &mut Family,
+        entry: &Entry,
+        change: &ParentChange,
+    ) -> Result<()> {
+        let mut copies = Vec::new();
+        for key in &change.cascades.keys {
+            // The search for a table without a mapping would register it before any action does.
+            let mut copy = None;
+            if self.mappings.contains_key(&key.mapping_id) {
+                copy = self.child(key, true).await?;
+            }
+
+            match &copy {
+                Some(child) => {
+                    family.tables.insert(child.table.name.clone());
+                    family.has_triggers |= child.table.reordering.coupling == Coupling::Triggers;
+                }
+                None => {
+                    family.tables.insert(key.child.copy_name().table);
+                }
+            }
+            copies.push((key, copy));
+        }
+
+        let mut indexes = Vec::new();
+        for key in &change.cascades.keys {
+            let link = link_of(&self.settings, entry, key, &copies);
+            family.has_gaps |= link.is_none();
+            indexes.push(link.map(|link| family.add_link(link)));
+        }
+        family.link_indexes.push(indexes);
+        Ok(())
+    }
+
+    /// Reads the ancestors of the changed rows. Returns `None` if they cannot be determined.
+    async fn read_footprints(
+        &mut self,
+        family: &Family,
+        changes: &[RowChange<'_>],
+    ) -> Result<Option<Vec<Footprint>>> {
+        if family.has_gaps {
+            return Ok(None);
+        }
+        let Some(mut ancestry) = Ancestry::new(&family.links, changes) else { return Ok(None) };
+
+        let engine = self.settings.engine();
+        for _ in 0..MAX_LEVELS {
+            let lookups = ancestry.take_lookups();
+            if lookups.is_empty() {
+                return Ok(ancestry.footprints());
+            }
+
+            for lookup in &lookups {
+                let TableColumns { table, columns } = &lookup.by;
+                let referring = &family.links[lookup.link].child.columns;
+                let wanted: Vec<_> = columns.iter().chain(referring).collect();
+                let rows =
+                    ChildRows { engine, table, columns: columns.iter().collect(), is_soft: false };
+                for values in lookup.values.chunks(MAX_KEYS) {
+                    let sql = rows.select(values, &wanted, MAX_FOUND_ROWS);
+                    let found = self.target.query(&sql).await?;
+                    let is_decided = found.len() < MAX_FOUND_ROWS
+                        && found.into_iter().all(|row| ancestry.add_stored(lookup, row).is_some());
+                    if !is_decided {
+                        return Ok(None);
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+}
