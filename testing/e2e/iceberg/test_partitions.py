@@ -10,6 +10,7 @@ from pathlib import Path
 from testing.e2e.iceberg import partitioned
 from testing.e2e.iceberg.lake_test import LakeTest
 from testing.support import iceberg_readers as readers
+from testing.support.waiting import wait_until
 
 
 class Partitions(LakeTest):
@@ -53,6 +54,20 @@ class Long(LakeTest):
         self.assertEqual(len(self.column("sales", "id")), 120)
         self.cli(["pipeline", "repair", self.name, "--yes", "--recheck=0s"])
         self.assert_mirrored()
+
+    def test_idle_partitions_end_with_one_file_each(self):
+        self.sql("""CREATE TABLE t (id int PRIMARY KEY, part int, n int);
+            INSERT INTO t SELECT n, n % 365, 0 FROM generate_series(1, 3650) n""")
+        self.replicate("--sink-set=iceberg.table.public.t.partition.by=part")
+        self.sql("UPDATE t SET n = 1 WHERE id <= 365")
+        self.replicate()
+
+        def count_files():
+            return len(readers.describe(self.table("t"))["files"])
+
+        wait_until("no partition has a second file", lambda: count_files() == 365, 120, 5, count_files)
+        self.assertEqual(self.column("t", "id", "n = 1"), list(range(1, 366)))
+        self.verify()
 
     def test_a_thousand_partitions_need_little_memory(self):
         self.sql("CREATE TABLE t (id int PRIMARY KEY, part int, note text)")
