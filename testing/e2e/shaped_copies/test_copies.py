@@ -145,6 +145,16 @@ class Structures(ShapedCopies):
         self.change("DELETE FROM parents WHERE id < 3; UPDATE parents SET region = 'us'")
         self.check()
 
+        # One batch in which rows return, leave the filter without an action, and are deleted with one.
+        steps = [
+            f"""REPLACE INTO parents VALUES ({n % 5}, '{"eu" if n % 2 else "us"}');
+            INSERT INTO children VALUES ({n % 5}); UPDATE parents SET region = 'us' WHERE id = {n % 3};
+            DELETE FROM parents WHERE id = {n % 7};"""
+            for n in range(24)
+        ]
+        self.change(f"BEGIN; {''.join(steps)} COMMIT")
+        self.check()
+
     def test_the_rules_of_a_partitioned_table_reach_a_new_partition(self) -> None:
         self.has_lake = False
         schema = """CREATE TABLE pay (id int PRIMARY KEY, card text) PARTITION BY LIST (id);
