@@ -97,6 +97,17 @@ pub(crate) fn departure(root: &TableName, name: &TableName, keeps_rows: bool) ->
     )
 }
 
+/// Returns the query for the statement that gives a spare name to the partition `name` of one of `roots`.
+pub(crate) fn renaming_to_spare(roots: &BTreeSet<&TableName>, name: &TableName) -> String {
+    let roots: Vec<_> = roots.iter().copied().map(oid).collect();
+    format!(
+        "SELECT format('ALTER TABLE %s RENAME TO {SPARE}%s', oid::regclass, oid) FROM pg_class
+         WHERE oid = {} AND relispartition AND pg_partition_root(oid) IN ({})",
+        oid(name),
+        roots.join(", ")
+    )
+}
+
 /// Returns the partitions of `own` that `other` lacks, with all that they contain.
 fn unmatched<'a>(own: &'a [Partition], other: &[Partition]) -> Vec<&'a Partition> {
     let mut found: Vec<&Partition> = Vec::new();

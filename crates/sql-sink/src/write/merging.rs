@@ -1,6 +1,7 @@
 //! Writes the partitions of a source table into one target table, under the partitioned table's
 //! name.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_connector::{Generation, Parent};
@@ -11,7 +12,7 @@ use crate::error::Result;
 use crate::evolve::{Mapping, Member, Scopes};
 use crate::record::{Action, Bound, Cell, Level, Membership, Partition, Shape};
 use crate::schema::Store;
-use crate::schema::partitions::departure;
+use crate::schema::partitions::{departure, renaming_to_spare};
 use crate::sql::{Binding, Dialect as _, SnapshotKeys, Table, ValueList, literal};
 use crate::target::{CopyEvent, CopyName};
 use crate::types::Engine;
@@ -86,7 +87,7 @@ impl Applier {
                 own.unfilled.push(own.id.clone());
                 self.store(&own).await?;
             }
-            return Ok(None);
+            return self.rename_outdated_partition(subject).await;
         };
 
         if !is_settled && self.keeps_own_table(subject, own.as_ref(), root, partition).await? {
@@ -228,7 +229,46 @@ impl Applier {
             }),
             None => Arc::clone(root),
         };
-        self.place_table(Subject { shape: root, identity, ..subject }).await
+        let subject = Subject { shape: root, identity, ..subject };
+        match self.rename_outdated_partition(subject).await? {
+            Some(due) => Ok(due),
+            None => self.place_table(subject).await,
+        }
+    }
+
+    /// Frees the name of a new or renamed table, if a partition in the target still has it. Partitions
+    /// follow the source's catalog only periodically. Returns [`Placement::Due`] for a probe.
+    async fn rename_outdated_partition(
+        &mut self,
+        subject: Subject<'_>,
+    ) -> Result<Option<Placement>> {
+        let Subject { shape, identity, mode, .. } = subject;
+        let own = self.mappings.get(&identity.table_id);
+        let keeps_name = own.is_some_and(|own| {
+            own.table == shape.table || own.is_dropped || own.is_shared || subject.is_mark()
+        });
+        if keeps_name || identity.is_dropped || self.settings.engine() != Engine::Postgres {
+            return Ok(None);
+        }
+
+        let members = self.mappings.values().filter_map(|it| it.member.as_ref());
+        let roots = members.filter_map(|member| self.mappings.get(&member.partition.root));
+        let roots: BTreeSet<_> = roots.map(|root| &root.table).collect();
+        if roots.is_empty() {
+            return Ok(None);
+        }
+
+        let query = renaming_to_spare(&roots, &shape.table);
+        let Some(sql) = self.target.query(&query).await?.concat().pop() else { return Ok(None) };
+        if mode == Mode::Probe {
+            return Ok(Some(Placement::Due));
+        }
+
+        if let Err(error) = self.alter(&sql).await {
+            return Err(self.not_altered(error, &sql));
+        }
+        self.follower.invalidate();
+        Ok(None)
     }
 
     /// Removes a partition and its rows from the target table of its partitioned table. Returns
