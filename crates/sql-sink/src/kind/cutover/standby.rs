@@ -128,3 +128,17 @@ async fn close_gaps(target: &Endpoint, gaps: &[CounterGap]) -> Result<(), Comman
     }
     failures.first().map_or(Ok(()), |what| Err(refused(what, "grant access to the sequence")))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_record_opens_with_its_triggers() {
+        let json = r#"{"offset":7,"triggers":[{"name":"book","table":"payments","action":"AFTER INSERT DO 1","sql_mode":"ANSI","collation":"utf8mb4_bin","definition":"CREATE TRIGGER book"}]}"#;
+        let record: StandbyRecord = serde_json::from_str(json).unwrap();
+
+        assert!(!record.is_rewound);
+        assert_eq!(serde_json::to_string(&record).unwrap(), json);
+    }
+}
