@@ -154,6 +154,14 @@ if [ "${1:-}" = test ] && ! have chromium && ! grep -qs '^ID=ubuntu' /etc/os-rel
     install_packages chromium-headless-shell || true
 fi
 
+# The tests that move PostGIS are left out without it. They use the newest PostgreSQL of the system.
+if [ "${1:-}" = test ] && [ -d /usr/lib/postgresql ] && may_install; then
+    release=$(find /usr/lib/postgresql -path '*/bin/postgres' | cut -d/ -f5 | sort -n | tail -n 1)
+    [ -e "/usr/share/postgresql/$release/extension/postgis.control" ] ||
+        install_packages "postgresql-$release-postgis-3" "postgresql-$release-postgis-3-scripts" ||
+        echo "PostGIS could not be installed, so its tests will be left out." >&2
+fi
+
 if ! have_rust; then
     # Debian has rustup from 13 on, Ubuntu from 24.04 on.
     if ! have rustup && may_install && offered rustup; then
