@@ -1,4 +1,4 @@
-"""Checks that a rehearsal does the slow work of a cut-over, and estimates what must remain."""
+"""Checks that the slow work of a cut-over is done beforehand, and that a rehearsal estimates what must remain."""
 
 # suite: part=cutover-pause full
 # suite: part=cutover-pause-mysql-8.4 only=lost_expression mysql=8.4 full
@@ -8,6 +8,7 @@ import re
 
 from testing.e2e.verify.engines import Schema
 from testing.e2e.verify.test_cutover import CutoverTest
+from testing.support.waiting import wait_until
 
 FULL = "--until-caught-up --schema full"
 RANGES = """CREATE TABLE visit (id int AUTO_INCREMENT PRIMARY KEY, n int)
@@ -32,7 +33,7 @@ class Pause(CutoverTest):
         self.replicate(source, target, FULL)
         source.run("""ALTER TABLE orders ADD score int AFTER id, MODIFY note varchar(9) FIRST;
             CREATE TABLE later (id smallint PRIMARY KEY, n int) PARTITION BY HASH (id) PARTITIONS 2""")
-        self.assertRegex(self.command("cutover", source, target, "--check"), "orders.*visit altered")
+        self.assertRegex(self.command("cutover", source, target, "--check"), "later.*orders altered")
         before = files(target)
 
         source.run("""UPDATE orders SET score = 5, n = 6; UPDATE log SET y = 2020; INSERT INTO prefixed VALUES ('a');
@@ -42,6 +43,63 @@ class Pause(CutoverTest):
         self.command("cutover", source, target, "--strict")
         self.assertEqual(before - files(target), set())
         self.assertEqual(target.run("SELECT * FROM orders"), source.run("SELECT * FROM orders"))
+
+    def test_no_mysql_table_is_rebuilt_without_a_rehearsal(self) -> None:
+        source, target = self.pair("mysql", "mysql")
+        source.run(RANGES)
+        self.replicate(source, target, "--detach --schema full")
+        before = files(target)
+
+        wait_until("the first copy", lambda: target.run("SELECT count(*) FROM orders") == "2")
+        source.run("ALTER TABLE orders ADD score int AFTER id, ADD kind int FIRST; ALTER TABLE visit ADD m int DEFAULT 3 AFTER id")
+        self.command("cutover", source, target, "--strict")
+        self.assertEqual(before - files(target), set())
+
+    def test_a_long_mysql_rebuild_in_the_pause_needs_consent(self) -> None:
+        source, target = self.pair("mysql", "mysql")
+        self.replicate(source, target, FULL)
+        source.run("ALTER TABLE orders MODIFY note varchar(20) FIRST")
+        # The statistics make the table look as if it had 16 GB.
+        target.run(f"""UPDATE mysql.innodb_table_stats SET clustered_index_size = 1000000
+            WHERE database_name = '{target.name}' AND table_name = 'orders'; FLUSH TABLE orders""")
+        before = files(target)
+
+        self.assertIn("--accept 'rebuild of table orders'", self.command("cutover", source, target, "", 3))
+        self.assertEqual(before - files(target), set())
+        self.command("cutover", source, target, "--check")
+        self.command("cutover", source, target, "--strict")
+
+    def test_moving_a_mysql_column_twice_loses_no_values(self) -> None:
+        source, target = self.pair("mysql", "mysql")
+        self.replicate(source, target, FULL)
+        source.run("ALTER TABLE orders MODIFY note varchar(20) FIRST")
+        self.command("cutover", source, target, "--check")
+
+        source.run("ALTER TABLE orders MODIFY n int FIRST; UPDATE orders SET n = 5")
+        wait_until("the update", lambda: target.run("SELECT sum(n) FROM orders") == "10")
+        self.assertNotIn("orders", str(self.server.rest("GET", f"/connectors/{source.name}-sink/status")))
+        self.command("cutover", source, target, "--strict")
+
+    def test_an_exclusion_keeps_other_partitions_in_postgres_and_mysql(self) -> None:
+        ranges = """CREATE TABLE visit (id int PRIMARY KEY, n int) PARTITION BY RANGE (id); CREATE INDEX ON visit (n);
+            CREATE TABLE a PARTITION OF visit FOR VALUES FROM (0) TO (10);
+            CREATE TABLE b PARTITION OF visit FOR VALUES FROM (10) TO (20); INSERT INTO visit VALUES (1, 1), (11, 2);
+            CREATE TABLE card (id int, pin int) PARTITION BY LIST (pin); CREATE TABLE c PARTITION OF card FOR VALUES IN (4711);
+            ALTER TABLE c REPLICA IDENTITY FULL"""
+        lists = f"{RANGES} CREATE TABLE card (id int, pin int) PARTITION BY LIST (pin) (PARTITION c VALUES IN (4711))"
+        for engine, tables, partition, bounds in (
+            ("postgres", ranges, "b", "SELECT pg_get_expr(relpartbound, oid) FROM pg_class"),
+            ("mysql", lists, "visit PARTITION (b)", "SHOW CREATE TABLE card"),
+        ):
+            source, target = self.pair(engine, engine)
+            source.run(f"{tables}; INSERT INTO card VALUES (1, 4711)")
+            self.replicate(source, target, f"{FULL} --exclude-columns orders.note,card.pin")
+            self.assertEqual(target.run(f"SELECT id FROM {partition}"), "11")
+            self.assertNotIn("4711", target.run(bounds))
+
+            printed = self.command("cutover", source, target, "", 3)
+            self.assertNotIn("visit", printed)
+            self.assertIn("partitioning of", printed)
 
     def test_rehearsed_mysql_partitions_do_not_stop_the_sink(self) -> None:
         for migration in (

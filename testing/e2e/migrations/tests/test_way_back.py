@@ -180,6 +180,79 @@ class WayBack(unittest.TestCase):
         self.assertEqual(self.old.run(f"SELECT count(*), sum(id) FROM ({kept}) kept"), "20|290")
         self.move.settle_drops()
 
+    def test_a_new_table_takes_the_name_of_a_former_partition(self) -> None:
+        self.moved(
+            "postgres",
+            """CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id);
+            CREATE TABLE v PARTITION OF p DEFAULT; INSERT INTO p VALUES (1)""",
+        )
+        self.follow("ALTER TABLE v RENAME TO w; CREATE TABLE v (id int PRIMARY KEY); INSERT INTO v VALUES (2)")
+        self.move.run("cutover")
+
+    def kept_values(self, name: str, column: str) -> str:
+        """Waits for the table that keeps the rows of the table `name`, and returns a column's values."""
+        self.wait_for_drops(f"{name}__old_")
+        [kept] = (it.detail for it in self.move.differences() if it.detail.startswith(f"{name}__old_"))
+        return " ".join(self.old.run(f"SELECT {column} FROM {kept} ORDER BY 1").split())
+
+    def leave_the_selection(self, engine: str) -> None:
+        self.moved(engine, table("t", 7) + table("u", 8), "--schema=full", "--tables=t,u")
+        if engine == "postgres":
+            self.new.run("CREATE SCHEMA archive; ALTER TABLE t SET SCHEMA archive")
+            back = "ALTER TABLE archive.t SET SCHEMA public"
+        else:
+            archive = f"{self.new.name}_archive"
+            self.new.run(f"CREATE DATABASE {archive}; RENAME TABLE t TO {archive}.t")
+            back = f"RENAME TABLE {archive}.t TO t"
+
+        self.wait_for_drops("consent: table")
+        self.follow("INSERT INTO u (a) VALUES (9)")
+        self.assertEqual(self.old.run("SELECT a FROM t"), "7")
+
+        self.follow(f"{back}; UPDATE t SET a = 70")
+        self.assertEqual(self.kept_values("t", "a"), "7")
+        self.move.settle_drops()
+        self.pipeline.assert_equal()
+
+    def test_a_table_that_leaves_the_selection_is_kept_in_postgres(self) -> None:
+        self.leave_the_selection("postgres")
+
+    def test_a_table_that_leaves_the_selection_is_kept_in_mysql(self) -> None:
+        self.leave_the_selection("mysql")
+
+    def test_dropped_partitions_are_kept_in_mysql(self) -> None:
+        ranges = "PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (3), PARTITION b VALUES LESS THAN (9))"
+        self.moved(
+            "mysql",
+            f"""CREATE TABLE visit (id int PRIMARY KEY) {ranges}; CREATE TABLE log (id int) {ranges};
+            INSERT INTO visit VALUES (1), (2), (3); INSERT INTO log VALUES (1), (1), (3)""",
+        )
+        self.follow("ALTER TABLE visit DROP PARTITION a; ALTER TABLE log DROP PARTITION a; INSERT visit VALUES (4)")
+        self.assertEqual(self.kept_values("visit", "id"), "1 2")
+        self.assertEqual(self.kept_values("log", "id"), "1 1 3")
+        self.move.settle_drops()
+        self.move.run("cutover", "--strict")
+
+    def test_attached_detached_and_converted_tables_keep_their_rows(self) -> None:
+        self.moved(
+            "postgres",
+            """CREATE TABLE p (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);
+            CREATE TABLE p0 PARTITION OF p FOR VALUES FROM (0) TO (10); INSERT INTO p VALUES (1, 2);
+            CREATE TABLE p1 (id int PRIMARY KEY, n int); INSERT INTO p1 VALUES (11, 3);
+            CREATE TABLE price (id int PRIMARY KEY, amount text); INSERT INTO price VALUES (1, '5EUR')""",
+        )
+        self.follow("""ALTER TABLE p ATTACH PARTITION p1 FOR VALUES FROM (10) TO (20); ALTER TABLE p DETACH PARTITION p0;
+            ALTER TABLE price ALTER amount TYPE int USING left(amount, 1)::int""")
+        self.assertEqual(self.kept_values("p1", "id"), "11")
+        self.assertEqual(self.kept_values("price", "amount"), "5EUR")
+        self.assertNotIn("p0", self.move.warnings())
+
+        self.new.run("ALTER TABLE p0 DROP n")
+        self.wait_for_drops("column n of public.p0")
+        self.assertEqual(self.old.run("SELECT n FROM p0"), "2")
+        self.move.settle_drops()
+        self.move.run("cutover")
+
     def test_definitions_follow_without_a_row(self) -> None:
         self.moved("postgres", SCHEMAS["postgres"] + ROWS + "CREATE VIEW costs AS SELECT cost FROM job")
         self.new.run("ALTER TYPE stage ADD VALUE 'held'")
