@@ -48,6 +48,13 @@ impl CutoverRun<'_> {
         sources.retain(|source| reads(source, &self.source));
         sources.extend(connectors.iter().find(|it| it.name == pipeline.source.name));
 
+        for other in connectors.iter().filter(|it| reads(it, &self.source)) {
+            if sources.iter().all(|source| source.name != other.name) {
+                let name = &other.name;
+                self.log.warn(&format!("pipeline {name} also reads the source, and does not move"));
+            }
+        }
+
         let mut relocation = Relocation::default();
         let mut moving = Vec::new();
         let mut staying = Vec::new();
