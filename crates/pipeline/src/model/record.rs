@@ -260,4 +260,31 @@ mod tests {
         assert!(Record::read(&stored).require_known("shop").is_ok());
         assert!(Record::read(&json!({ "v": 2 })).require_known("shop").is_err());
     }
+
+    #[test]
+    fn stored_cutovers_open_whole() {
+        let first = json!({
+            "stage": "complete", "destination": "moved", "sink": "shop-moved",
+            "source": "postgres://app@db1:5432/shop", "target": "postgres://app@db2:5432/shop",
+            "moves_source": true, "way_back": "shop-back", "way_back_of": null,
+            "source_lost": false, "returned": true,
+        });
+        let second = json!({
+            "stage": "moving", "destination": "next", "sink": "shop-next",
+            "source": "postgres://app@db2:5432/shop", "target": "postgres://app@db3:5432/shop",
+            "moves_source": true, "way_back": null, "way_back_of": null,
+            "source_lost": false, "returned": false, "ended_generations": ["00000000000000a7"],
+            "staying": [{ "name": "shop-reports", "cause": "C", "lacking": { "s.t": ["a"] } }],
+        });
+        let stored = json!({
+            "v": 1, "phase": "applied", "file": null, "digest": "00", "trail": "shop", "keys": {},
+            "known_keys": {}, "starting": [], "reads": [], "approved": [], "held": [], "removal": null,
+            "cutover": second, "earlier_moves": [first],
+        });
+
+        let record = Record::read(&stored);
+        assert_eq!(json!(record), stored);
+        assert_eq!(record.source_moves().count(), 2);
+        assert!(record.require_settled_source("shop").is_err());
+    }
 }

@@ -127,3 +127,49 @@ pub(crate) fn plan_fallback(marker: &Marker) -> Vec<FallbackStep> {
     steps.push(FallbackStep::Release);
     steps
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Reads a marker as a target stores it, and checks that no member is lost.
+    fn opened(stored: &Value) -> Marker {
+        let marker: Marker = serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(json!(marker), *stored);
+        marker
+    }
+
+    #[test]
+    fn a_stored_move_continues_with_its_destinations() {
+        let mut stored = json!({
+            "phase": "removing", "sink": "shop-moved", "connector": "shop", "database": "shop",
+            "trail": "shop", "offset": 9, "large_objects": null, "was_done": true, "until": 0,
+            "relocation": { "sources": ["shop"] },
+        });
+        assert!(opened(&stored).relocation.unwrap().moves("shop"));
+
+        stored["relocation"] = json!({
+            "sources": ["shop"],
+            "password_reference": "${env:SHOP_PASSWORD}",
+            "staying": { "shop": [{ "name": "shop-reports", "cause": "C", "lacking": { "s.t": [] } }] },
+        });
+        let steps = plan_handover(&opened(&stored), false);
+        assert_eq!(steps, [HandoverStep::LeaveSource, HandoverStep::RecordResult]);
+    }
+
+    #[test]
+    fn a_stored_return_applies_the_trail_no_more() {
+        let marker = opened(&json!({
+            "phase": "stopped", "sink": "shop-back-sink", "connector": "shop-back", "database": "shop",
+            "trail": "shop-back", "offset": 9, "large_objects": null, "was_done": false, "until": 0,
+            "lost_source": { "last_commit_us": 1_500_000 },
+        }));
+
+        let steps = plan_fallback(&marker);
+        assert!(!steps.contains(&FallbackStep::ApplyTrail));
+        assert!(steps.contains(&FallbackStep::ReturnDestinations));
+        assert_eq!(marker.lost_source.unwrap().last_commit().unwrap(), "1970-01-01T00:00:01.5Z");
+    }
+}
