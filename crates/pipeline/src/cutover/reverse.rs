@@ -10,7 +10,7 @@ use highwater_control::kind::{Marker, ReplicateOptions, Reversal, ReversalTarget
 use highwater_control::remedy;
 use highwater_control::server::configs::reconfigure;
 use highwater_control::server::url_flag;
-use highwater_control::text::shell_word;
+use highwater_control::text::{safe, shell_word};
 use http::Method;
 use serde_json::json;
 
@@ -151,6 +151,22 @@ impl CutoverRun<'_> {
         self.announce_way_back(&plan.name, &marker.connector).await?;
         plan.is_established = true;
         self.databases.store(marker).await
+    }
+
+    /// Names the references that a way back needs, because the file's next version may lack them.
+    pub(super) fn note_references(&self, plan: &Reversal) {
+        for (database, reference) in [
+            ("new", plan.source_settings.get(PASSWORD)),
+            ("old", plan.sink_settings.get(SINK_PASSWORD)),
+        ] {
+            if let Some(reference) = reference.and_then(|it| it.as_str()) {
+                self.log.operator.note(&safe(format!(
+                    "Pipeline {} logs in to the {database} database with {reference}. Keep that \
+                     value until you remove the pipeline.",
+                    plan.name
+                )));
+            }
+        }
     }
 
     /// Reports the running way back `name`, and returns its commands.

@@ -208,6 +208,10 @@ impl CutoverRun<'_> {
             }
         }
 
+        if let Some(plan) = &marker.reversal {
+            self.note_references(plan);
+        }
+
         let target = self.reversal_target()?;
         Ok(CutoverReport {
             read_only_sql: target.guarding_sql().await?,
