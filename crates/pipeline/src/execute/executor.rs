@@ -160,6 +160,10 @@ impl<'a> StepExecutor<'a> {
         record
             .starting
             .extend(intent.connectors().filter(|it| it.is_new()).map(|it| it.name.clone()));
+        for new in intent.connectors().filter(|it| it.is_new()) {
+            record.forget_staying(&new.name);
+        }
+
         // A removal stops its sink first. If it is interrupted, a file that has the sink starts it again.
         for (Member { kind, stored, .. }, _) in &intent.removed {
             if *kind != Kind::Stream && !ConnectorState::from(stored.state.as_str()).is_inactive() {

@@ -188,6 +188,13 @@ impl Record {
         self.earlier_moves.iter().chain(&self.cutover).filter(|it| it.moves_source)
     }
 
+    /// Forgets that a cut-over has left a sink behind, because a new one takes its name.
+    pub(crate) fn forget_staying(&mut self, sink: &str) {
+        for state in self.earlier_moves.iter_mut().chain(&mut self.cutover) {
+            state.staying.retain(|it| it.name != sink);
+        }
+    }
+
     /// Fails while a cut-over replaces the pipeline's source.
     pub(crate) fn require_settled_source(&self, name: &str) -> Result<(), CommandError> {
         match &self.cutover {
