@@ -300,9 +300,13 @@ fn checked(mut rows: Rows) -> Option<Rows> {
 /// A table, a kind of change, the choice of an existing row, and new values.
 type Drawn = (usize, u8, usize, [u16; 3]);
 
+fn with_nulls(numbers: [u16; 3]) -> Values {
+    numbers.map(|number| (number > 0).then_some(number))
+}
+
 /// Returns the change that `drawn` stands for, if the rows allow it. References may dangle.
 fn event(rows: &Rows, (table, kind, choice, numbers): Drawn) -> Option<Event> {
-    let drawn = numbers.map(|number| Some(number).filter(|number| *number > 0));
+    let drawn = with_nulls(numbers);
     let own: Vec<_> = rows.iter().filter(|row| row.0 == table).map(|row| row.1).collect();
     let existing = own.get(choice % own.len().max(1)).copied();
     let (old, new) = match kind {
@@ -333,28 +337,33 @@ proptest! {
     #[test]
     fn the_stages_leave_the_same_rows_as_the_source_order(
         actions in prop::collection::vec((key_action(), key_action()), FOREIGN_KEYS.len()),
-        drawn in prop::collection::vec((0..6_usize, 0..14_u8, 0..12_usize, [0..6_u16, 0..6, 0..6]), 0..250),
-        size in 2..40_usize,
+        inserted in prop::collection::vec((0..6_usize, [0..5_u16, 0..5, 0..5]), 60),
+        drawn in prop::collection::vec((0..6_usize, 0..14_u8, 0..12_usize, [0..5_u16, 0..5, 0..5]), 2..40),
+        changes_pairs in prop::bool::weighted(0.3),
     ) {
         let database = Database::new(&actions);
-        let mut rows = Rows::new();
-        for (number, batch) in drawn.chunks(size).enumerate() {
-            let stored = rows.clone();
-            let mut events = Vec::new();
-            for drawn in batch {
-                // Changes of these tables often force the source's order.
-                if number % 3 > 0 && matches!(drawn.0, PAIR | LEAF) {
-                    continue;
-                }
-                let Some(event) = event(&rows, *drawn) else { continue };
-                let Some(written) = database.write(&rows, &[event]) else { continue };
-                rows = written;
-                events.push(event);
-            }
-
-            let staged = database.write_staged(&stored, &events);
-            prop_assert_eq!(staged.as_ref(), Some(&rows), "{:?} on {:?}", events, stored);
+        let mut stored = Rows::new();
+        for (table, numbers) in inserted {
+            let mut extended = stored.clone();
+            extended.push((table, with_nulls(numbers)));
+            stored = checked(extended).unwrap_or(stored);
         }
+
+        let mut rows = stored.clone();
+        let mut events = Vec::new();
+        for drawn in drawn {
+            // Changes of these tables often force the source's order.
+            if !changes_pairs && matches!(drawn.0, PAIR | LEAF) {
+                continue;
+            }
+            let Some(event) = event(&rows, drawn) else { continue };
+            let Some(written) = database.write(&rows, &[event]) else { continue };
+            rows = written;
+            events.push(event);
+        }
+
+        let staged = database.write_staged(&stored, &events);
+        prop_assert_eq!(staged, Some(rows), "{:?} on {:?}", events, stored);
     }
 }
 
