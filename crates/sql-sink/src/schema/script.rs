@@ -49,7 +49,7 @@ impl Script {
             let name = &predicted.name;
             let is_created_early = is_created_early(translator, source, name);
             let mut table = predicted.retyped(&retypings);
-            if gets_partitions(translator) {
+            if gets_partitions(translator, source) {
                 table.partitioning.clone_from(&source.partitioning);
             }
 
@@ -258,14 +258,26 @@ fn is_created_early(translator: &Translator<'_>, source: &Table, name: &TableNam
         && name.table.len() <= 63
 }
 
-/// Returns true if new tables are expected to get the partitions of their sources. The end of the first
-/// copy reports those that have not.
-fn gets_partitions(translator: &Translator<'_>) -> bool {
-    translator.is_same_engine()
+/// Returns true if a MySQL clause only partitions a table, and fits an InnoDB table on any server.
+fn is_portable_partitioning(clause: &str) -> bool {
+    let first = clause.split_whitespace().find(|word| !word.starts_with("/*!"));
+    first == Some("PARTITION")
+        && !["DIRECTORY", "TABLESPACE"].iter().any(|word| clause.contains(word))
+        && clause.split("ENGINE = ").skip(1).all(|rest| rest.starts_with("InnoDB"))
+}
+
+/// Returns true if a new table is expected to get the partitions of `source`. The end of the first
+/// copy reports if it has not.
+fn gets_partitions(translator: &Translator<'_>, source: &Table) -> bool {
+    let is_possible = match translator.target.engine {
+        Engine::MySql => is_portable_partitioning(&source.partitioning),
+        Engine::Postgres => translator.has_column_rules,
+    };
+    is_possible
+        && translator.is_same_engine()
         && translator.is_full
         && translator.is_mirror()
         && translator.selection.shape().is_empty()
-        && (translator.target.engine == Engine::MySql || translator.has_column_rules)
 }
 
 /// Returns the column definition to use in the initial `CREATE TABLE`.
