@@ -17,8 +17,8 @@ TABLES = """CREATE TABLE sale (id int AUTO_INCREMENT PRIMARY KEY); INSERT INTO s
 
 
 class Sequences(unittest.TestCase):
-    def moved(self, engine: str, sql: str) -> None:
-        self.pipeline = self.enterContext(replication(engine, engine, ["--schema=full"]))
+    def moved(self, engine: str, sql: str, *flags: str) -> None:
+        self.pipeline = self.enterContext(replication(engine, engine, ["--schema=full", *flags]))
         self.move = Move(self.pipeline)
         self.old, self.new = self.pipeline.source, self.move.copy
         self.old.run(sql)
@@ -52,6 +52,14 @@ class Sequences(unittest.TestCase):
 
         self.move.run("cutover", "--strict")
         self.assertEqual(self.old.run("INSERT INTO sale DEFAULT VALUES RETURNING *, nextval('numbers')"), "3|-5|5001")
+
+    def test_a_sequence_of_a_table_that_stayed_is_not_put_back(self) -> None:
+        tables = (f"CREATE TABLE {name} (id int PRIMARY KEY DEFAULT nextval('ids'));" for name in ("sale", "stay"))
+        self.moved("postgres", f"CREATE SEQUENCE ids; {''.join(tables)}", "--tables=sale")
+        self.old.run("INSERT INTO stay SELECT FROM generate_series(1, 5000)")
+
+        self.move.run("cutover")
+        self.assertGreater(int(self.old.run("SELECT nextval('ids')")), 5000)
 
     def test_a_return_without_the_source_skips_ids_in_mysql(self) -> None:
         self.moved("mysql", TABLES)

@@ -60,6 +60,15 @@ impl FallbackTarget for SqlCutover<'_> {
                 {
                     Ok(_) => count += 1,
                     Err(error) if error.cause == Cause::Denied => denied.push(object),
+                    // A reader can block this for long, and the counter has followed the rows.
+                    Err(error)
+                        if old.engine == Engine::MySql && error.cause == Cause::Statement =>
+                    {
+                        self.log.warn(&format!(
+                            "{object} may give out ids of the lost database again, because {}; run: {statement}",
+                            error.what
+                        ));
+                    }
                     Err(error) => return Err(error.into()),
                 },
                 CounterGap::Unreadable { object, .. } => denied.push(object),
@@ -113,10 +122,17 @@ impl SqlCutover<'_> {
         way_back: &Pipeline,
     ) -> Result<Vec<TableName>, CommandError> {
         let mut tables = old.tables().await?;
-        match old.engine {
-            Engine::Postgres => tables = selected(&way_back.source.config, &tables)?,
-            // MariaDB's sequences belong to a database, and not to a table.
-            Engine::MySql => tables.retain(|table| table.name.schema == old.name),
+        if old.engine == Engine::MySql {
+            // The connector's lists have the name of the new database.
+            tables.retain(|table| table.name.schema == old.name);
+            for table in &mut tables {
+                self.source.part("dbname").clone_into(&mut table.name.schema);
+            }
+        }
+
+        let mut tables = selected(&way_back.source.config, &tables)?;
+        if old.engine == Engine::MySql {
+            tables.iter_mut().for_each(|table| table.name.schema.clone_from(&old.name));
         }
         Ok(tables.into_iter().flat_map(|it| it.ancestors.into_iter().chain([it.name])).collect())
     }

@@ -89,7 +89,8 @@ impl SqlCutover<'_> {
         let mut new = Database::connect(self.source.address(), "source", self.timeout).await?;
         let tables = selected(&way_back.source.config, &new.tables().await?)?;
         let names = old.target_names(&new, None).await?;
-        let scope = Scope { tables: &tables, names: &names, is_whole: false };
+        let is_whole = way_back.source.setting("table.include.list").is_empty();
+        let scope = Scope { tables: &tables, names: &names, is_whole };
 
         let mut writer = self.target.connect_writable(self.timeout).await?;
         for sql in old.counter_rewinds(&mut new, scope).await? {

@@ -12,9 +12,10 @@ use crate::write::apply::Applier;
 
 /// Follows a list `written` of tables, columns and their lowest and highest values. A value near the
 /// end of a sequence or a type is an application's own choice, and would exhaust the sequence.
+/// A restarted sequence shows its position only to `nextval`.
 const ADVANCE: &str = "
     SELECT CASE WHEN has_sequence_privilege(seqrelid, 'SELECT') AND has_sequence_privilege(seqrelid, 'UPDATE') THEN
-        CASE WHEN (value - coalesce(pg_sequence_last_value(seqrelid), seqstart::numeric - seqincrement)) * seqincrement > 0
+        CASE WHEN (value - coalesce(pg_sequence_last_value(seqrelid), nextval(seqrelid))) * seqincrement > 0
             THEN setval(seqrelid, value::bigint) END END
     FROM written JOIN pg_attribute ON attrelid = to_regclass(relation) AND attname = name
     CROSS JOIN LATERAL (

@@ -41,6 +41,7 @@ impl Database {
     }
 
     /// Returns the statements that put the counters which are ahead back to the values in `source`.
+    /// Leaves out those that tables outside `scope` may use.
     #[doc(hidden)]
     pub async fn counter_rewinds(
         &mut self,
@@ -49,12 +50,19 @@ impl Database {
     ) -> Result<Vec<String>, Error> {
         let (pairs, _) = pair_counters(source, self, scope).await?;
         let engine = self.engine;
+        let lineages = scope.tables.iter().flat_map(|it| it.ancestors.iter().chain([&it.name]));
+        let copies: Vec<_> = lineages.map(|name| scope.names.of(name)).collect();
 
         let mut statements = Vec::new();
         for CounterPair { counter, next, source_next } in pairs {
             let Some(wanted) = source_next.filter(|it| counter.is_before(*it, next)) else {
                 continue;
             };
+
+            let is_shared = counter.columns.iter().any(|column| !copies.contains(&column.table));
+            if is_shared || counter.columns.is_empty() && !scope.is_whole {
+                continue;
+            }
 
             // MariaDB's SETVAL only advances.
             if engine == Engine::MySql && counter.is_sequence {
