@@ -51,7 +51,8 @@ class Pause(CutoverTest):
         before = files(target)
 
         wait_until("the first copy", lambda: target.run("SELECT count(*) FROM orders") == "2")
-        source.run("ALTER TABLE orders ADD score int AFTER id, ADD kind int FIRST; ALTER TABLE visit ADD m int DEFAULT 3 AFTER id")
+        source.run("""ALTER TABLE orders ADD score int AFTER id, ADD kind int FIRST;
+            ALTER TABLE visit ADD m int DEFAULT 3 AFTER id""")
         self.command("cutover", source, target, "--strict")
         self.assertEqual(before - files(target), set())
 
@@ -84,8 +85,8 @@ class Pause(CutoverTest):
         ranges = """CREATE TABLE visit (id int PRIMARY KEY, n int) PARTITION BY RANGE (id); CREATE INDEX ON visit (n);
             CREATE TABLE a PARTITION OF visit FOR VALUES FROM (0) TO (10);
             CREATE TABLE b PARTITION OF visit FOR VALUES FROM (10) TO (20); INSERT INTO visit VALUES (1, 1), (11, 2);
-            CREATE TABLE card (id int, pin int) PARTITION BY LIST (pin); CREATE TABLE c PARTITION OF card FOR VALUES IN (4711);
-            ALTER TABLE c REPLICA IDENTITY FULL"""
+            CREATE TABLE card (id int, pin int) PARTITION BY LIST (pin);
+            CREATE TABLE c PARTITION OF card FOR VALUES IN (4711); ALTER TABLE c REPLICA IDENTITY FULL"""
         lists = f"{RANGES} CREATE TABLE card (id int, pin int) PARTITION BY LIST (pin) (PARTITION c VALUES IN (4711))"
         for engine, tables, partition, bounds in (
             ("postgres", ranges, "b", "SELECT pg_get_expr(relpartbound, oid) FROM pg_class"),

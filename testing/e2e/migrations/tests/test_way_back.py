@@ -241,8 +241,8 @@ class WayBack(unittest.TestCase):
             CREATE TABLE p1 (id int PRIMARY KEY, n int); INSERT INTO p1 VALUES (11, 3);
             CREATE TABLE price (id int PRIMARY KEY, amount text); INSERT INTO price VALUES (1, '5EUR')""",
         )
-        self.follow("""ALTER TABLE p ATTACH PARTITION p1 FOR VALUES FROM (10) TO (20); ALTER TABLE p DETACH PARTITION p0;
-            ALTER TABLE price ALTER amount TYPE int USING left(amount, 1)::int""")
+        self.follow("""ALTER TABLE p ATTACH PARTITION p1 FOR VALUES FROM (10) TO (20);
+            ALTER TABLE p DETACH PARTITION p0; ALTER TABLE price ALTER amount TYPE int USING left(amount, 1)::int""")
         self.assertEqual(self.kept_values("p1", "id"), "11")
         self.assertEqual(self.kept_values("price", "amount"), "5EUR")
         self.assertNotIn("p0", self.move.warnings())
