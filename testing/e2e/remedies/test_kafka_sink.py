@@ -56,6 +56,14 @@ class Remedies(DestinationTest):
             self.trail.insert(table, id=1)
         self.recover("KAFKA_SINK_TOPIC_REJECTED", "exclude", patch={"table.exclude.list": "public.a#b"})
 
+    def test_colliding_fields(self):
+        self.start({"field.name.adjustment.mode": "avro"})
+        self.trail.describe("pairs", "*id integer, a-b integer, a_b integer")
+        self.trail.insert("pairs", **{"id": 1, "a-b": 2, "a_b": 3})
+        self.recover("KAFKA_SINK_TOPIC_REJECTED", "exclude", patch={"column.exclude.list": "public.pairs.a-b"})
+        self.assertIn("a-b and a_b", self.seen[0]["what"])
+        self.shows("pairs", "1 3")
+
     def test_a_taken_state_topic(self):
         self.create({"kafka.state.topic": f"{self.topic}.schema"})
         self.recover("KAFKA_SINK_TOPIC_REJECTED", patch={"kafka.state.topic": "unused"})

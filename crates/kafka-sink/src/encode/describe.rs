@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use super::layout::TopicLayout;
 use super::source_block::SQL_SERVER;
-use crate::error::Result;
+use crate::error::{Result, unusable_topic};
 use crate::settings::KafkaSinkSettings;
 use crate::state::{TopicColumn, TopicContent, TopicState};
 use crate::value_text::ValueEncoding;
@@ -62,6 +62,9 @@ impl LayoutContext<'_> {
         let schema =
             TableSchema::new(names, schema_name.into(), description.version, columns, record_key);
         let schema = if is_binlog { schema.of_binlog() } else { schema };
+        if self.field_names(&schema).len() < description.columns.len() {
+            reject_colliding_fields(&description)?;
+        }
 
         Ok(TopicLayout {
             topic: topic.into(),
@@ -204,6 +207,20 @@ fn with_exact_times(column: ColumnSchema, mode: TimeMode) -> ColumnSchema {
         _ => return column,
     };
     ColumnSchema { logical_type: LogicalType::TimeText(name), default: None, ..column }
+}
+
+/// Fails if two columns have the same name after the replacement of characters.
+fn reject_colliding_fields(description: &TableDescription) -> Result<()> {
+    let mut columns = BTreeMap::new();
+    for Column { name, .. } in &description.columns {
+        if let Some(other) = columns.insert(avro_name(name), name) {
+            let table = &description.table;
+            let what =
+                format!("columns {other} and {name} of table {table} have the same name in Avro");
+            return Err(unusable_topic(what, "rename or exclude one of them in this destination"));
+        }
+    }
+    Ok(())
 }
 
 fn avro_namespace(topic: &str) -> String {
