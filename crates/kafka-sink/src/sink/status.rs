@@ -39,7 +39,7 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
         if let Some(other) = &state.other_state_topic {
             warnings.push(format!(
                 "topic {topic} keeps the rows of another destination; if that is no longer in use, \
-                 delete its state topic {other}, and {SNAPSHOT}"
+                 delete its state topic {other}, let this login describe that name, and {SNAPSHOT}"
             ));
         }
         if state.has_old_keys {
