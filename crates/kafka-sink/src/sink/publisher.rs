@@ -29,10 +29,6 @@ use crate::state::{StateKey, TopicDefect};
 const BATCH_OVERHEAD: usize = 61 + 26;
 const HEADER_OVERHEAD: usize = 5;
 
-/// The size of a task's first batch, from which the next ones grow. A transaction can be split
-/// only between batches, and the first record of each table waits for its topic and its schemas.
-const FIRST_BATCH_RECORDS: usize = 16;
-
 const SKIP: &str = "exclude the table, or set errors.tolerance=all to skip the record";
 
 pub(crate) struct Publisher {
@@ -46,7 +42,8 @@ pub(crate) struct Publisher {
     pub(super) uncommitted: HashSet<Arc<str>>,
     pub(super) swept_rows: u64,
     rows: u64,
-    batch_limit: usize,
+    /// The error of the last record that `prepare` has taken.
+    rejection: Option<ConnectorError>,
     encoder: Option<TopicEncoder>,
     /// The generation to which the cached versions belong.
     generation: Option<Generation>,
@@ -96,6 +93,15 @@ fn encoding_error(subject: &str, error: DataError) -> ConnectorError {
     ConnectorError { remedy, ..CODES.interrupted(what) }
 }
 
+/// Returns the length of the batch up to a mark. A mark may have to commit, so it is a batch of its
+/// own. Earlier transactions commit first.
+fn length_until_mark(batch: &[Entry<TrailItem>]) -> usize {
+    let Some(mark) = batch.iter().position(|entry| entry.item == TrailItem::Mark) else {
+        return batch.len();
+    };
+    batch[..mark].iter().rposition(|entry| entry.is_boundary).map_or(mark.max(1), |at| at + 1)
+}
+
 /// Returns the encoder in `slot`, and creates it for the source of `record` if there is none.
 fn encoder_in<'a>(
     slot: &'a mut Option<TopicEncoder>,
@@ -126,7 +132,7 @@ impl Publisher {
             uncommitted: HashSet::new(),
             swept_rows: 0,
             rows: 0,
-            batch_limit: FIRST_BATCH_RECORDS,
+            rejection: None,
             encoder: None,
             generation: None,
             descriptions: Descriptions::default(),
@@ -295,6 +301,8 @@ impl Destination for Publisher {
         Ok(())
     }
 
+    /// Sends the records, because only that shows how many fit into the transaction's timeout. The
+    /// first record of each table waits for its topic and its schemas.
     async fn prepare(
         &mut self,
         batch: &mut [Entry<TrailItem>],
@@ -304,43 +312,35 @@ impl Destination for Publisher {
             round.commit(self).await?;
         }
 
-        let is_limited = batch.len() > self.batch_limit;
-        let batch = &batch[..batch.len().min(self.batch_limit)];
-
-        // A mark may have to commit, so it is a batch of its own. Earlier transactions commit first.
-        let Some(mark) = batch.iter().position(|entry| entry.item == TrailItem::Mark) else {
-            if is_limited {
-                // With more growth, one batch could take the rest of the transaction's timeout.
-                self.batch_limit += self.batch_limit / 2;
+        let length = length_until_mark(batch);
+        for (at, entry) in batch[..length].iter().enumerate() {
+            if entry.item != TrailItem::Nothing
+                && let Err(error) = self.apply(entry, round).await
+            {
+                if error.kind != ErrorKind::Data {
+                    return Err(error);
+                }
+                if let Err(error) = self.skip(entry, error).await {
+                    self.rejection = Some(error);
+                    return Ok(at + 1);
+                }
             }
-            return Ok(batch.len());
-        };
-        Ok(batch[..mark]
-            .iter()
-            .rposition(|entry| entry.is_boundary)
-            .map_or(mark.max(1), |at| at + 1))
+
+            if self.transaction.must_split() || entry.is_boundary && self.transaction.is_slow() {
+                return Ok(at + 1);
+            }
+        }
+        Ok(length)
     }
 
     async fn write(
         &mut self,
         batch: &mut Vec<Entry<TrailItem>>,
-        round: &mut Round,
+        _round: &mut Round,
     ) -> Result<Written> {
-        for (at, entry) in batch.iter().enumerate() {
-            if entry.item == TrailItem::Nothing {
-                continue;
-            }
-            let error = match self.apply(entry, round).await {
-                Ok(()) => continue,
-                Err(error) if error.kind == ErrorKind::Data => error,
-                Err(error) => return Err(error),
-            };
-            if let Err(error) = self.skip(entry, error).await {
-                batch.truncate(at);
-                return Ok(Written::Until(error));
-            }
-        }
-        Ok(Written::All)
+        let Some(error) = self.rejection.take() else { return Ok(Written::All) };
+        batch.pop();
+        Ok(Written::Until(error))
     }
 
     async fn commit(&mut self, round: &Round) -> Result<()> {

@@ -41,7 +41,18 @@ impl TargetTransaction {
 
     /// Returns true if the cluster would soon abort the open transaction.
     pub(super) fn must_split(&self) -> bool {
-        self.began.zip(self.timeout).is_some_and(|(began, timeout)| began.elapsed() >= timeout / 2)
+        self.has_used_timeout(2)
+    }
+
+    /// Returns true if the next source transaction should get a Kafka transaction of its own, so
+    /// that earlier ones do not cause its split.
+    pub(super) fn is_slow(&self) -> bool {
+        self.has_used_timeout(32)
+    }
+
+    fn has_used_timeout(&self, divisor: u32) -> bool {
+        let times = self.began.zip(self.timeout);
+        times.is_some_and(|(began, timeout)| began.elapsed() >= timeout / divisor)
     }
 
     pub(super) async fn send(&mut self, record: OutgoingRecord) -> Result<()> {
