@@ -73,6 +73,7 @@ impl Resender for ManualSender {
             EncodeError::BadRecord(why) | EncodeError::BadShaped(_, why) => {
                 error::bad_record(&record.original, &why)
             }
+            EncodeError::Unshaped(error) => ConnectorError::from(error),
             EncodeError::Stop(error) => error,
         })?;
         let is_sent = !messages.is_empty();

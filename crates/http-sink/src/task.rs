@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_connector::internal::{RebuildLedger, RebuildStore};
 use highwater_connector::{
     Begin, ConnectorError, Fact, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
     SinkRecord, SinkTask, TopicPartition, schema_topic,
@@ -71,6 +72,26 @@ impl HttpTask {
     }
 }
 
+/// Returns the worker's storage for stopped tables.
+fn stop_store(context: &dyn SinkContext) -> Option<&dyn RebuildStore> {
+    context.removal_evidence()?.rebuild_store()
+}
+
+/// Stores the stopped tables if they have changed. This must precede the commit of the record that
+/// changed them, because no later run would see that record.
+async fn store_stops(
+    encoder: &mut Encoder,
+    context: &dyn SinkContext,
+) -> Result<(), ConnectorError> {
+    if let Some(stopped) = encoder.stops.take_unstored()
+        && let Some(store) = stop_store(context)
+    {
+        let replace = |ledger: &mut RebuildLedger| ledger.stopped.clone_from(&stopped);
+        store.edit_rebuilds(&replace).await?;
+    }
+    Ok(())
+}
+
 /// Cancels the task's HTTP requests. This is needed because the worker drops a task that does not
 /// stop in time, without waiting for `stop` to cancel them.
 impl Drop for HttpTask {
@@ -100,8 +121,15 @@ impl SinkTask for HttpTask {
             if let Some(topics) = engine.context.side_topics() {
                 self.encoder.open(topic, topics).await?;
             }
+            if self.trails.contains(topic)
+                && let Some(store) = stop_store(&*engine.context)
+            {
+                let ledger = store.edit_rebuilds(&|_| {}).await?;
+                self.encoder.stops.recall(&ledger.stopped, &self.client.settings);
+                self.encoder.stops.source = store.pipeline_of(topic).await;
+            }
         }
-        Ok(())
+        store_stops(&mut self.encoder, &*engine.context).await
     }
 
     fn begin(&self, _partition: &TopicPartition) -> Begin {
@@ -155,9 +183,14 @@ impl SinkTask for HttpTask {
                     Err(EncodeError::BadShaped(letter, why)) => {
                         engine.report(&SinkRecord::raw(*letter), &why).await
                     }
+                    Err(EncodeError::Unshaped(error)) => {
+                        let gap = self.encoder.stop_table(&record.original, error, topic_id);
+                        gap.map(|gap| gap.into_iter().for_each(|it| engine.state().queue.push(it)))
+                    }
                     Err(EncodeError::Stop(error)) => Err(error),
                 };
-            if let Err(error) = queued {
+            let stored = store_stops(&mut self.encoder, &*engine.context).await;
+            if let Err(error) = queued.and(stored) {
                 // Unlike an error from `put`, this lets the requests in flight finish.
                 engine.state().failure.get_or_insert(error);
                 break;
@@ -239,7 +272,14 @@ impl SinkTask for HttpTask {
             ("retries", state.retries.to_string()),
             ("waiting", state.queue.len().to_string()),
         ];
-        let warnings = self.encoder.warnings();
+        let (stopped, stops): (Vec<&str>, Vec<String>) =
+            self.encoder.stopped_tables().into_iter().unzip();
+        if !stopped.is_empty() {
+            facts.push(("tables_stopped", stopped.join(", ")));
+        }
+
+        let warnings = stops.iter().map(String::as_str).chain(self.encoder.warnings());
+        let warnings: Vec<_> = warnings.collect();
         facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
         let drift: Vec<_> = self.encoder.drift.warnings.iter().map(String::as_str).collect();
         facts.extend((!drift.is_empty()).then(|| ("receiver_differs", drift.join("; "))));

@@ -5,7 +5,7 @@
 //! the requests that stand for one row. `drift` warns of what those requests cannot express, and
 //! `omitted` finds the values that they lack.
 //! `events` and `selection` hold the decisions of the two values of `http.mode`. `subject` names
-//! the row of an attempt, and `shaping` applies the setting `shape`.
+//! the row of an attempt. `shaping` applies the setting `shape`, and `stops` has the tables that it fails for.
 
 mod cascades;
 mod drift;
@@ -16,6 +16,7 @@ mod row;
 mod schemas;
 mod selection;
 mod shaping;
+mod stops;
 mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_cdc::rules::shape::ShapeError;
 use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns};
 use highwater_connector::text::row_data;
 use highwater_connector::{
@@ -41,6 +43,7 @@ use events::MissedChanges;
 use omitted::PartialRows;
 use schemas::Schemas;
 use selection::{Selected, Selection};
+use stops::StoppedTables;
 pub(crate) use subject::attempted_row;
 
 const MAX_WARNINGS: usize = 20;
@@ -50,7 +53,9 @@ pub(crate) enum EncodeError {
     BadRecord(String),
     /// The same, with the shaped record that replaces the original as the dead letter.
     BadShaped(Box<LogRecord>, String),
-    /// The schema topic cannot be read, or the shape cannot be applied.
+    /// The shape cannot be applied, so the record's table must stop.
+    Unshaped(ShapeError),
+    /// The schema topic cannot be read, or the topic is not a trail.
     Stop(ConnectorError),
 }
 
@@ -60,6 +65,7 @@ pub(crate) struct Encoder {
     schemas: Schemas,
     pub(crate) drift: Drift,
     pub(crate) missed: MissedChanges,
+    pub(crate) stops: StoppedTables,
     partial_rows: PartialRows,
     selection: Selection,
     /// The partitions whose next message follows DDL that was not sent. It must wait for all earlier
@@ -106,6 +112,7 @@ impl Encoder {
             converter,
             drift: Drift::default(),
             missed: MissedChanges::default(),
+            stops: StoppedTables::default(),
             partial_rows: PartialRows::default(),
             selection: Selection::default(),
             after_ddl: BTreeSet::new(),
@@ -166,6 +173,9 @@ impl Encoder {
         let aliases = aliases.as_deref();
         if shaping::is_shaped(original) {
             return self.of_letter(original, topic_id, &change, aliases);
+        }
+        if !self.settings.shape.is_empty() && self.is_stopped(original, &change, aliases)? {
+            return Ok(Vec::new());
         }
 
         self.note_undecided(&change, aliases);
@@ -342,6 +352,11 @@ impl Encoder {
         let from = partition.clone();
         let value = Some(value.to_string().into());
         let record = LogRecord { from, offset, timestamp, key: None, value, headers: Vec::new() };
+        self.of_own_gap(record, topic_id)
+    }
+
+    /// Encodes a gap record that is not in the topic.
+    fn of_own_gap(&self, record: LogRecord, topic_id: &str) -> Option<Message> {
         let gap = (&SinkRecord::raw(record), true);
         let message = Message::new(gap, topic_id, self.settings.body, &self.converter).ok()?;
         let is_routed = self.settings.is_per_row() || self.settings.path.is_some();

@@ -3,10 +3,11 @@
 //! A dead letter is the shaped record under the source's table name. It is marked, so that a replay
 //! does not hash its values again.
 
-use highwater_cdc::decode::ChangeEvent;
-use highwater_cdc::rules::shape::{SETTING, ShapeError, ShapedRecord, TrailShaper};
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::shape::{SETTING, STOPPED, ShapeError, ShapedRecord, TrailShaper};
 use highwater_cdc::rules::{Aliases, Lineage};
-use highwater_connector::{LogRecord, Problem, SinkRecord};
+use highwater_cdc::schema::SchemaAction;
+use highwater_connector::{ConnectorError, LogRecord, Problem, SinkRecord};
 
 use super::{EncodeError, Encoder, decode};
 use crate::error;
@@ -29,11 +30,81 @@ pub(super) fn needs_trail(record: &LogRecord) -> EncodeError {
 
 impl From<ShapeError> for EncodeError {
     fn from(error: ShapeError) -> Self {
-        Self::Stop(error.into())
+        Self::Unshaped(error)
     }
 }
 
 impl Encoder {
+    /// Returns true if a record is left out because its table is stopped. A snapshot resumes the table,
+    /// and its schema changes are still sent.
+    pub(super) fn is_stopped(
+        &mut self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> Result<bool, EncodeError> {
+        let Some(table) = change.qualified_table() else { return Ok(false) };
+        if !matches!(change.operation, Operation::Ddl | Operation::SnapshotBegin) {
+            return Ok(self.stops.withholds(table, record.offset));
+        }
+
+        for action in change.schema_change().ok().flatten().into_iter().flat_map(|it| it.actions) {
+            if let SchemaAction::TableRenamed { from } = action {
+                self.stops.rename(&from, table);
+            }
+        }
+
+        // The receiver may not get this record, but it decides about all rows, as a gap does.
+        let any_row = ChangeEvent { operation: Operation::Gap, ..change.clone() };
+        if self.settings.rules.show(&any_row, aliases) {
+            self.with_shaper(record, change, |shaper, all| shaper.apply(all, record, change))?;
+        }
+
+        if change.operation == Operation::SnapshotBegin {
+            self.stops.resume(table);
+        }
+        Ok(false)
+    }
+
+    /// Stops the table of a record that cannot be shaped. Returns the gap that tells the receiver,
+    /// unless an earlier one has. Fails if the cause is not that table's.
+    pub(crate) fn stop_table(
+        &mut self,
+        record: &LogRecord,
+        error: ShapeError,
+        topic_id: &str,
+    ) -> Result<Option<Message>, ConnectorError> {
+        let Some(change) = decode(record) else { return Err(error.into()) };
+        let shaper = self.schemas.shaper(&record.from.topic);
+        let gap = shaper.and_then(|(shaper, lineage)| shaper.gap(lineage, record, &change, &error));
+        let Some((gap, table)) = gap.zip(change.qualified_table()) else {
+            return Err(error.into());
+        };
+        if self.stops.withholds(table, record.offset) {
+            return Ok(None);
+        }
+
+        tracing::warn!(
+            table,
+            cause = error.what,
+            "the rules cannot be applied, so the table stops"
+        );
+        self.stops.stop(table, record.offset, &error, self.settings.shape.digest());
+        if self.settings.mode == Some(Mode::Events) {
+            self.missed.warn(format!("the receiver has missed changes of {table} ({STOPPED})"));
+        }
+        Ok(self.of_own_gap(gap, topic_id))
+    }
+
+    /// Returns the name and the warning of each stopped table that the source has not dropped.
+    pub(crate) fn stopped_tables(&self) -> Vec<(&str, String)> {
+        let is_dropped = |table: &str| {
+            let newest = self.schemas.newest.get(table).and_then(|it| it.description.as_ref());
+            newest.is_some_and(|description| description.identity.is_dropped)
+        };
+        self.stops.warnings().filter(|(table, _)| !is_dropped(table)).collect()
+    }
+
     /// Returns the messages of a record that the rules and the mode have selected.
     pub(super) fn of_selected(
         &self,

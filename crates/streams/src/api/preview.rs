@@ -84,7 +84,9 @@ async fn answer(
     let shape = resource.trial_shape().map_err(|what| {
         ApiError::bad_request("configuration_invalid", what, "correct the shape")
     })?;
-    let context = StreamContext::of(NAME, &topic, resource, sight, None, aliases).shaped_by(shape);
+    let context = StreamContext::of(NAME, &topic, resource, sight, None, aliases)
+        .shaped_by(shape)
+        .without_gaps();
     let mut processor = Processor::new(context, resource.quality_of_service, DedupState::default());
     let mut preview = StreamPreview::default();
     if let Err(CloseReason::Closed { code, what, remedy, .. }) =

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::decode::ChangeEvent;
-use highwater_cdc::rules::shape::{DestinationShape, STOPPED, TableShape, TrailShaper};
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::shape::{
+    DestinationShape, STOPPED, ShapeError, ShapedRecord, TableShape, TrailShaper,
+};
 use highwater_cdc::rules::{Aliases, Lineage};
 use highwater_connector::{LogRecord, TableDescription, TopicPartition};
 use highwater_kafka::ReadRecord;
@@ -29,6 +31,39 @@ impl StreamContext {
         self
     }
 
+    /// Makes a record that cannot be shaped an error instead of a gap, for the author of the rules.
+    pub(crate) fn without_gaps(mut self) -> Self {
+        self.sends_shape_gaps = false;
+        self
+    }
+
+    /// Shapes a record, or replaces it with a gap, so that the other tables continue.
+    ///
+    /// A connection cannot remember a stopped table. It therefore fails at a schema change after which
+    /// the condition would select other rows.
+    fn shaped_or_gap(
+        &self,
+        shaper: &TrailShaper,
+        lineage: &Lineage,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> Result<ShapedRecord, ShapeError> {
+        let is_ddl = change.operation == Operation::Ddl;
+        match shaper.apply(lineage, record, change) {
+            Ok(shaped) if is_ddl && shaped.table.iter().any(|it| it.condition().is_some()) => {
+                shaper.error_before(lineage, change).map_or(Ok(shaped), Err)
+            }
+            Ok(shaped) => Ok(shaped),
+            Err(error) if !self.sends_shape_gaps => Err(error),
+            // The rules suit the new version, so its rows would not become gaps.
+            Err(error) if is_ddl && shaper.table(lineage, change).is_ok() => Err(error),
+            Err(error) => {
+                let gap = shaper.gap(lineage, record, change, &error).ok_or(error)?;
+                Ok(ShapedRecord { table: None, record: Some(gap) })
+            }
+        }
+    }
+
     /// Calls `work` with the shaped form of a change. Returns `None` if the change is left out.
     pub(super) fn with_shaped<T>(
         &self,
@@ -45,7 +80,8 @@ impl StreamContext {
             value: record.value.clone(),
             headers: record.headers.clone(),
         };
-        let shaped = self.with_lineage(|lineage| shaper.apply(lineage, &original, change));
+        let shaped =
+            self.with_lineage(|lineage| self.shaped_or_gap(shaper, lineage, &original, change));
         let shaped = shaped.map_err(|error| {
             let remedy =
                 format!("{}; a client then starts again with begin=snapshot", error.remedy);

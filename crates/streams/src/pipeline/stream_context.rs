@@ -35,6 +35,8 @@ pub(crate) struct StreamContext {
     pub(crate) encoding: Arc<Encoding>,
     pub(crate) rules: Arc<Rules>,
     pub(super) shaper: Option<Arc<TrailShaper>>,
+    /// Whether a record that cannot be shaped becomes a gap.
+    pub(super) sends_shape_gaps: bool,
     pub(crate) redaction: Redaction,
     pub(crate) shard: Option<Shard>,
     /// A cache of former table and column names. Present only if the stream has masks, rules
@@ -108,6 +110,7 @@ impl StreamContext {
             encoding: Arc::new(encoding),
             rules: Arc::default(),
             shaper: None,
+            sends_shape_gaps: true,
             counts: false,
             shard: None,
             redaction: Redaction::default(),
@@ -133,8 +136,8 @@ impl StreamContext {
             && self.has_part(record, change)
     }
 
-    /// Returns true if the shape and the shard leave something of a change. One that the shape
-    /// cannot decide counts, so that the attempt to send it ends the connection.
+    /// Returns true if the shape and the shard leave something of a change. One that ends the
+    /// connection counts, so that an attempt is made to send it.
     fn has_part(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> bool {
         let share = match &self.shaper {
             Some(shaper) => self.with_shaped(shaper, record, change, |shaped| shaped.share),

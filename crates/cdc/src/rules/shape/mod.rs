@@ -12,6 +12,7 @@ mod check;
 mod definition;
 mod differences;
 mod error;
+mod gap;
 mod mask;
 mod parser;
 mod predicate;

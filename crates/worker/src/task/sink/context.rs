@@ -304,7 +304,9 @@ impl RemovalEvidence for WorkerSinkContext {
 
     fn rebuild_store(&self) -> Option<&dyn RebuildStore> {
         let (pipeline, _) = self.planned.get()?;
-        if takes_repairs(&pipeline.config) { Some(self) } else { None }
+        // A webhook gets no rebuilds, but keeps its stopped tables there.
+        let is_webhook = pipeline.config.given("http.url").is_some();
+        if takes_repairs(&pipeline.config) || is_webhook { Some(self) } else { None }
     }
 }
 

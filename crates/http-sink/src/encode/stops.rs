@@ -1,0 +1,91 @@
+//! The tables to which `shape` cannot be applied. Their records are left out until their next snapshot,
+//! and the other tables continue. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_cdc::rules::shape::{STOPPED, ShapeError};
+use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::text::shell_word;
+use serde::{Deserialize, Serialize};
+
+use crate::settings::{Mode, Settings};
+
+/// One stopped table. Its JSON is a stored format.
+#[derive(Serialize, Deserialize)]
+struct StoppedTable {
+    table: String,
+    /// The offset of the first record that was left out. A restart can repeat the earlier ones.
+    offset: i64,
+    /// The digest of the rules at that time.
+    rules: String,
+    cause: String,
+}
+
+#[derive(Default)]
+pub(crate) struct StoppedTables {
+    by_name: BTreeMap<String, StoppedTable>,
+    is_unstored: bool,
+    /// The connector that writes the trail, if it is known.
+    pub(crate) source: Option<String>,
+}
+
+impl StoppedTables {
+    /// Continues the stops of earlier runs. Changed rules end those of a webhook for events, whereas a
+    /// copy waits for the snapshot that the change has requested.
+    pub(crate) fn recall(&mut self, stored: &BTreeSet<String>, settings: &Settings) {
+        let is_events = settings.mode == Some(Mode::Events);
+        let continues = |stop: &StoppedTable| {
+            !settings.shape.is_empty() && (!is_events || stop.rules == settings.shape.digest())
+        };
+
+        let stops =
+            stored.iter().filter_map(|json| serde_json::from_str::<StoppedTable>(json).ok());
+        self.by_name = stops.filter(continues).map(|stop| (stop.table.clone(), stop)).collect();
+        self.is_unstored = self.by_name.len() != stored.len();
+    }
+
+    /// Returns the stored form of all stops, if they have changed since the last call.
+    pub(crate) fn take_unstored(&mut self) -> Option<BTreeSet<String>> {
+        if !std::mem::take(&mut self.is_unstored) {
+            return None;
+        }
+        Some(self.by_name.values().filter_map(|stop| serde_json::to_string(stop).ok()).collect())
+    }
+
+    /// Returns true if the table was stopped before the record at `offset`.
+    pub(super) fn withholds(&self, table: &str, offset: i64) -> bool {
+        self.by_name.get(table).is_some_and(|stop| stop.offset < offset)
+    }
+
+    pub(super) fn stop(&mut self, table: &str, offset: i64, error: &ShapeError, rules: &str) {
+        let cause = error.to_string();
+        let stop = StoppedTable { table: table.to_owned(), offset, rules: rules.to_owned(), cause };
+        self.by_name.insert(table.to_owned(), stop);
+        self.is_unstored = true;
+    }
+
+    pub(super) fn resume(&mut self, table: &str) {
+        self.is_unstored |= self.by_name.remove(table).is_some();
+    }
+
+    pub(super) fn rename(&mut self, from: &str, to: &str) {
+        if let Some(stop) = self.by_name.remove(from) {
+            self.by_name.insert(to.to_owned(), StoppedTable { table: to.to_owned(), ..stop });
+            self.is_unstored = true;
+        }
+    }
+
+    /// Returns the name and the warning of each stopped table.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = (&str, String)> {
+        let source = self.source.as_deref().unwrap_or("SOURCE");
+        self.by_name.values().map(move |StoppedTable { table, cause, .. }| {
+            let warning = format!(
+                "table {table} is stopped by {STOPPED}: {cause}; if the rules stay as they are, take a \
+                 snapshot, {DISCARDS}: highwater snapshot {} {}",
+                shell_word(source),
+                shell_word(table)
+            );
+            (table.as_str(), warning)
+        })
+    }
+}
