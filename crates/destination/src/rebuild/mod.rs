@@ -106,7 +106,8 @@ impl Rebuilds {
         }
     }
 
-    pub(crate) fn is_requested(&self, table: &str) -> bool {
+    /// Returns true if a rebuild of `table` is requested, and the target has not confirmed its end.
+    pub fn is_requested(&self, table: &str) -> bool {
         self.request(table).is_some_and(|rebuild| !rebuild.is_abandoned)
     }
 

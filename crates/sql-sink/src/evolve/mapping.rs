@@ -25,6 +25,9 @@ pub(crate) struct Mapping {
     /// The actual name, `table`, differs while the table has a placeholder name (see `set_aside`),
     /// or after a user has renamed the table.
     pub(crate) wanted: TableName,
+    /// Whether the rule `rename` chose `wanted`, so that the table follows that rule's removal.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_renamed: bool,
     /// The source connector's `topic.prefix` and the source table's full name.
     pub(crate) origin: Option<(String, String)>,
     pub(crate) generation: String,

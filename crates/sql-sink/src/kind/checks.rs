@@ -166,6 +166,13 @@ pub(super) async fn target(
     let written = setup.earlier_narrowing.tables(written);
     let written: BTreeSet<_> =
         written.iter().map(|table| earlier_names.of(&owner(table))).chain([own]).collect();
+    for table in &owners {
+        let old = earlier_names.of(table);
+        if written.contains(&old) {
+            check_new_name(&old, &names.of(table), &existing, setup)?;
+        }
+    }
+
     // The cut-over fills the copy of an unlogged table, and the sink never writes to it.
     let unlogged: Vec<_> = unlogged::tables(source).await?.iter().map(|it| names.of(it)).collect();
     let of_sink = copies.keys().filter(|copy| !unlogged.contains(copy));
@@ -199,6 +206,28 @@ pub(super) async fn target(
             earlier_copy::compare(source, target, &pairs, [setup.config, sink]).await?;
     }
     Ok(checked)
+}
+
+/// Fails if a changed `rename` gives the copy `old` a name to which the sink cannot move it.
+fn check_new_name(
+    old: &TableName,
+    new: &TableName,
+    existing: &BTreeSet<TableName>,
+    setup: &Setup<'_>,
+) -> Result<(), CommandError> {
+    if old == new || !existing.contains(old) {
+        return Ok(());
+    }
+
+    if !setup.follows {
+        let what = format!("the sink may not rename tables, so {old} cannot become {new}");
+        return Err(rejected(&what, "keep the earlier name, or set schema.evolution to follow"));
+    }
+    if existing.contains(new) {
+        let what = format!("{old} cannot become {new}, because the target has such a table");
+        return Err(rejected(&what, "choose another name, or drop that table"));
+    }
+    Ok(())
 }
 
 /// Returns the setting with which an existing sink bypasses the triggers and foreign keys of the

@@ -33,7 +33,7 @@ use crate::types::{Conversions, Engine};
 pub(super) struct Applier {
     pub(super) settings: Arc<Settings>,
     pub(super) context: Arc<dyn SinkContext>,
-    rebuilds: Arc<Rebuilds>,
+    pub(super) rebuilds: Arc<Rebuilds>,
     pub(super) target: Target,
     pub(super) tables: Tables,
     /// Whether a snapshot of each table is running, by the table's ID in `highwater_snapshot_keys`.

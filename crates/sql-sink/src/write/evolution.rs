@@ -13,7 +13,7 @@ use highwater_connector::remedy::RESTART;
 use super::apply::Applier;
 use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::evolve::{Mapping, Planner, Step};
-use crate::record::{Action, Change, Identity, SOURCE_PARTITION, Shape};
+use crate::record::{Action, Change, Identity, SOURCE_PARTITION, Shape, source_table};
 use crate::settings::Evolution;
 use crate::sql::Table;
 use crate::target::{CopyEvent, not_defined};
@@ -175,7 +175,9 @@ impl Applier {
         }
 
         let is_aside = |mapping: &Mapping| mapping.table == mapping.aside_name();
-        let mapping = match stored {
+        let is_renamed = self.is_named_by_rule(shape);
+        let follows_rule = |mapping: &Mapping| is_renamed || mapping.is_renamed;
+        let mut mapping = match stored {
             Some(mapping) if mapping.is_shared => return Ok(by_name(subject)),
             Some(mapping) if mapping.is_dropped => return Ok(Placement::Nowhere),
             _ if identity.is_dropped && mode == Mode::Probe => return Ok(Placement::Due),
@@ -190,7 +192,10 @@ impl Applier {
                 return Ok(Placement::Due);
             }
             // Otherwise the name format has changed, which renames nothing.
-            Some(mapping) if self.follows_tables(identity) && (is_moved || is_aside(&mapping)) => {
+            Some(mapping)
+                if self.follows_tables(identity)
+                    && (is_moved || is_aside(&mapping) || follows_rule(&mapping)) =>
+            {
                 self.move_copy(subject, mapping).await?
             }
             _ => match self.claim_name(subject, stored.as_ref()).await? {
@@ -198,7 +203,23 @@ impl Applier {
                 None => return Ok(by_name(subject)),
             },
         };
+        mapping.is_renamed = is_renamed;
         self.follow_columns(subject, mapping).await
+    }
+
+    /// Returns true if the rule `rename` gives a shape's table its name.
+    fn is_named_by_rule(&self, shape: &Shape) -> bool {
+        let Some((_, table)) = &shape.source else { return false };
+        self.settings.selection.copy_name(&source_table(table).to_string()).is_some()
+    }
+
+    /// Returns true for a begin mark of a table that is being rebuilt. Its description is the current
+    /// one, and no row may follow that would give the table the columns of changed rules.
+    fn begins_rebuild(&self, subject: Subject<'_>) -> bool {
+        let is_rebuilt =
+            |table: String| self.rebuilds.is_requested(&source_table(&table).to_string());
+        *subject.action == Action::SnapshotBegin
+            && subject.shape.copy_name().source.is_some_and(is_rebuilt)
     }
 
     async fn follow_columns(
@@ -223,6 +244,7 @@ impl Applier {
             && mapping.column(SOURCE_PARTITION).is_none();
         let is_passive = !is_new
             && !needs_column
+            && !self.begins_rebuild(subject)
             && (is_outdated || subject.is_mark() && mapping.generation == identity.generation);
         let applied = mapping.clone();
         let mut filled = Vec::new();

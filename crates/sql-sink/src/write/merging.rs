@@ -223,7 +223,8 @@ impl Applier {
         }
 
         // A mark can have a name that the partitioned table has lost.
-        let root = &match self.mappings.get(&partition.root).filter(|_| subject.is_mark()) {
+        let is_outdated = |own: &&Mapping| subject.is_mark() && own.origin != root.source;
+        let root = &match self.mappings.get(&partition.root).filter(is_outdated) {
             Some(own) => root.modified(|root| {
                 (root.table, root.source) = (own.wanted.clone(), own.origin.clone())
             }),

@@ -330,7 +330,7 @@ impl Checks<'_> {
         Ok(tables.into_iter().cloned().collect())
     }
 
-    /// Checks the new names of `tables` that a destination already has. No sink moves their rows.
+    /// Checks the new names of `tables` that a destination already has. Only a database moves their rows.
     fn confirm_table_names(
         &self,
         destination: &DestinationChange<'_>,
@@ -356,15 +356,11 @@ impl Checks<'_> {
                 return Err(self.wanted.spec.mistake(line, cause, "choose another name"));
             }
 
-            if self.is_database(destination) {
-                let cause = format!("{key} already has {old}, whose rows cannot move to {new}");
-                let remedy = format!(
-                    "keep the earlier name; or apply the file with {table} in this destination's \
-                     exclude_tables, drop its copy, and then remove the exclusion"
-                );
-                return Err(self.wanted.spec.mistake(line, cause, remedy));
+            if !self.is_database(destination) {
+                self.warn(format!(
+                    "whatever {key} keeps under the name {old} is no longer updated"
+                ));
             }
-            self.warn(format!("whatever {key} keeps under the name {old} is no longer updated"));
         }
         Ok(())
     }
