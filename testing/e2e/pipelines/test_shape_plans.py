@@ -5,6 +5,7 @@
 
 import hmac
 import json
+import re
 from typing import Any
 
 from testing.e2e.pipelines.shop import PASSWORD
@@ -68,6 +69,21 @@ class ShapePlans(UnattendedTest):
         self.assertTrue(shown, plan)
         return [shown[0]["columns"], *shown[0]["rows"]]
 
+    def definitions(self) -> str:
+        return self.sql(
+            """SELECT conname, pg_get_constraintdef(oid) FROM pg_constraint WHERE oid > 16383;
+            SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef;
+            SELECT indexdef FROM pg_indexes WHERE schemaname = 'eu'""",
+            "copy",
+        )
+
+    def has_definitions(self, *wanted: str, without: str = "$^") -> None:
+        def is_complete() -> bool:
+            found = self.definitions()
+            return all(it in found for it in wanted) and not re.search(without, found)
+
+        wait_until("the schema is complete", is_complete, 90, 0.5, self.definitions)
+
     def test_a_mistake_has_its_line_and_changes_nothing(self) -> None:
         self.sql(TABLES)
         self.serve()
@@ -87,19 +103,30 @@ class ShapePlans(UnattendedTest):
         self.assertEqual(self.preview("big_sales"), [["id", "buyer", "amount"], ["2", hashed("SECRET@example"), "20"]])
         self.assertIn("of_sale of public.items", self.apply())
 
-        def definitions() -> str:
-            return self.sql(
-                """SELECT conname, pg_get_constraintdef(oid) FROM pg_constraint WHERE oid > 16383;
-                SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef;
-                SELECT indexdef FROM pg_indexes WHERE schemaname = 'eu'""",
-                "copy",
-            )
-
-        wanted = ["REFERENCES people(login)", "amount > 0", "btree (amount)"]
-        wait_until("the schema is complete", lambda: all(it in definitions() for it in wanted), 60, 0.5, definitions)
-        self.assertNotRegex(definitions() + self.rows("people"), "SECRET|of_sale")
+        self.has_definitions("REFERENCES people(login)", "amount > 0", "btree (amount)")
+        self.assertNotRegex(self.definitions() + self.rows("people"), "SECRET|of_sale")
         self.highwater("pipeline", "verify")
         self.assertNotIn(KEY, self.export_has_empty_plan())
+
+    def test_rules_reach_the_definitions_of_an_existing_full_copy(self) -> None:
+        self.sql(TABLES + "; ALTER TABLE sales REPLICA IDENTITY FULL; CREATE VIEW logins AS SELECT email FROM people")
+        self.serve()
+        plain = self.login("copy") | {"schema": "full"}
+        self.write({"staging": plain})
+        self.apply()
+        self.has_definitions("of_sale", "SECRET-town")
+
+        self.write({"staging": plain | RULES})
+        self.apply("--yes")
+        self.highwater("pipeline", "verify")
+        self.has_definitions("REFERENCES people(login)", "amount > 0", without="SECRET|of_sale")
+        self.assertNotIn("SECRET", self.rows("people") + self.rows("big_sales"))
+        self.assertEqual(self.rows("items"), "1|1\n2|2")
+
+        self.write({"staging": plain})
+        self.apply("--yes")
+        self.highwater("pipeline", "verify")
+        self.has_definitions("of_sale", "total > 0")
 
     def test_mariadb_has_the_same_checks_and_schema(self) -> None:
         database = Database()
@@ -139,6 +166,7 @@ class ShapePlans(UnattendedTest):
             (masked | {"mask_key": KEY * 2}, "customers", f"2|Grace|{hashed('CARD-2', KEY * 2)}"),
             ({"columns": {"customers": ["id", "name"]}}, "customers", "1|Ada\n2|Grace"),
             ({"rename": {"customers.name": "who"}}, "customers", "1|Ada|CARD-1\n2|Grace|CARD-2"),
+            ({"rename": {"customers": "crm.clients"}}, "crm.clients", "1|Ada|CARD-1\n2|Grace|CARD-2"),
         ]
         for rules, table, rows in changes:
             self.write({"staging": self.login("copy") | rules, "hook": hook})
@@ -146,9 +174,11 @@ class ShapePlans(UnattendedTest):
             self.apply("--yes")
             self.expect(table, rows)
             self.highwater("pipeline", "verify")
+        self.assertEqual(self.rows("customers"), "")
 
-        self.write({"staging": self.login("copy") | {"rename": {"customers": "clients"}}, "hook": hook})
-        self.assertIn("cannot move to public.clients", self.apply("--yes", code=3))
+        self.sql("CREATE TABLE taken (id int)", "copy")
+        self.write({"staging": self.login("copy") | {"rename": {"customers": "taken"}}, "hook": hook})
+        self.assertIn("cannot become public.taken", self.apply("--yes", code=3))
 
         self.write({"hook": hook | masked})
         self.apply("--yes")

@@ -15,13 +15,18 @@ class Shape(HttpSinkTest):
         command = f"kcat -P -b {self.server.kafka} -t {self.topic} -H 'hw={header}'"
         self.shell(command, text=json.dumps(value, separators=(",", ":")) + "\n")
 
-    def test_a_missing_tested_column_is_never_skipped(self) -> None:
+    def describe(self, table: str) -> None:
         column = {"name": "note", "source_type": "text", "json_type": "string", "nullable": True, "key": False}
-        table = {"table": "s.t", "version": 1, "from_position": "0", "from_index": 0, "columns": [column]}
+        version = {"table": table, "version": 1, "from_position": "0", "from_index": 0, "columns": [column]}
+        self.shell(f"kcat -P -b {self.server.kafka} -t {self.topic}.schema", text=json.dumps(version) + "\n")
+
+    def test_a_row_without_a_description_is_never_skipped(self) -> None:
         self.highwater("topic", "create", f"{self.topic}.schema")
-        self.shell(f"kcat -P -b {self.server.kafka} -t {self.topic}.schema", text=json.dumps(table) + "\n")
+        self.describe("s.other")
         self.insert("first")
 
-        self.create({"errors.tolerance": "all", "shape": '{"t": {"where": "gone is null"}}'})
-        self.recover("SHAPE_NOT_APPLICABLE", "correct", patch={"shape": '{"t": {"where": "note is not null"}}'})
+        self.create({"errors.tolerance": "all", "shape": '{"t": {"where": "note is not null"}}'})
+        self.follow("SHAPE_NOT_APPLICABLE", "schema topic", lambda: self.describe("s.t"))
+        self.highwater("connector", "restart", self.name)
+        self.flows()
         self.expect("first")

@@ -26,13 +26,13 @@ def hashed(text: str) -> str:
 
 
 class Shapes(ShopTest):
-    def start(self, mode: str, **settings: str) -> None:
+    def start(self, mode: str, tables: list[str] | None = None, **settings: str) -> None:
         self.sql(PEOPLE)
         self.serve()
         key = self.folder / "lake" / "key"
         key.write_text(KEY)
         rules = {
-            "tables": ["people"],
+            "tables": tables or ["people"],
             "exclude_columns": ["people.pin"],
             "where": {"people": "region <> 'SECRET'"},
             "columns": {"people": ["email", "story", "pin"]},
@@ -82,10 +82,63 @@ class Shapes(ShopTest):
             self.assertNotIn("people", json.dumps(records))
         self.assertNotIn("SECRET", self.sent())
 
-        self.sql("ALTER TABLE people DROP area; INSERT INTO people (mail, story) VALUES ('e', 'SECRET')")
-        self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")
-        wait_until("the webhook stops", lambda: "SHAPE_NOT_APPLICABLE" in self.server.run(["status"]).stdout)
+    def status(self) -> str:
+        return " ".join(self.server.run(["status"]).stdout.split())
+
+    def arrives(self, text: str) -> None:
+        wait_until(f"the webhook has {text}", lambda: text in self.sent(), 60, 0.2, self.status)
         self.assertNotIn("SECRET", self.sent())
+
+    def stop_people(self, mode: str) -> None:
+        """Drops the tested column, and expects one gap and the other table's rows."""
+        self.start(mode, ["people", "orders"], **{"http.max.concurrent.requests": "1"})
+        self.streamed(hashed("SECRET-a"))
+        self.sql("INSERT INTO orders VALUES (2, 'before the drop')")
+        self.arrives("before the drop")
+
+        self.sql("""
+            ALTER TABLE people DROP region; INSERT INTO people (email, story) VALUES ('e', 'SECRET');
+            INSERT INTO orders VALUES (3, 'after the drop')""")
+        self.arrives("after the drop")
+        gaps = [it["value"] for it in self.receiver.accepted() if it["value"]["op"] == "gap"]
+        self.assertEqual([(it["code"], it["source"]["table"]) for it in gaps], [("SHAPE_NOT_APPLICABLE", "folk")])
+        wait_until("the status warns", lambda: "public.people is stopped" in self.status(), 60, 0.5, self.status)
+
+    def test_only_the_table_stops_and_a_new_column_of_that_name_does_not_resume_it(self) -> None:
+        self.stop_people("copy")
+        gaps = [it for it in self.streamed("after the drop") if it.get("op_type") == "GAP"]
+        self.assertEqual({(it["code"], it["qual_table"]) for it in gaps}, {("SHAPE_NOT_APPLICABLE", "eu.folk")})
+
+        self.server.kill()
+        self.sql("""
+            ALTER TABLE people ADD region text; INSERT INTO people (email, story, region) VALUES ('f', 'waits', 'eu');
+            INSERT INTO orders VALUES (4, 'after the kill')""")
+        self.serve()
+        self.arrives("after the kill")
+        self.assertNotIn("waits", self.sent())
+        self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")
+
+        self.assertIn("highwater snapshot shop public.people", self.status())
+        self.highwater("snapshot", "shop", "public.people")
+        self.arrives("waits")
+        wait_until("the warning ends", lambda: "is stopped" not in self.status(), 60, 0.5, self.status)
+
+    def test_a_corrected_rule_resumes_a_copy(self) -> None:
+        self.stop_people("copy")
+        self.receiver.reset()
+        self.file.write_text(self.file.read_text().replace("region <>", "story <>"))
+        self.apply("--yes")
+        self.arrives(hashed("SECRET-b"))
+        wait_until("the warning ends", lambda: "is stopped" not in self.status(), 60, 0.5, self.status)
+
+    def test_a_corrected_rule_resumes_events_and_the_loss_stays_reported(self) -> None:
+        self.stop_people("events")
+        self.file.write_text(self.file.read_text().replace("region <>", "story <>"))
+        self.apply("--yes")
+        self.sql("INSERT INTO people (email, story) VALUES ('g', 'resumed')")
+        self.arrives("resumed")
+        wait_until("the stop ends", lambda: "is stopped" not in self.status(), 60, 0.5, self.status)
+        self.assertIn("missed changes of public.people", self.status())
 
     def test_a_renamed_table_keeps_its_rules_and_its_rows(self) -> None:
         self.start("copy", **{"http.max.concurrent.requests": "1"})

@@ -5,9 +5,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from testing.e2e.pipelines.shop import PASSWORD, ShopTest
+from testing.e2e.shaped_copies.replica import Replica
 from testing.support import iceberg_readers
 from testing.support.mysql import Database
 from testing.support.waiting import wait_until
+
+COPIED_TABLES = "SELECT relname FROM pg_stat_user_tables WHERE relname NOT LIKE 'highwater%'"
 
 
 @dataclass
@@ -21,6 +24,7 @@ class Rules:
     masks: dict[str, str | None] = field(default_factory=dict)
     renames: dict[str, str] = field(default_factory=dict)
     copy: str = ""
+    has_key: bool = True
 
     @classmethod
     def of(cls, table: str, columns: str, **rules: Any) -> "Rules":
@@ -32,12 +36,18 @@ class Rules:
 
 
 class ShapedCopies(ShopTest):
-    """The destinations are `staging` in PostgreSQL, `lake`, and with a MariaDB server also `maria`."""
+    """The destinations are `staging` in PostgreSQL, `lake`, and with a MariaDB server also `maria`.
+
+    With `has_readers`, they include the webhook `hook` and the stream `app`.
+    """
 
     rules: list[Rules]
     key = "the first key of this test"
     schema = "public"
     has_lake = True
+    has_readers = False
+    level: str | None = None
+    checks = 0
     maria: Database | None = None
 
     def start_maria(self, is_source: bool) -> None:
@@ -59,6 +69,8 @@ class ShapedCopies(ShopTest):
     def begin(self, statements: str, *rules: Rules) -> None:
         self.sql("DROP TABLE customers, orders, salaries")
         self.change(statements)
+        if self.has_readers:
+            self.change("CREATE TABLE checks (checked int PRIMARY KEY)")
         self.rules = list(rules)
         for each in rules:
             if self.is_postgres and each.where:
@@ -87,6 +99,14 @@ class ShapedCopies(ShopTest):
         if self.has_lake:
             settings = {"iceberg.commit.interval.ms": "1000"}
             destinations["lake"] = shape | {"url": f"iceberg:{self.folder}/lake", "settings": settings}
+        if self.has_readers:
+            key_file = self.folder / "lake" / self.key.replace(" ", "-")
+            key_file.write_text(self.key)
+            in_order = {"http.max.concurrent.requests": "1", "http.batch.max.records": "100"}
+            destinations["hook"] = shape | {"url": self.receiver.origin, "mode": "copy", "settings": in_order}
+            destinations["app"] = shape | {"stream": {}, "mask_key": f"${{file:{key_file}}}"}
+        if self.level:
+            destinations["staging"]["schema"] = self.level
         source = self.url("shop")
         if self.maria:
             server = f"mysql://app@127.0.0.1:{self.maria.port}"
@@ -115,21 +135,44 @@ class ShapedCopies(ShopTest):
         done = self.server.run(["pipeline", "verify"])
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr + self.status())
 
+        replicas = self.replicas() if self.has_readers else {}
+        self.assertCountEqual(
+            self.sql(COPIED_TABLES, "copy").split(),
+            [rules.copy or rules.table for rules in self.rules] + (["checks"] if self.has_readers else []),
+        )
         for rules in self.rules:
             expected = self.expected(rules)
             table = rules.copy or rules.table
             columns = list(rules.sent().values())
             listing = f"SELECT column_name FROM information_schema.columns WHERE table_name = '{table}'"
             self.assertEqual(split(self.sql(select(columns, f"{self.schema}.{table}"), "copy")), expected, rules)
-            if expected:
-                self.assertCountEqual(self.sql(listing, "copy").split(), columns)
+            self.assertCountEqual(self.sql(listing, "copy").split(), columns)
             if self.maria:
                 self.assertEqual(split(self.maria.run(select(columns, table), "copy")), expected, rules)
             if self.has_lake:
-                rows = iceberg_readers.rows(self.folder / "lake" / self.schema / table)
-                texts = [["NULL" if row[it] is None else str(row[it]) for it in columns] for row in rows]
-                self.assertEqual(sorted(texts), expected, rules)
-                self.assertEqual({it for row in rows for it in row} - set(columns), set())
+                self.compare("lake", iceberg_readers.rows(self.folder / "lake" / self.schema / table), rules, expected)
+            for name, replica in replicas.items():
+                self.compare(name, replica.tables[table], rules, expected)
+
+    def compare(self, name: str, rows: list[dict[str, Any]], rules: Rules, expected: list[list[str]]) -> None:
+        columns = list(rules.sent().values())
+        self.assertEqual({it for row in rows for it in row} - set(columns), set(), name)
+        texts = [["NULL" if row[it] is None else str(row[it]) for it in columns] for row in rows]
+        self.assertEqual(sorted(texts), expected, (name, rules))
+
+    def replicas(self) -> dict[str, Replica]:
+        """Returns what the webhook and the stream have sent up to now."""
+        self.checks += 1
+        self.change(f"INSERT INTO checks VALUES ({self.checks})")
+        last = {"checked": self.checks}
+
+        def has_arrived() -> bool:
+            return any(record["value"]["after"] == last for record in self.receiver.accepted())
+
+        wait_until("the webhook has caught up", has_arrived, 60, 0.5, self.status)
+        keyless = {rules.table for rules in self.rules if not rules.has_key}
+        stream = f"ws://{self.server.http}/services/v2/stream/shop-app?begin=earliest"
+        return {"hook": Replica(keyless).post(self.receiver.accepted()), "app": Replica(keyless).read(stream, last)}
 
     def status(self) -> str:
         return self.server.run(["status"]).stdout

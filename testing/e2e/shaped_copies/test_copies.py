@@ -62,6 +62,15 @@ class Orders(ShapedCopies):
         self.serve()
         self.check()
 
+    def test_a_table_without_matching_rows_follows_its_names(self) -> None:
+        self.start(has_lake=False)
+        self.orders.where = "{region} = 'nowhere'"
+        for copy, renames in ("sales", {"note": "remark"}), ("", {}):
+            self.orders.copy = copy
+            self.orders.renames = renames
+            self.edit()
+            self.check()
+
     def test_the_audit_finds_and_a_repair_fixes_rows_that_break_the_rules(self) -> None:
         self.start(has_lake=False)
         self.audit_counts_one("matched")
@@ -155,6 +164,55 @@ class Structures(ShapedCopies):
         self.change(f"BEGIN; {''.join(steps)} COMMIT")
         self.check()
 
+    def test_a_cascade_follows_a_unique_column_of_a_parent_that_no_copy_has(self) -> None:
+        self.start_maria(is_source=True)
+        schema = """CREATE TABLE parents (id int PRIMARY KEY, code varchar(40) UNIQUE, region varchar(9));
+            CREATE TABLE children (id int PRIMARY KEY, code varchar(40),
+                FOREIGN KEY (code) REFERENCES parents (code) ON DELETE CASCADE);
+            INSERT INTO parents VALUES (1, 'a', 'eu'), (2, 'b', 'us'), (3, 'c', 'us');
+            INSERT INTO children VALUES (1, 'a'), (2, 'b'), (3, 'c')"""
+        parents = Rules.of("parents", "id code region", where="{region} = 'eu'", masks={"code": "hash"})
+        self.begin(schema, parents, Rules.of("children", "id code", masks={"code": "hash"}))
+        self.check()
+
+        self.change("DELETE FROM parents WHERE id < 3")
+        self.check()
+
+    def test_a_key_gets_a_hash_beside_another_unique_column(self) -> None:
+        self.has_lake = False
+        schema = """CREATE TABLE accounts (id text PRIMARY KEY, number int UNIQUE);
+            INSERT INTO accounts SELECT 'PRIVATE-' || n, n FROM generate_series(1, 12000) n"""
+        self.begin(schema, Rules.of("accounts", "id number"))
+        self.check()
+        unique = "SELECT 1 FROM pg_indexes WHERE indexname = 'accounts_number_key'"
+        wait_until("the copy has the index", lambda: self.sql(unique, "copy"), 60, 0.5, self.status)
+
+        self.rules[0].masks = {"id": "hash"}
+        self.edit()
+        self.check()
+
+    def test_the_audit_and_a_repair_follow_all_four_rules_from_mariadb(self) -> None:
+        self.start_maria(is_source=True)
+        schema = """CREATE TABLE orders (id int PRIMARY KEY, region varchar(9), email varchar(64), card text);
+            INSERT INTO orders SELECT seq, IF(seq % 2, 'eu', 'EU'), CONCAT('PRIVATE-', seq), 'card' FROM seq_1_to_6"""
+        orders = Rules.of("orders", "id region email card", where="{region} = 'eu'", masks={"email": "hash"})
+        orders.listed = ["id", "email"]
+        orders.copy = "eu_orders"
+        orders.renames = {"id": "number"}
+        self.begin(schema, orders)
+        self.check()
+        self.audit_counts_one("matched")
+
+        damage = """UPDATE {0} SET email = 'PRIVATE-1' WHERE number = 1; DELETE FROM {0} WHERE number = 3;
+            INSERT INTO {0} VALUES (2, NULL)"""
+        self.sql(damage.format("shop.eu_orders"), "copy")
+        self.maria.run(damage.format("eu_orders"), "copy")
+        self.audit_counts_one("different")
+
+        printed = " ".join(self.highwater("pipeline", "repair", "shop", "--yes").split())
+        self.assertEqual(printed.count("Read 2 rows again, and remove 1 row"), 2, printed)
+        self.check()
+
     def test_the_rules_of_a_partitioned_table_reach_a_new_partition(self) -> None:
         self.has_lake = False
         schema = """CREATE TABLE pay (id int PRIMARY KEY, card text) PARTITION BY LIST (id);
@@ -165,6 +223,11 @@ class Structures(ShapedCopies):
 
         self.change("""CREATE TABLE second PARTITION OF pay FOR VALUES IN (3, 4);
             INSERT INTO pay VALUES (3, 'PRIVATE-3'), (4, 'PRIVATE-4')""")
+        self.check()
+
+        self.rules[0].copy = "payments"
+        self.rules[0].where = "{id} > 9"
+        self.edit()
         self.check()
 
     def compare_types(self, types: list[tuple[str, str, str]]) -> None:

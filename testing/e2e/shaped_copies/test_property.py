@@ -1,6 +1,6 @@
-"""Each shaped copy equals its SELECT through random writes, migrations, edits of the rules and kills.
+"""Each shaped destination equals its SELECT through random writes, migrations, edits of the rules and kills.
 
-HW_SEED repeats a history, and HW_ROUNDS sets its length.
+HW_SEED repeats a history, and HW_CASES sets its length.
 """
 
 # suite: part=shaped-copies/property full
@@ -25,6 +25,8 @@ CONDITIONS = [
 
 
 class Histories(ShapedCopies):
+    has_readers = True
+
     def test_from_postgres(self) -> None:
         self.start_maria(is_source=False)
         self.run_history(SCHEMA + "ALTER TABLE orders ALTER note SET STORAGE EXTERNAL;")
@@ -45,6 +47,7 @@ class Histories(ShapedCopies):
         self.orders.copy = "eu_orders"
         self.tokens = Rules.of("tokens", "id total", where="{total} > 9", masks={"id": "hash"})
         visits = Rules.of("visits", "id region email", where="{region} >= 'eu'", masks={"email": "hash"})
+        visits.has_key = False
         self.rules = [self.customers, self.orders, self.tokens, visits]
         self.ids: dict[int, list[str]] = {id(rules): [] for rules in self.rules}
 
@@ -54,10 +57,10 @@ class Histories(ShapedCopies):
         steps = [self.rename_column, self.rename_table, self.add_column, self.retype, self.truncate]
         steps += [self.edit_condition, self.edit_list, self.edit_mask, self.edit_key, self.edit_names]
         self.random.shuffle(steps)
-        for number in range(int(os.environ.get("HW_ROUNDS", len(steps)))):
+        for number in range(int(os.environ.get("HW_CASES", len(steps)))):
             step = steps[number % len(steps)]
             kills = self.random.random() < 0.5
-            print(step.__name__, "and a kill" if kills else "")
+            print(step.__name__, "and a kill" if kills else "", flush=True)
 
             self.write_rows()
             step()
@@ -152,4 +155,5 @@ class Histories(ShapedCopies):
     def edit_names(self) -> None:
         self.orders.renames["total"] = f"amount_{self.fresh()}"
         self.tokens.copy = f"copy_{self.fresh()}"
+        self.orders.copy = "" if self.orders.copy else "eu_orders"
         self.edit()
