@@ -164,7 +164,7 @@ class Structures(ShapedCopies):
         self.change(f"BEGIN; {''.join(steps)} COMMIT")
         self.check()
 
-    def test_a_cascade_follows_a_unique_column_of_a_parent_that_no_copy_has(self) -> None:
+    def test_a_cascade_follows_a_hashed_unique_column_or_is_reported(self) -> None:
         self.start_maria(is_source=True)
         schema = """CREATE TABLE parents (id int PRIMARY KEY, code varchar(40) UNIQUE, region varchar(9));
             CREATE TABLE children (id int PRIMARY KEY, code varchar(40),
@@ -175,8 +175,12 @@ class Structures(ShapedCopies):
         self.begin(schema, parents, Rules.of("children", "id code", masks={"code": "hash"}))
         self.check()
 
-        self.change("DELETE FROM parents WHERE id < 3")
+        self.change("DELETE FROM parents WHERE id = 1")
         self.check()
+
+        # Only the key of a row that fails the condition is sent.
+        self.change("DELETE FROM parents WHERE id = 2")
+        self.shows("could not be applied completely")
 
     def test_a_key_gets_a_hash_beside_another_unique_column(self) -> None:
         self.has_lake = False

@@ -28,6 +28,9 @@ pub(crate) struct Mapping {
     /// Whether the rule `rename` chose `wanted`, so that the table follows that rule's removal.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_renamed: bool,
+    /// Whether a key column has ever had a mask, so that a rebuild can change the key of every row.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_masked_key: bool,
     /// The source connector's `topic.prefix` and the source table's full name.
     pub(crate) origin: Option<(String, String)>,
     pub(crate) generation: String,

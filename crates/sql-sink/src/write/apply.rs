@@ -446,6 +446,7 @@ impl Applier {
             let Some(keys) = self.snapshot_keys(binding).filter(|_| !has_no_key) else {
                 return self.replace_keyless(entry, binding).await;
             };
+            self.remove_rekeyed_rows(entry, binding).await?;
             let scope = self.scope(binding).await?;
             let record = [keys.record(scope.as_deref()).into()];
             let has_rows = self.target.run_aside(&record).await.map_err(untolerated)? != [0];

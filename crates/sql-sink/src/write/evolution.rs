@@ -204,6 +204,7 @@ impl Applier {
             },
         };
         mapping.is_renamed = is_renamed;
+        mapping.has_masked_key |= self.masks_key(shape);
         self.follow_columns(subject, mapping).await
     }
 
@@ -211,6 +212,17 @@ impl Applier {
     fn is_named_by_rule(&self, shape: &Shape) -> bool {
         let Some((_, table)) = &shape.source else { return false };
         self.settings.selection.copy_name(&source_table(table).to_string()).is_some()
+    }
+
+    /// Returns true if the rules mask a key column of a shape's table.
+    fn masks_key(&self, shape: &Shape) -> bool {
+        let Some((_, table)) = &shape.source else { return false };
+        let rules = self.settings.selection.shape_of(&source_table(table).to_string());
+        let Some(Ok(rules)) = rules else { return false };
+
+        let key: Vec<&str> = rules.description().key_columns().collect();
+        let masked = rules.columns().iter().filter(|column| column.mask.is_some());
+        masked.filter_map(|column| column.target.as_deref()).any(|name| key.contains(&name))
     }
 
     /// Returns true for a begin mark of a table that is being rebuilt. Its description is the current

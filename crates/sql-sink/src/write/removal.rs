@@ -81,6 +81,34 @@ impl Applier {
         Ok(())
     }
 
+    /// Empties a table for the rebuild that begins at `mark`, if a mask may give all its rows new keys.
+    /// Each new row would otherwise wait for the old one that has its other unique values.
+    pub(super) async fn remove_rekeyed_rows(
+        &mut self,
+        mark: &Entry,
+        binding: &Binding,
+    ) -> Result<()> {
+        let shape = &binding.shape;
+        let mapping = shape.identity.as_ref().and_then(|it| self.mappings.get(&it.table_id));
+        let would_wait = mapping.is_some_and(|mapping| mapping.has_masked_key)
+            && binding.table.unique_count > usize::from(binding.has_unique_key);
+
+        // An enforced foreign key may still need the rows that keep their keys.
+        let is_needed = binding.table.is_linked && self.settings.checks_foreign_keys;
+        let table = source_table(&shape.copy_name().source.unwrap_or_default()).to_string();
+        if !would_wait || is_needed || !self.rebuilds.begins_at(&table, mark.record.offset) {
+            return Ok(());
+        }
+
+        let scope = self.scope(binding).await?;
+        let removal = self.measure(binding, scope.as_deref(), "TRUE").await?;
+        let read = ReplacingRead::of_mark(&mark.record);
+        if removal.rows > 0 && review(&*self.context, &read, &removal).await?.is_none() {
+            self.clear_where(&[binding], &[scope]).await?;
+        }
+        Ok(())
+    }
+
     /// Returns true if the source's truncate or drop may empty a target table. Otherwise reports the
     /// rows that stay.
     pub(super) async fn may_truncate(&mut self, binding: &Binding) -> Result<bool> {
