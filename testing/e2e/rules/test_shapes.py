@@ -44,8 +44,8 @@ class Shapes(ShopTest):
         self.write({"hook": hook | rules, "app": {"stream": {}} | rules})
         self.apply()
 
-    def streamed(self, until: str, query: str = "") -> list[Any]:
-        socket = WebSocket(f"ws://{self.server.http}/services/v2/stream/shop-app?begin=earliest{query}")
+    def streamed(self, until: str, begin: str = "earliest") -> list[Any]:
+        socket = WebSocket(f"ws://{self.server.http}/services/v2/stream/shop-app?begin={begin}")
         self.addCleanup(socket.close)
         records: list[Any] = []
         for message in socket.messages():
@@ -118,9 +118,14 @@ class Shapes(ShopTest):
         self.assertNotIn("waits", self.sent())
         self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")
 
+        without_ddl = {"rules": [{"action": "exclude", "filter": {"operationTypes": ["DDL"]}}]}
+        self.server.rest("PATCH", "/services/v2/stream/shop-app", without_ddl)
+        self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")
+
         self.assertIn("highwater snapshot shop public.people", self.status())
         self.highwater("snapshot", "shop", "public.people")
         self.arrives("waits")
+        self.assertEqual([it for it in self.streamed("waits", "snapshot") if "code" in it], [])
         wait_until("the warning ends", lambda: "is stopped" not in self.status(), 60, 0.5, self.status)
 
     def test_a_corrected_rule_resumes_a_copy(self) -> None:

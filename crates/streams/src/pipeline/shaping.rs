@@ -64,6 +64,23 @@ impl StreamContext {
         }
     }
 
+    /// Returns true for a schema change that ends the connection. It does so even if the rules leave out
+    /// DDL, because it decides about all later rows, as a gap does.
+    pub(super) fn fails_at_schema_change(
+        &self,
+        record: &ReadRecord,
+        change: &ChangeEvent<'_>,
+    ) -> bool {
+        let Some(shaper) = &self.shaper else { return false };
+        if change.operation != Operation::Ddl {
+            return false;
+        }
+
+        let any_row = ChangeEvent { operation: Operation::Gap, ..change.clone() };
+        self.rules.show(&any_row, self.aliases_of(change).as_deref())
+            && self.with_shaped(shaper, record, change, |_| ()).is_err()
+    }
+
     /// Calls `work` with the shaped form of a change. Returns `None` if the change is left out.
     pub(super) fn with_shaped<T>(
         &self,
@@ -83,8 +100,11 @@ impl StreamContext {
         let shaped =
             self.with_lineage(|lineage| self.shaped_or_gap(shaper, lineage, &original, change));
         let shaped = shaped.map_err(|error| {
-            let remedy =
-                format!("{}; a client then starts again with begin=snapshot", error.remedy);
+            let remedy = format!(
+                "{}; if the rules stay as they are, take a new snapshot of the table; a client then \
+                 starts again with begin=snapshot",
+                error.remedy
+            );
             CloseReason::closed(CloseCode::Undecodable, STOPPED, error.what, remedy)
         })?;
         let Some(mut sent) = shaped.record else { return Ok(None) };

@@ -132,7 +132,8 @@ impl StreamContext {
     pub(crate) fn shows(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> bool {
         self.redaction.shows(change)
             && (self.rules.show(change, self.aliases_of(change).as_deref())
-                || self.ungranted_test(change).is_some())
+                || self.ungranted_test(change).is_some()
+                || self.fails_at_schema_change(record, change))
             && self.has_part(record, change)
     }
 
