@@ -27,7 +27,7 @@ TABLES = """
     INSERT INTO sales VALUES (1, 'SECRET@example', 5), (2, 'SECRET@example', 20);
     INSERT INTO items VALUES (1, 1), (2, 2)"""
 
-RULES = {
+RULES: dict[str, Any] = {
     "where": {"sales": "total >= 10"},
     "mask": {"people.email": "hash", "sales.buyer": "hash", "people.city": "Anytown", "people.phone": None},
     "mask_key": KEY,
@@ -110,17 +110,18 @@ class ShapePlans(UnattendedTest):
 
     def test_rules_reach_the_definitions_of_an_existing_full_copy(self) -> None:
         self.sql(TABLES + "; ALTER TABLE sales REPLICA IDENTITY FULL; CREATE VIEW logins AS SELECT email FROM people")
+        self.sql("ALTER TABLE sales ADD number serial")
         self.serve()
         plain = self.login("copy") | {"schema": "full"}
         self.write({"staging": plain})
         self.apply()
         self.has_definitions("of_sale", "SECRET-town")
 
-        self.write({"staging": plain | RULES})
+        self.write({"staging": plain | RULES | {"rename": {**RULES["rename"], "sales": "eu.big_sales"}}})
         self.apply("--yes")
         self.highwater("pipeline", "verify")
         self.has_definitions("REFERENCES people(login)", "amount > 0", without="SECRET|of_sale")
-        self.assertNotIn("SECRET", self.rows("people") + self.rows("big_sales"))
+        self.assertNotIn("SECRET", self.rows("people") + self.rows("eu.big_sales"))
         self.assertEqual(self.rows("items"), "1|1\n2|2")
 
         self.write({"staging": plain})

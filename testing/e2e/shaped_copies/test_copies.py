@@ -62,6 +62,14 @@ class Orders(ShapedCopies):
         self.serve()
         self.check()
 
+    def test_rules_with_the_new_names_of_their_columns_leave_no_warning(self) -> None:
+        self.start(has_lake=False)
+        self.change("ALTER TABLE orders RENAME region TO area; ALTER TABLE orders RENAME email TO mail")
+        self.orders.names |= {"region": "area", "email": "mail"}
+        self.edit()
+        self.check()
+        wait_until("no warning remains", lambda: "its rules" not in self.status(), 60, 0.5, self.status)
+
     def test_a_table_without_matching_rows_follows_its_names(self) -> None:
         self.start(has_lake=False)
         self.orders.where = "{region} = 'nowhere'"

@@ -193,6 +193,12 @@ impl<'a> DestinationView<'a> {
         renamed_table(table, self.shape.target_name(&self.tables.lineage, table))
     }
 
+    /// Returns the digest that a copy stores of a table's conditions and masks.
+    pub(super) fn fingerprint(&self, table: &str) -> String {
+        let shape = self.bind(table).ok().flatten();
+        shape.map(|shape| shape.fingerprint().to_owned()).unwrap_or_default()
+    }
+
     /// Returns true if the rows that the `earlier` rules have written do not obey these rules.
     pub(super) fn reshapes(&self, earlier: &Self, table: &str, is_rekeyed: bool) -> bool {
         let (old, new) = match (earlier.bind(table), self.bind(table)) {

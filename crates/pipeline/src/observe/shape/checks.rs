@@ -307,15 +307,23 @@ impl Checks<'_> {
             return Ok(Vec::new());
         };
 
-        let shape = DestinationShape::new(stored_shape(before), Some(ANY_KEY)).unwrap_or_default();
-        let earlier = DestinationView::new(view.tables, before, shape)?;
+        let without_key = |config: &Settings| {
+            let shape = DestinationShape::new(stored_shape(config), Some(ANY_KEY));
+            DestinationView::new(view.tables, config, shape.unwrap_or_default())
+        };
+        let earlier = without_key(before)?;
+        let later = without_key(&change.after)?;
         let is_rekeyed = has_other_mask_key(before, &change.after);
 
         let mut tables = view.selected();
         let received = earlier.selected();
         tables.retain(|table| received.contains(table) && view.tables.is_described(table));
         self.confirm_table_names(destination, &earlier, view, &tables)?;
-        tables.retain(|table| view.reshapes(&earlier, table, is_rekeyed));
+        // A copy knows its rules by their text, and would report one that is only spelled differently.
+        let is_respelled = |table: &str| {
+            wanted.kind == Kind::Copy && earlier.fingerprint(table) != later.fingerprint(table)
+        };
+        tables.retain(|table| view.reshapes(&earlier, table, is_rekeyed) || is_respelled(table));
 
         if !tables.is_empty() && !changes.form.is_some_and(|form| form.kind().is_comparable()) {
             let what = format!(
