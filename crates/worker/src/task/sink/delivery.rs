@@ -16,6 +16,7 @@ use highwater_transforms::Record;
 use super::batch::SinkBatch;
 use super::poll_loop::RunningSink;
 use super::progress::waiting_since;
+use super::source_moves::WebhookMode;
 use super::unconfirmed::{Amount, Span};
 use crate::config::{Stage, ToleranceDecision, or_tolerated};
 use crate::plan::Failure;
@@ -29,7 +30,8 @@ impl RunningSink {
         if !records.is_empty() {
             self.has_read = true;
             let records = records.into_iter().map(log_record).filter_map(|mut record| {
-                if self.takes_repairs {
+                // A webhook that keeps a copy gets its tables again when its rules change.
+                if self.takes_repairs || self.webhook_mode == Some(WebhookMode::Copy) {
                     repair::receive(&mut record, &self.context.connector);
                 }
                 self.admits(&record).then_some(record).inspect(|it| self.check_default(it))
