@@ -402,9 +402,9 @@ impl Processor {
 
         let info = self.transactions.info(hw, self.shown(hw));
         let sent = self.pass(record, change);
-        self.write(record, change, info, sent, out)?;
+        let written = self.write(record, change, info, sent, out)?;
 
-        self.transactions.shown(hw, change.operation == Operation::Gap);
+        self.transactions.shown(hw, written == Operation::Gap);
         if let Some(last) = self.transactions.end(hw, info) {
             self.commit(last, out);
         }
@@ -514,7 +514,7 @@ impl Processor {
         }
     }
 
-    /// Writes this connection's part of a change.
+    /// Writes this connection's part of a change. Returns its operation, which a shape can replace.
     fn write(
         &self,
         record: &ReadRecord,
@@ -522,7 +522,7 @@ impl Processor {
         info: TransactionInfo,
         sent: Sent,
         out: &mut Batch,
-    ) -> Result<(), CloseReason> {
+    ) -> Result<Operation, CloseReason> {
         if let Some(column) = self.context.ungranted_test(change) {
             return Err(CloseReason::rule_not_granted(
                 change.qualified_table().unwrap_or_default(),
@@ -535,20 +535,15 @@ impl Processor {
         let table = key.and_then(|(table, _)| self.described.get(table)).map(Arc::as_ref);
         if let Some(shaper) = &self.context.shaper {
             let written = self.context.with_shaped(shaper, record, change, |shaped| {
-                self.format(&shaped, table, info, sent, out)
+                self.format(&shaped, table, info, sent, out).map(|()| shaped.change.operation)
             });
-            return written?.unwrap_or(Ok(()));
+            return written?.unwrap_or(Ok(change.operation));
         }
 
         let aliases = self.context.aliases_of(change);
         let share = self.context.share(change);
-        self.format(
-            &ShapedChange { change, aliases: aliases.as_deref(), share },
-            table,
-            info,
-            sent,
-            out,
-        )
+        let unshaped = ShapedChange { change, aliases: aliases.as_deref(), share };
+        self.format(&unshaped, table, info, sent, out).map(|()| change.operation)
     }
 
     fn format(
