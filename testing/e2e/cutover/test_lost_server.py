@@ -78,7 +78,7 @@ class LostServer(BankTest):
     def test_sequences_follow_and_pass_values_that_no_column_shows(self) -> None:
         self.move("postgres", INVOICES)
         self.new.run("SELECT setval('tickets', -50001)")
-        self.expect("SELECT last_value FROM tickets", "-50001")
+        self.expect("SELECT last_value < -50001 FROM tickets", "t")
 
         self.lose_with_backlog("INSERT INTO invoices SELECT FROM generate_series(1, 3000)")
         self.go_back()

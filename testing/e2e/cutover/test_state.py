@@ -51,7 +51,8 @@ class State(BankTest):
             self.assertIn("masked values", self.shell(command, 3))
 
     def test_a_filter_is_named(self) -> None:
-        self.start("postgres", "INSERT INTO payments (amount) VALUES (50)", where={"payments": "amount < 10"})
+        more = "ALTER TABLE payments REPLICA IDENTITY FULL; INSERT INTO payments (amount) VALUES (50)"
+        self.start("postgres", more, where={"payments": "amount < 10"})
         self.assertIn("filters rows", self.shell(f"{CUT_OVER} --reverse", 3))
         for flag, exit_code in ("--strict", 3), ("--check", 0), ("", 0):
             self.assertRegex(self.shell(f"{CUT_OVER} {flag}", exit_code), "filter of .*payments.*amount < 10")

@@ -32,6 +32,11 @@ class MoveTest(ShopTest):
     def cut_over(self, *flags: str, code: int = 0) -> str:
         return self.command("pipeline", "cutover", "shop", "--to", "moved", *flags, code=code)
 
+    def passwords(self) -> set[str]:
+        """Returns the passwords of all connectors, in which only a reference is not masked."""
+        configs = [self.server.rest("GET", f"/connectors/{it}/config") for it in self.server.rest("GET", "/connectors")]
+        return {value for config in configs for key, value in config.items() if key.endswith(".password")}
+
 
 class OneServer(MoveTest):
     def start(self, moved: dict[str, Any], **others: Any) -> dict[str, Any]:
@@ -46,6 +51,7 @@ class OneServer(MoveTest):
         destinations = self.start({})
         self.assertIn(f'url: "{self.url("other")}"', self.cut_over())
         self.assertEqual(self.sql(SLOTS), "other")
+        self.assertEqual(self.passwords(), {"${env:SHOP_PASSWORD}"})
 
         self.write(destinations, exclude_columns=["customers.card"])
         self.assertIn(f"write url: {self.url('other')}", self.apply())
@@ -66,12 +72,12 @@ class OneServer(MoveTest):
         self.assertIn(f"write url: {self.url('copy')}", printed)
         self.assertRegex(printed, "(?s)moved is ignored.*reports is ignored")
 
-    def test_nothing_moves_until_the_new_database_has_what_is_selected(self) -> None:
+    def test_a_narrowed_copy_moves_although_the_new_database_lacks_data(self) -> None:
         narrow = {"exclude_tables": ["salaries"], "exclude_columns": ["customers.card"]}
         destinations = self.start(narrow, app={"stream": {}, "tables": ["orders"]})
         printed = self.cut_over("--check")
         self.assertRegex(printed, "shop-reports stays .*public.customers.card.*public.salaries")
-        self.assertRegex(printed, "shop-app stays .*together with shop-reports")
+        self.assertIn("shop-app can move along", printed)
 
         destinations["reports"] |= narrow
         self.write(destinations)
@@ -91,7 +97,7 @@ class OneServer(MoveTest):
         self.start({})
         for flags in ["--check"], []:
             self.assertIn("shop-reports stays", self.command("cutover", self.url("shop"), self.url("other"), *flags))
-        self.assertIn("with the old database", self.server.run(["pipeline", "status", "shop"]).stdout)
+        self.assertIn("with the old database", self.server.run(["pipeline", "show", "shop"]).stdout)
 
 
 class BetweenPostgres(MoveTest):
@@ -184,6 +190,7 @@ class BetweenPostgres(MoveTest):
             self.new.run("INSERT INTO customers VALUES (2, 'Bob', 'CARD-2'); UPDATE visits SET page = 'cart'", "shop")
         self.assert_each_order_arrived_once()
         self.highwater("pipeline", "verify", "shop-back")
+        self.assertNotIn("missed changes", self.server.run(["doctor"]).stdout)
 
         # Neither server shuts down in order.
         self.new.stop()
@@ -194,6 +201,8 @@ class BetweenPostgres(MoveTest):
         self.assert_each_order_arrived_once()
         self.assertNotIn("CARD", self.sent() + events_until(self.server, "shop-app", '"Cy"'))
         self.assertEqual(len(self.trail("SALARY-1")), 1, "a table was read again")
+        self.assertEqual(self.passwords(), {"${env:SHOP_PASSWORD}"})
+        wait_until("the webhook warns", lambda: "missed changes" in self.server.run(["doctor"]).stdout)
 
     def test_a_planned_return_takes_the_destinations_back(self) -> None:
         self.start()
@@ -205,6 +214,34 @@ class BetweenPostgres(MoveTest):
         self.order(self.old)
         self.assert_each_order_arrived_once()
         self.assertIn("moved is ignored", self.apply())
+        self.assertNotIn("missed changes", self.server.run(["doctor"]).stdout)
+
+    def lose_after_unread_migration(self, migration: str) -> str:
+        """Goes back after a migration that only the way back has read."""
+        self.start()
+        self.cut_over("--reverse")
+        self.highwater("connector", "stop", "shop")
+        self.new.run(migration, "shop")
+        self.highwater("pipeline", "verify", "shop-back")
+
+        self.new.stop()
+        return self.command("pipeline", "cutover", "shop-back", "--to", "sink", "--source-lost", "--yes")
+
+    def test_a_column_whose_rename_was_not_read_stays_hidden(self) -> None:
+        self.lose_after_unread_migration("ALTER TABLE customers RENAME COLUMN card TO pan")
+        self.old.run("INSERT INTO customers VALUES (2, 'Bob', 'CARD-2')", "shop")
+
+        self.expect("shop.customers" if self.scheme == "mysql" else "customers", "1|Ada\n2|Bob")
+        wait_until("the webhook has the customer", lambda: '"Bob"' in self.sent(), 120)
+        self.assertNotIn("CARD", self.sent() + events_until(self.server, "shop-app", '"Bob"'))
+
+    def test_nothing_returns_if_a_hidden_column_has_left_its_name_to_another(self) -> None:
+        printed = self.lose_after_unread_migration(
+            "ALTER TABLE customers RENAME COLUMN card TO pan; ALTER TABLE customers ADD card text"
+        )
+        self.assertRegex(printed, "shop-reports.* stay with the lost database.*customers.card to pan")
+        self.assertEqual(self.server.rest("GET", "/connectors/shop/config")["database.port"], str(self.new.port))
+        self.assertIn("shop-hook stays with the abandoned", self.server.run(["pipeline", "show", "shop"]).stdout)
 
     def test_positions_and_renamed_hidden_columns_outlast_the_move(self) -> None:
         self.start(exclude_columns=["salaries.amount"], exclude_tables=["visits"])
