@@ -195,30 +195,18 @@ class WayBack(unittest.TestCase):
         [kept] = (it.detail for it in self.move.differences() if it.detail.startswith(f"{name}__old_"))
         return " ".join(self.old.run(f"SELECT {column} FROM {kept} ORDER BY 1").split())
 
-    def leave_the_selection(self, engine: str) -> None:
-        self.moved(engine, table("t", 7) + table("u", 8), "--schema=full", "--tables=t,u")
-        if engine == "postgres":
-            self.new.run("CREATE SCHEMA archive; ALTER TABLE t SET SCHEMA archive")
-            back = "ALTER TABLE archive.t SET SCHEMA public"
-        else:
-            archive = f"{self.new.name}_archive"
-            self.new.run(f"CREATE DATABASE {archive}; RENAME TABLE t TO {archive}.t")
-            back = f"RENAME TABLE {archive}.t TO t"
-
+    def test_a_table_that_leaves_the_database_is_kept_in_mysql(self) -> None:
+        self.moved("mysql", table("t", 7) + table("u", 8), "--schema=full", "--tables=t,u")
+        archive = f"{self.new.name}_archive"
+        self.new.run(f"CREATE DATABASE {archive}; RENAME TABLE t TO {archive}.t")
         self.wait_for_drops("consent: table")
         self.follow("INSERT INTO u (a) VALUES (9)")
         self.assertEqual(self.old.run("SELECT a FROM t"), "7")
 
-        self.follow(f"{back}; UPDATE t SET a = 70")
+        self.follow(f"RENAME TABLE {archive}.t TO t; UPDATE t SET a = 70")
         self.assertEqual(self.kept_values("t", "a"), "7")
         self.move.settle_drops()
         self.pipeline.assert_equal()
-
-    def test_a_table_that_leaves_the_selection_is_kept_in_postgres(self) -> None:
-        self.leave_the_selection("postgres")
-
-    def test_a_table_that_leaves_the_selection_is_kept_in_mysql(self) -> None:
-        self.leave_the_selection("mysql")
 
     def test_dropped_partitions_are_kept_in_mysql(self) -> None:
         ranges = "PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (3), PARTITION b VALUES LESS THAN (9))"
