@@ -62,7 +62,8 @@ class Pause(CutoverTest):
         source.run("ALTER TABLE orders MODIFY note varchar(20) FIRST")
         # The statistics make the table look as if it had 16 GB.
         target.run(f"""UPDATE mysql.innodb_table_stats SET clustered_index_size = 1000000
-            WHERE database_name = '{target.name}' AND table_name = 'orders'; FLUSH TABLE orders""")
+            WHERE database_name = '{target.name}' AND table_name = 'orders';
+            RENAME TABLE orders TO reopened, reopened TO orders; FLUSH TABLES""")
         before = files(target)
 
         self.assertIn("--accept 'rebuild of table orders'", self.command("cutover", source, target, "", 3))
@@ -93,13 +94,13 @@ class Pause(CutoverTest):
             ("mysql", lists, "visit PARTITION (b)", "SHOW CREATE TABLE card"),
         ):
             source, target = self.pair(engine, engine)
-            source.run(f"{tables}; INSERT INTO card VALUES (1, 4711)")
-            self.replicate(source, target, f"{FULL} --exclude-columns orders.note,card.pin")
+            source.run(f"{tables}; INSERT INTO card VALUES (1, 4711); ALTER TABLE visit ADD note int")
+            self.replicate(source, target, f"{FULL} --exclude-columns visit.note,card.pin")
             self.assertEqual(target.run(f"SELECT id FROM {partition}"), "11")
             self.assertNotIn("4711", target.run(bounds))
 
             printed = self.command("cutover", source, target, "", 3)
-            self.assertNotIn("visit", printed)
+            self.assertNotRegex(printed, r"partitioning of \S*visit|visit_n_idx")
             self.assertIn("partitioning of", printed)
 
     def test_rehearsed_mysql_partitions_do_not_stop_the_sink(self) -> None:

@@ -47,8 +47,6 @@ pub(crate) struct Identity {
     pub(crate) exposed: Vec<String>,
     /// The value that each new column has in the existing rows, by column id. Set only for a `ddl` record.
     pub(crate) defaults: BTreeMap<String, Text>,
-    /// Whether the source connector excludes or masks any column.
-    pub(crate) has_hidden_columns: bool,
     pub(crate) is_dropped: bool,
     /// The id of the source table that previously had this table's name. Set only if a `ddl` record
     /// reports the replacement.
@@ -100,7 +98,6 @@ impl Identity {
                 .filter(|column| column.is_excluded)
                 .filter_map(|column| column.id.clone())
                 .collect(),
-            has_hidden_columns: !hidden.is_empty(),
             is_dropped: *is_dropped,
             ..Self::default()
         };

@@ -394,24 +394,25 @@ impl Follower {
             return Ok(plain);
         }
 
-        // The bounds could reveal the values of a hidden column, so rules must not touch this table.
+        // Under column rules, only the partitions are copied.
         let copies_all = store.ledger().await?.copies_all;
-        let is_unhidden = shape.identity.as_ref().is_some_and(|own| !own.has_hidden_columns);
-        if !copies_all && (!is_unhidden || store.pipeline().await?.has_all_columns) {
+        if !copies_all && (shape.partition().is_none() || store.pipeline().await?.has_all_columns) {
             return Ok(plain);
         }
 
         let read = read_source(&self.keeper, settings, None, std::slice::from_ref(name)).await;
         let catalog = read.inspect_err(|error| self.note_failure(settings, error)).ok();
         let source = catalog.as_ref().and_then(|catalog| catalog.table(name));
-        let Some(source) = source.filter(|own| copies_all || has_stored_columns(&table, own))
-        else {
+        let Some(source) = source.filter(|own| copies_all || has_visible_bounds(shape, own)) else {
             return Ok(plain);
         };
 
         let partitions = source.partitions.iter().map(|own| own.name.clone()).collect();
         let mut created = Created { partitions, ..Created::default() };
-        add_generated(&mut table, source, &mut created);
+        if copies_all {
+            add_generated(&mut table, source, &mut created);
+        }
+
         // Only a temporal key has a clause, without which no temporal foreign key can refer to it.
         if !source.key_clause.is_empty() && table.key == source.key {
             table.key.clear();
@@ -545,10 +546,12 @@ fn can_be_narrowed(settings: &Settings) -> bool {
     settings.engine() == Engine::MySql && translates_keys(settings)
 }
 
-/// Returns true if the sink's own lists leave no column of `source` out of `table`.
-fn has_stored_columns(table: &NewTable, source: &Table) -> bool {
-    let mut stored = source.columns.iter().filter(|column| column.generated.is_empty());
-    stored.all(|column| table.columns.iter().any(|own| own.name == column.name))
+/// Returns true if the partitions of `source` cannot reveal the values of a hidden column. Records
+/// lack the bounds on such a column, but show nothing about the keys of other subpartitions.
+fn has_visible_bounds(shape: &Shape, source: &Table) -> bool {
+    let has_subpartitions = source.partitions.iter().any(|it| it.clause.contains("PARTITION BY"));
+    let Some([level]) = shape.partition().map(|it| &it.levels[..]) else { return false };
+    !has_subpartitions && !level.columns.is_empty()
 }
 
 /// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.
