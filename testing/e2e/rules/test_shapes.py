@@ -122,7 +122,8 @@ class Shapes(ShopTest):
         self.server.rest("PATCH", "/services/v2/stream/shop-app", without_ddl)
         self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")
 
-        self.assertIn("highwater snapshot shop public.people", self.status())
+        remedy = "highwater snapshot shop public.people"
+        wait_until("the warning outlasts the kill", lambda: remedy in self.status(), 60, 0.5, self.status)
         self.highwater("snapshot", "shop", "public.people")
         self.arrives("waits")
         self.assertEqual([it for it in self.streamed("waits", "snapshot") if "code" in it], [])
