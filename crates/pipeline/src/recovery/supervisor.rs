@@ -84,6 +84,11 @@ async fn recover_all(context: Context<'_>, is_needed: impl Fn() -> Option<bool>)
         let Ok(observed) = Observed::read(context).await else { continue };
         attempts.retain(|name, it| it.is_running || observed.pipelines.contains_key(name));
         for (name, pipeline) in observed.pipelines {
+            // The failed connector reports the feature, and a build that has it recovers the pipeline.
+            if pipeline.require_features(context.kinds).is_err() {
+                continue;
+            }
+
             let attempt = attempts.entry(name.clone()).or_insert_with(Attempt::new);
             if attempt.begin(&pipeline) {
                 running.push(async move {
