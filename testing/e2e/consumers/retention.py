@@ -5,12 +5,22 @@ import struct
 
 LIST_OFFSETS, DELETE_RECORDS = 2, 21
 LATEST = -1
+EARLIEST = -2
 
 
 def end_offset(broker: str, topic: str) -> int:
     """Returns the offset after the last record."""
+    return _list_offset(broker, topic, LATEST)
+
+
+def start_offset(broker: str, topic: str) -> int:
+    """Returns the first offset that has not been deleted."""
+    return _list_offset(broker, topic, EARLIEST)
+
+
+def _list_offset(broker: str, topic: str, time: int) -> int:
     replica_id = struct.pack(">i", -1)
-    response = _call(broker, LIST_OFFSETS, replica_id + _first_partition(topic, LATEST))
+    response = _call(broker, LIST_OFFSETS, replica_id + _first_partition(topic, time))
     error, _timestamp, offset = struct.unpack(">hqq", response[-18:])
     assert error == 0, f"ListOffsets failed with {error}"
     return int(offset)
