@@ -112,8 +112,10 @@ class Shapes(ShopTest):
         self.server.kill()
         self.sql("""
             ALTER TABLE people ADD region text; INSERT INTO people (email, story, region) VALUES ('f', 'waits', 'eu');
-            INSERT INTO orders VALUES (4, 'after the kill')""")
+            ALTER TABLE people ADD flag int DEFAULT 1""")
         self.serve()
+        self.highwater("snapshot", "shop", "public.orders", "--wait")
+        self.sql("INSERT INTO orders VALUES (4, 'after the kill')")
         self.arrives("after the kill")
         self.assertNotIn("waits", self.sent())
         self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")

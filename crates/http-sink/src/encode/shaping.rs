@@ -4,6 +4,7 @@
 //! does not hash its values again.
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::internal::ReadReason;
 use highwater_cdc::rules::shape::{SETTING, STOPPED, ShapeError, ShapedRecord, TrailShaper};
 use highwater_cdc::rules::{Aliases, Lineage};
 use highwater_cdc::schema::SchemaAction;
@@ -35,8 +36,9 @@ impl From<ShapeError> for EncodeError {
 }
 
 impl Encoder {
-    /// Returns true if a record is left out because its table is stopped. A snapshot resumes the table,
-    /// and its schema changes are still sent.
+    /// Returns true if a record is left out because its table is stopped. Its schema changes are still
+    /// sent. Only a snapshot that an operator has requested resumes it, because the condition may select
+    /// other rows now.
     pub(super) fn is_stopped(
         &mut self,
         record: &LogRecord,
@@ -44,7 +46,9 @@ impl Encoder {
         aliases: Option<&Aliases>,
     ) -> Result<bool, EncodeError> {
         let Some(table) = change.qualified_table() else { return Ok(false) };
-        if !matches!(change.operation, Operation::Ddl | Operation::SnapshotBegin) {
+        let resumes = change.operation == Operation::SnapshotBegin
+            && ReadReason::of_mark(&record.headers) == ReadReason::Requested;
+        if !resumes && change.operation != Operation::Ddl {
             return Ok(self.stops.withholds(table, record.offset));
         }
 
@@ -60,7 +64,7 @@ impl Encoder {
             self.with_shaper(record, change, |shaper, all| shaper.apply(all, record, change))?;
         }
 
-        if change.operation == Operation::SnapshotBegin {
+        if resumes {
             self.stops.resume(table);
         }
         Ok(false)

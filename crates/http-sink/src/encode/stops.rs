@@ -1,5 +1,5 @@
-//! The tables to which `shape` cannot be applied. Their records are left out until their next snapshot,
-//! and the other tables continue. No I/O.
+//! The tables to which `shape` cannot be applied. Their records are left out until an operator requests
+//! a snapshot, and the other tables continue. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
