@@ -95,6 +95,9 @@ class ShapePlans(UnattendedTest):
         ]
         self.rejects(MASK_MISTAKES + others, self.login("shop"))
 
+        self.write({"staging": self.login("copy") | RULES | {"mask_key": "$MASK_KEY_FOR_STAGING"}})
+        self.assertIn("${env:MASK_KEY_FOR_STAGING}", self.apply(code=3))
+
     def test_a_full_copy_has_the_new_names_and_no_original_value(self) -> None:
         self.sql(TABLES + "; ALTER TABLE sales REPLICA IDENTITY FULL")
         self.serve()

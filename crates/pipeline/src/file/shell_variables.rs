@@ -26,6 +26,13 @@ fn variable_as_secret(value: &str) -> Option<&str> {
     variable_in(value).or(is_word.then_some("NAME"))
 }
 
+/// Returns the name in a mask key such as `$MASK_KEY`. Whoever reads the file would know that key.
+fn variable_without_braces(value: &str) -> Option<&str> {
+    let name = value.trim().strip_prefix('$')?;
+    let is_in_name = |it: char| it.is_ascii_uppercase() || it.is_ascii_digit() || it == '_';
+    (!name.is_empty() && name.chars().all(is_in_name)).then_some(name)
+}
+
 impl PipelineSpec {
     /// Fails at the first variable that lacks its provider.
     pub(crate) fn require_providers(&self) -> Result<(), CommandError> {
@@ -37,6 +44,9 @@ impl PipelineSpec {
         for part in self.parts() {
             let secrets = part.password.iter().chain(&part.mask_key);
             found.extend(secrets.map(|it| (it.line, variable_as_secret(&it.value))));
+            if let Some(key) = &part.mask_key {
+                found.push((key.line, variable_without_braces(&key.value)));
+            }
             if let Some(url) = &part.url {
                 found.push((url.line, variable_in(&url.value).or(variable_as_secret(&url.value))));
             }
