@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use highwater_connector::{ColumnStates, STATES_HEADER};
 use highwater_data::Role;
 use highwater_kafka::ReadRecord;
 use serde::Deserialize;
@@ -29,18 +31,26 @@ struct SchemaPayload {
     payload: AfterImage,
 }
 
-/// Passes the latest row of each key to `take`. Returns true if it has left out rows of another sink,
-/// which a repair would otherwise remove (rule R15).
+/// What the replays of a topic have found besides its rows.
+#[derive(Default)]
+pub(super) struct ReplayFindings {
+    /// Rows of another sink. They are left out, because a repair would remove them (rule R15).
+    pub(super) is_shared: AtomicBool,
+    /// Rows that lack an unchanged value.
+    pub(super) has_partial_rows: AtomicBool,
+}
+
+/// Passes the latest row of each key to `take`.
 pub(super) async fn replay(
     settings: &KafkaSinkSettings,
     trail: &str,
     topic: &RemoteTopic,
     content: &TopicContent,
+    findings: &ReplayFindings,
     mut take: impl FnMut(ReplayedRow),
-) -> Result<bool> {
+) -> Result<()> {
     let cluster = TargetCluster::new(settings);
     let mut lookup = AuthorLookup::new(cluster.clone(), settings, trail);
-    let mut is_shared = false;
     let avro = settings.avro(Role::Value).map_err(invalid_setting)?;
     let json = plain_json()?;
     let hash = |record: &ReadRecord| {
@@ -64,8 +74,11 @@ pub(super) async fn replay(
             records.retain(|record| latest.get(&hash(record)) == Some(&record.offset));
             for record in records {
                 if let RecordAuthor::OtherSink(_) = lookup.author_of(&record).await? {
-                    is_shared = true;
+                    findings.is_shared.store(true, Ordering::Relaxed);
                     continue;
+                }
+                if lacks_unchanged_value(&record) {
+                    findings.has_partial_rows.store(true, Ordering::Relaxed);
                 }
 
                 let ReadRecord { offset, mut value, .. } = record;
@@ -90,7 +103,12 @@ pub(super) async fn replay(
             }
         }
     }
-    Ok(is_shared)
+    Ok(())
+}
+
+fn lacks_unchanged_value(record: &ReadRecord) -> bool {
+    let states = record.header(STATES_HEADER).and_then(|it| ColumnStates::decode(it).ok());
+    states.is_some_and(|it| !it.unchanged.is_empty())
 }
 
 fn parse_row(json: &Bytes, content: &TopicContent) -> Option<ReplayedRow> {

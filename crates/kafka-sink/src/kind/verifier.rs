@@ -1,7 +1,7 @@
 //! Compares a source's tables with their compacted topics.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
@@ -13,11 +13,12 @@ use highwater_control::kind::{
 };
 use highwater_control::operator::Operator;
 use highwater_control::selection::qualified;
+use highwater_control::text::safe;
 use highwater_verify::{
     Cause, CopyOptions, Error, Listed, RowTarget, StreamedColumn, StreamedTarget, TableName,
 };
 
-use super::replay::{compared_text, replay};
+use super::replay::{ReplayFindings, compared_text, replay};
 use super::{CommandResult, command_error, read_settings, settings_of};
 use crate::cluster::{RemoteTopic, TargetCluster};
 use crate::error::Result;
@@ -71,7 +72,7 @@ impl Verifier for TopicVerifier {
         let mut comparison = side.compare_streamed(operator, &topics, Duration::ZERO).await?;
         comparison.commit_interval = None;
         comparison.unchecked.extend(unchecked);
-        comparison.unchecked.extend(topics.unchecked_rows());
+        topics.report_findings(operator, &mut comparison);
         Ok(comparison)
     }
 
@@ -88,7 +89,7 @@ impl Verifier for TopicVerifier {
         let side = SourceRows::new(source.source, &tables, options);
         let mut comparison = side.compare(operator, RowTarget::Streamed(&topics), None).await?;
         comparison.unchecked.extend(unchecked);
-        comparison.unchecked.extend(topics.unchecked_rows());
+        topics.report_findings(operator, &mut comparison);
         Ok(comparison)
     }
 }
@@ -96,8 +97,7 @@ impl Verifier for TopicVerifier {
 struct ComparedTopic {
     remote: RemoteTopic,
     content: TopicContent,
-    /// Whether a scan has left out rows of another sink.
-    is_shared: AtomicBool,
+    findings: ReplayFindings,
 }
 
 struct ComparedTopics {
@@ -120,20 +120,28 @@ impl ComparedTopics {
         for (name, stored) in state.catch_up(&cluster, &state_topic, &owner).await?.topics {
             if let Some(remote) = cluster.describe(&name).await? {
                 let content = stored.content;
-                let is_shared = AtomicBool::new(false);
-                topics.insert(content.table.clone(), ComparedTopic { remote, content, is_shared });
+                let findings = ReplayFindings::default();
+                topics.insert(content.table.clone(), ComparedTopic { remote, content, findings });
             }
         }
         Ok(Self { settings, trail, topics })
     }
 
-    /// Returns a line for each topic in which the scans have left out rows.
-    fn unchecked_rows(&self) -> Vec<String> {
-        let shared = self.topics.values().filter(|it| it.is_shared.load(Ordering::Relaxed));
-        let line = |ComparedTopic { remote, content, .. }: &ComparedTopic| {
-            format!("{}: the rows of another destination in topic {}", content.table, remote.name)
-        };
-        shared.map(line).collect()
+    fn report_findings(&self, operator: &dyn Operator, comparison: &mut Comparison) {
+        for (table, ComparedTopic { remote, findings, .. }) in &self.topics {
+            let topic = &remote.name;
+            if findings.is_shared.load(Ordering::Relaxed) {
+                let line = format!("{table}: the rows of another destination in topic {topic}");
+                comparison.unchecked.push(line);
+            }
+            if findings.has_partial_rows.load(Ordering::Relaxed) {
+                operator.warn(&safe(format!(
+                    "rows in topic {topic} lack long values that an update did not change; make the \
+                     source log whole rows of {table}, as with REPLICA IDENTITY FULL, and request a \
+                     snapshot of the table"
+                )));
+            }
+        }
     }
 
     /// Returns the tables that can be compared, and a line for each table or column that cannot.
@@ -207,7 +215,7 @@ impl StreamedTarget for ComparedTopics {
         names: &[&str],
         take: &mut dyn FnMut(Vec<Option<String>>),
     ) -> Result<(), Error> {
-        let ComparedTopic { remote, content, is_shared } = self
+        let ComparedTopic { remote, content, findings } = self
             .topics
             .get(&qualified(source))
             .ok_or_else(|| unreadable("the topic is missing"))?;
@@ -220,18 +228,16 @@ impl StreamedTarget for ComparedTopics {
         let read = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let send = |row| drop(sender.send(row));
-            let reading = replay(&self.settings, &self.trail, remote, content, send);
+            let reading = replay(&self.settings, &self.trail, remote, content, findings, send);
             runtime.map_err(unreadable)?.block_on(reading).map_err(|error| unreadable(error.what))
         };
 
-        let has_other_rows = std::thread::scope(|scope| {
+        std::thread::scope(|scope| {
             let reader = scope.spawn(read);
             for row in rows {
                 take(columns.iter().map(|column| compared_text(&row, column)).collect());
             }
             reader.join().unwrap_or_else(|_| Err(unreadable("the reader of the topic failed")))
-        })?;
-        is_shared.fetch_or(has_other_rows, Ordering::Relaxed);
-        Ok(())
+        })
     }
 }

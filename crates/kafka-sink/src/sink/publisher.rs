@@ -263,7 +263,8 @@ impl Publisher {
         self.uncommitted.insert(Arc::clone(&layout.topic));
         self.rows += 1;
 
-        if !layout.content.is_envelope && rows.is_partial() {
+        // Debezium's consumers expect a placeholder, but compaction then removes the real value.
+        if rows.is_partial() && (topic.remote.is_compacted || !layout.content.is_envelope) {
             self.topics.note_defect(table, TopicDefect::PartialRow);
         }
         if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {

@@ -27,8 +27,9 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
         if let Some(defect) = state.defect {
             warnings
                 .push(format!("topic {topic} may differ from table {table}: {}", explain(defect)));
-            // Another read would not help.
-            if defect != TopicDefect::NotAdopted {
+            // Another read would not help, and a placeholder is part of Debezium's format.
+            let has_placeholder = defect == TopicDefect::PartialRow && state.content.is_envelope;
+            if defect != TopicDefect::NotAdopted && !has_placeholder {
                 incomplete.push(table);
             }
         }
