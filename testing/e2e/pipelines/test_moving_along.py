@@ -255,6 +255,8 @@ class BetweenPostgres(MoveTest):
         # Only a position that exists already can have these changes.
         self.server.kill()
         self.new.run("INSERT INTO customers VALUES (3, 'Cy', 'CARD-3')", "shop")
+        # A MySQL copy lacks the excluded column, which must stay hidden once it is added.
+        self.new.run("ALTER TABLE salaries ADD COLUMN IF NOT EXISTS pay text", "shop")
         self.new.run("INSERT INTO salaries VALUES (2, 'SALARY-2')", "shop")
         self.serve()
         self.assert_equal_copies()
