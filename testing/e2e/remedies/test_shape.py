@@ -27,6 +27,5 @@ class Shape(HttpSinkTest):
 
         self.create({"errors.tolerance": "all", "shape": '{"t": {"where": "note is not null"}}'})
         self.follow("SHAPE_NOT_APPLICABLE", "schema topic", lambda: self.describe("s.t"))
-        self.highwater("connector", "restart", self.name)
         self.flows()
         self.expect("first")

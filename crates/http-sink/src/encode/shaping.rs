@@ -93,20 +93,22 @@ impl Encoder {
             cause = error.what,
             "the rules cannot be applied, so the table stops"
         );
-        self.stops.stop(table, record.offset, &error, self.settings.shape.digest());
+        self.stops.stop(table, record.offset, &error, &self.settings);
         if self.settings.mode == Some(Mode::Events) {
             self.missed.warn(format!("the receiver has missed changes of {table} ({STOPPED})"));
         }
         Ok(self.of_own_gap(gap, topic_id))
     }
 
-    /// Returns the name and the warning of each stopped table that the source has not dropped.
+    /// Returns the name and the warning of each stopped table that the receiver should still get.
     pub(crate) fn stopped_tables(&self) -> Vec<(&str, String)> {
-        let is_dropped = |table: &str| {
-            let newest = self.schemas.newest.get(table).and_then(|it| it.description.as_ref());
-            newest.is_some_and(|description| description.identity.is_dropped)
+        let is_wanted = |table: &str| {
+            let aliases = self.schemas.newest.get(table);
+            let newest = aliases.and_then(|it| it.description.as_ref());
+            self.settings.rules.selects_table(table, aliases)
+                && newest.is_none_or(|description| !description.identity.is_dropped)
         };
-        self.stops.warnings().filter(|(table, _)| !is_dropped(table)).collect()
+        self.stops.warnings().filter(|(table, _)| is_wanted(table)).collect()
     }
 
     /// Returns the messages of a record that the rules and the mode have selected.

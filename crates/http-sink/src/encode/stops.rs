@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::rules::shape::{STOPPED, ShapeError};
+use highwater_cdc::rules::shape::{STOPPED, ShapeError, TableShapeSpec};
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::text::shell_word;
 use serde::{Deserialize, Serialize};
@@ -16,8 +16,9 @@ struct StoppedTable {
     table: String,
     /// The offset of the first record that was left out. A restart can repeat the earlier ones.
     offset: i64,
-    /// The digest of the rules at that time.
-    rules: String,
+    /// The table as the rules name it, and its rules at that time.
+    ruled_table: String,
+    rules: Option<TableShapeSpec>,
     cause: String,
 }
 
@@ -30,12 +31,13 @@ pub(crate) struct StoppedTables {
 }
 
 impl StoppedTables {
-    /// Continues the stops of earlier runs. Changed rules end those of a webhook for events, whereas a
+    /// Continues the stops of earlier runs. A change of its own rules resumes a table's events, whereas a
     /// copy waits for the snapshot that the change has requested.
     pub(crate) fn recall(&mut self, stored: &BTreeSet<String>, settings: &Settings) {
         let is_events = settings.mode == Some(Mode::Events);
         let continues = |stop: &StoppedTable| {
-            !settings.shape.is_empty() && (!is_events || stop.rules == settings.shape.digest())
+            let rules = settings.shape.spec().0.get(&stop.ruled_table);
+            !settings.shape.is_empty() && (!is_events || stop.rules.as_ref() == rules)
         };
 
         let stops =
@@ -57,9 +59,20 @@ impl StoppedTables {
         self.by_name.get(table).is_some_and(|stop| stop.offset < offset)
     }
 
-    pub(super) fn stop(&mut self, table: &str, offset: i64, error: &ShapeError, rules: &str) {
-        let cause = error.to_string();
-        let stop = StoppedTable { table: table.to_owned(), offset, rules: rules.to_owned(), cause };
+    pub(super) fn stop(
+        &mut self,
+        table: &str,
+        offset: i64,
+        error: &ShapeError,
+        settings: &Settings,
+    ) {
+        let stop = StoppedTable {
+            table: table.to_owned(),
+            offset,
+            ruled_table: error.table.clone(),
+            rules: settings.shape.spec().0.get(&error.table).cloned(),
+            cause: error.to_string(),
+        };
         self.by_name.insert(table.to_owned(), stop);
         self.is_unstored = true;
     }
