@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::mapping::{ColumnState, Mapping, set_aside};
 use crate::record::TableName;
-use crate::sql::Table;
+use crate::sql::{Dialect as _, Table};
 use crate::types::Engine;
 
 /// A drop that waits for consent.
@@ -20,6 +20,16 @@ pub(crate) struct HeldDrop {
     /// The word with which an operator consents. It is derived from ids, which are never used again,
     /// so it covers no later object of the same name (rule R15).
     pub(crate) code: String,
+}
+
+impl HeldDrop {
+    pub(crate) fn sql(&self, engine: Engine) -> String {
+        let table = engine.qualified(&self.table);
+        match &self.column {
+            Some(column) => format!("ALTER TABLE {table} DROP COLUMN {}", engine.quoted(column)),
+            None => format!("DROP TABLE {table}"),
+        }
+    }
 }
 
 impl fmt::Display for HeldDrop {

@@ -62,11 +62,15 @@ class Sequences(unittest.TestCase):
         self.assertGreater(int(self.old.run("SELECT nextval('ids')")), 5000)
 
     def test_a_return_without_the_source_skips_ids_in_mysql(self) -> None:
-        self.moved("mysql", TABLES)
+        self.moved("mysql", f"{TABLES}; CREATE TABLE draft (id int PRIMARY KEY)")
+        self.new.run("DROP TABLE draft")
+        wait_until("the drop waits", lambda: "draft" in self.move.warnings())
         self.stop_reading()
         self.new.run("INSERT INTO sale VALUES (), ()")
 
-        self.move.run("cutover", "--source-lost", "--yes")
+        done = self.pipeline.server.run(["cutover", self.new.url(), self.old.url(), "--source-lost", "--yes"])
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.old.run(done.stderr.split("to drop it, run: ")[1].splitlines()[0])
         self.assertGreater(int(self.old.run("INSERT INTO sale VALUES (); SELECT max(id) FROM sale")), 1000)
         self.assertEqual(self.old.run("INSERT INTO seat VALUES (); SELECT id FROM seat"), "109")
 

@@ -14,6 +14,8 @@ use super::SqlCutover;
 use super::privileges::grantee;
 use super::saved_triggers::{self, SavedTrigger};
 use super::standby::{LOST_VALUES, StandbyRecord};
+use crate::evolve::Mapping;
+use crate::kind::stored::TABLES;
 
 const DISABLED_EVENTS: &str = "SELECT event_name FROM information_schema.events \
                                WHERE event_schema = DATABASE() AND status = 'DISABLED'";
@@ -87,6 +89,7 @@ impl FallbackTarget for SqlCutover<'_> {
         way_back: &Pipeline,
     ) -> Result<Vec<Rejected>, CommandError> {
         let mut old = self.connect_target().await?;
+        self.warn_of_held_drops(&mut old, &way_back.sink.name).await?;
         if old.engine == Engine::Postgres {
             let names = old.rows(UNFOLLOWED).await?.concat().join(", ");
             if !names.is_empty() {
@@ -135,6 +138,24 @@ impl SqlCutover<'_> {
             tables.iter_mut().for_each(|table| table.name.schema.clone_from(&old.name));
         }
         Ok(tables.into_iter().flat_map(|it| it.ancestors.into_iter().chain([it.name])).collect())
+    }
+
+    /// Prints the drops that still waited for consent, which the stopped sink can no longer run.
+    async fn warn_of_held_drops(&self, old: &mut Database, sink: &str) -> Result<(), CommandError> {
+        let sql = format!(
+            "SELECT source_name FROM {TABLES} WHERE connector = {} AND target_table LIKE '.%' ORDER BY target_table",
+            old.engine.literal(sink)
+        );
+        let json = old.rows(&sql).await?.concat().concat();
+        let mappings = serde_json::Deserializer::from_str(&json).into_iter::<Mapping>();
+
+        for held in mappings.map_while(Result::ok).flat_map(|mapping| mapping.held_drops()) {
+            self.log.warn(&format!(
+                "{held} is kept, but has not followed the lost database since its drop; to drop it, run: {}",
+                held.sql(old.engine)
+            ));
+        }
+        Ok(())
     }
 
     fn warn_of_changed_triggers(&self, saved: &[SavedTrigger], latest: &[SavedTrigger]) {

@@ -123,13 +123,7 @@ impl Applier {
         };
         self.remove(&dependents).await?;
 
-        let engine = self.settings.engine();
-        let name = engine.qualified(&table.name);
-        let sql = match &held.column {
-            Some(column) => format!("ALTER TABLE {name} DROP COLUMN {}", engine.quoted(column)),
-            None => format!("DROP TABLE {name}"),
-        };
-        self.alter(&sql).await
+        self.alter(&held.sql(self.settings.engine())).await
     }
 
     /// Returns the table of a held drop. Forgets the drop instead if its object is gone.
@@ -203,7 +197,7 @@ fn consent_request(connector: &str, waiting: &[HeldDrop]) -> String {
 
     format!(
         "the target keeps what the source has dropped or replaced until you consent: {}{more}; other changes are \
-         still applied. To drop that data for good: highwater connector patch {connector} {DROP_CONSENT}={}",
+         still applied. To drop that data for good while the sink runs: highwater connector patch {connector} {DROP_CONSENT}={}",
         names.join(", "),
         codes.join(",")
     )
