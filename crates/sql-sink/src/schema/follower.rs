@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_connector::{ConnectorError, Retry, SinkContext};
+use highwater_connector::{ConnectorError, Retry, SinkContext, schema_topic};
 use highwater_database::internal::SessionKeeper;
 
 use super::changes::{Created, Effect};
@@ -396,16 +396,22 @@ impl Follower {
 
         // Under column rules, only the partitions are copied.
         let copies_all = store.ledger().await?.copies_all;
-        if !copies_all && (shape.partition().is_none() || store.pipeline().await?.has_all_columns) {
+        if !copies_all && store.pipeline().await?.has_all_columns {
             return Ok(plain);
         }
 
         let read = read_source(&self.keeper, settings, None, std::slice::from_ref(name)).await;
         let catalog = read.inspect_err(|error| self.note_failure(settings, error)).ok();
         let source = catalog.as_ref().and_then(|catalog| catalog.table(name));
-        let Some(source) = source.filter(|own| copies_all || has_visible_bounds(shape, own)) else {
+        let Some(source) = source.filter(|own| copies_all || !own.partitioning.is_empty()) else {
             return Ok(plain);
         };
+        if !copies_all {
+            let hidden = self.hidden_columns(shape).await?;
+            if !hidden.is_some_and(|hidden| has_visible_bounds(&table, source, &hidden)) {
+                return Ok(plain);
+            }
+        }
 
         let partitions = source.partitions.iter().map(|own| own.name.clone()).collect();
         let mut created = Created { partitions, ..Created::default() };
@@ -437,6 +443,25 @@ impl Follower {
             }
             _ => statements.concat(),
         })
+    }
+
+    /// Lists the columns that the source has ever hidden in the table of `shape` or in its partitions,
+    /// which a `ddl` record does not show. Returns `None` if the schema topic lacks the table.
+    async fn hidden_columns(&self, shape: &Shape) -> Result<Option<Vec<String>>> {
+        let (Some(trail), Some((prefix, table))) = (&self.trail, &shape.source) else {
+            return Ok(None);
+        };
+
+        let descriptions = trail.context.table_descriptions(&schema_topic(prefix)).await?;
+        let mut hidden = None::<Vec<String>>;
+        for description in &descriptions {
+            let identity = &description.identity;
+            if description.table == *table || identity.parents.iter().any(|it| it.table == *table) {
+                let names = identity.hidden.iter().map(|column| column.name.clone());
+                hidden.get_or_insert_default().extend(names);
+            }
+        }
+        Ok(hidden)
     }
 
     /// Returns false if the present secrets have been rejected.
@@ -546,12 +571,16 @@ fn can_be_narrowed(settings: &Settings) -> bool {
     settings.engine() == Engine::MySql && translates_keys(settings)
 }
 
-/// Returns true if the partitions of `source` cannot reveal the values of a hidden column. Records
-/// lack the bounds on such a column, but show nothing about the keys of other subpartitions.
-fn has_visible_bounds(shape: &Shape, source: &Table) -> bool {
-    let has_subpartitions = source.partitions.iter().any(|it| it.clause.contains("PARTITION BY"));
-    let Some([level]) = shape.partition().map(|it| &it.levels[..]) else { return false };
-    !has_subpartitions && !level.columns.is_empty()
+/// Returns true if the partitions of `source` cannot reveal the values of its `hidden` columns.
+fn has_visible_bounds(table: &NewTable, source: &Table, hidden: &[String]) -> bool {
+    // Otherwise the sink leaves a column out, or the catalog has a newer name for a hidden one.
+    let mut stored = source.columns.iter().filter(|column| column.generated.is_empty());
+    let has_all = stored.all(|column| table.columns.iter().any(|own| own.name == column.name));
+
+    let clauses = source.partitions.iter().map(|it| &it.clause).chain([&source.partitioning]);
+    let mut keys = clauses.filter_map(|clause| Some(clause.split_once("PARTITION BY")?.1));
+    let uses = |key: &str, name: &String| mentions(key, &name.replace('"', "\"\""));
+    has_all && !keys.any(|key| hidden.iter().any(|name| uses(key, name)))
 }
 
 /// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.
