@@ -13,7 +13,6 @@ use highwater_control::kind::{
 };
 use highwater_control::operator::Operator;
 use highwater_control::selection::qualified;
-use highwater_control::text::safe;
 use highwater_verify::{
     Cause, CopyOptions, Error, Listed, RowTarget, StreamedColumn, StreamedTarget, TableName,
 };
@@ -72,7 +71,7 @@ impl Verifier for TopicVerifier {
         let mut comparison = side.compare_streamed(operator, &topics, Duration::ZERO).await?;
         comparison.commit_interval = None;
         comparison.unchecked.extend(unchecked);
-        topics.report_findings(operator, &mut comparison);
+        comparison.unchecked.extend(topics.unchecked_contents());
         Ok(comparison)
     }
 
@@ -89,7 +88,7 @@ impl Verifier for TopicVerifier {
         let side = SourceRows::new(source.source, &tables, options);
         let mut comparison = side.compare(operator, RowTarget::Streamed(&topics), None).await?;
         comparison.unchecked.extend(unchecked);
-        topics.report_findings(operator, &mut comparison);
+        comparison.unchecked.extend(topics.unchecked_contents());
         Ok(comparison)
     }
 }
@@ -127,21 +126,22 @@ impl ComparedTopics {
         Ok(Self { settings, trail, topics })
     }
 
-    fn report_findings(&self, operator: &dyn Operator, comparison: &mut Comparison) {
+    /// Returns a line for the rows and values that the scans could not compare.
+    fn unchecked_contents(&self) -> Vec<String> {
+        let mut lines = Vec::new();
         for (table, ComparedTopic { remote, findings, .. }) in &self.topics {
             let topic = &remote.name;
             if findings.is_shared.load(Ordering::Relaxed) {
-                let line = format!("{table}: the rows of another destination in topic {topic}");
-                comparison.unchecked.push(line);
+                lines.push(format!("{table}: the rows of another destination in topic {topic}"));
             }
             if findings.has_partial_rows.load(Ordering::Relaxed) {
-                operator.warn(&safe(format!(
-                    "rows in topic {topic} lack long values that an update did not change; make the \
-                     source log whole rows of {table}, as with REPLICA IDENTITY FULL, and request a \
-                     snapshot of the table"
-                )));
+                lines.push(format!(
+                    "{table}: the unchanged long values that updates in topic {topic} lack; make the \
+                     source log whole rows, as with REPLICA IDENTITY FULL, and request a snapshot"
+                ));
             }
         }
+        lines
     }
 
     /// Returns the tables that can be compared, and a line for each table or column that cannot.
