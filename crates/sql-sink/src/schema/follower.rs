@@ -453,10 +453,11 @@ impl Follower {
         };
 
         let descriptions = trail.context.table_descriptions(&schema_topic(prefix)).await?;
+        let is_own = |name: &str| source_table(name) == source_table(table);
         let mut hidden = None::<Vec<String>>;
         for description in &descriptions {
             let identity = &description.identity;
-            if description.table == *table || identity.parents.iter().any(|it| it.table == *table) {
+            if is_own(&description.table) || identity.parents.iter().any(|it| is_own(&it.table)) {
                 let names = identity.hidden.iter().map(|column| column.name.clone());
                 hidden.get_or_insert_default().extend(names);
             }
