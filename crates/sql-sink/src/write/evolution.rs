@@ -113,7 +113,7 @@ impl Applier {
             let is_ddl = *action == Action::Alter;
             // The empty snapshot after a drop can lack the table's id.
             let is_held = action.row().is_none() && self.is_held(&shape.table);
-            return Ok(if is_ddl || is_held {
+            return Ok(if is_ddl || is_held || self.marks_former_name(change).await? {
                 Placement::Nowhere
             } else {
                 Placement::ByName(Arc::clone(shape))
@@ -130,6 +130,23 @@ impl Applier {
             return Ok(placement);
         }
         self.place_table(subject).await
+    }
+
+    /// Returns true for the empty snapshot that follows a rename in MySQL, if the rule `rename` gives
+    /// the old and the new name the same copy.
+    async fn marks_former_name(&mut self, change: &Change) -> Result<bool> {
+        let Change { shape, action, .. } = change;
+        let is_mark = matches!(action, Action::SnapshotBegin | Action::SnapshotEnd);
+        if !is_mark || self.settings.evolution != Evolution::Follow {
+            return Ok(false);
+        }
+        if self.mappings.is_empty() {
+            self.mapping("").await?;
+        }
+
+        let is_its_copy = |own: &&Mapping| own.is_renamed && own.table == shape.table;
+        let mut copies = self.mappings.values().filter(is_its_copy);
+        Ok(copies.any(|own| !own.is_dropped && !own.is_shared && own.origin != shape.source))
     }
 
     /// Determines the target table for a record from its shape, without the special handling of
