@@ -28,14 +28,17 @@ const SUSPECT: [&str; 10] = [
 ];
 
 /// Substrings of the other secret keys of connectors that a smaller build lacks.
-const SECRET_IN_OPTIONAL_CLASSES: [&str; 7] = [
+const SECRET_IN_OPTIONAL_CLASSES: [&str; 10] = [
     "access.key",
     "api.key",
     "cdc.journal.converter.",
     "cdc.kafka.",
     "connection.properties",
-    "shape.mask.key",
+    "database.history",
     "reporter.producer.",
+    "schema.history.internal",
+    "shape.mask.key",
+    "signal.consumer.",
 ];
 
 /// Returns true if the value of `key` must never be shown.
