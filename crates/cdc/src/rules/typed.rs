@@ -56,6 +56,7 @@ fn converted(source_type: &str, kind: &LogicalType, json: &str) -> Option<String
     }
     match kind {
         T::Json
+        | T::Date
         | T::Timestamp { .. }
         | T::ZonedTimestamp { .. }
         | T::Time { .. }
@@ -85,7 +86,8 @@ fn scalar(kind: &LogicalType, text: &str) -> Option<String> {
             // A line break in JSON is always whitespace. Records must fit on one line.
             fits.then(|| text.trim().replace(['\n', '\r'], " "))
         }
-        T::Timestamp { .. } | T::ZonedTimestamp { .. } => {
+        // Without its database, Oracle's DATE is taken for a date, although it has a time.
+        T::Date | T::Timestamp { .. } | T::ZonedTimestamp { .. } => {
             timestamp(text)?;
             let (date, time) = text.split_once(' ').filter(|(date, _)| date.len() == 10)?;
             Some(Value::from(format!("{date}T{}", rfc_3339_time(time)?)).to_string())
