@@ -117,6 +117,10 @@ pub(crate) struct TopicState {
     /// The offset in each partition before which the sink may remove other programs' keys. `None` if
     /// it must not search the topic for vanished keys.
     pub(crate) owned_until: Option<Vec<i64>>,
+    /// Whether `kafka.adopted.topics` has listed the name since an earlier topic had it. Consent
+    /// covers one topic (R15).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_stale_adoption: bool,
     /// The offset in each partition at which the running snapshot began.
     pub(crate) snapshot_from: Option<Vec<i64>>,
     pub(crate) defect: Option<TopicDefect>,

@@ -85,6 +85,20 @@ class Topics(BusTest):
         self.deliver({"kafka.adopted.topics": "bus.orders"})
         self.has("orders", "2|new")
 
+        self.highwater("connector", "stop", "shop-bus")
+        wait_until("the sink has stopped", lambda: "RUNNING" not in self.status())
+        self.bus.run("highwater topic delete bus.orders --yes").check_returncode()
+        self.bus.run("highwater topic create bus.orders cleanup.policy=compact").check_returncode()
+        self.produce("orders", 8, "later")
+        self.highwater("connector", "resume", "shop-bus")
+        self.reports("covered only the earlier topic")
+        self.has("orders", "2|new", "8|later")
+
+        self.deliver()
+        self.reports("add the topic to kafka.adopted.topics")
+        self.deliver({"kafka.adopted.topics": "bus.orders"})
+        self.has("orders", "2|new")
+
     def test_another_destinations_rows_stay_until_it_is_gone(self):
         self.start_bus()
         self.deliver()

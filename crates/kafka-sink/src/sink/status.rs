@@ -6,7 +6,7 @@ use highwater_destination::internal::{SWEPT_ROWS_FACT, kept_rows_facts};
 
 use super::topics::TopicSet;
 use crate::settings::keys::ADOPTED_TOPICS;
-use crate::state::TopicDefect;
+use crate::state::{TopicDefect, TopicState};
 
 const MAX_WARNINGS: usize = 10;
 const SNAPSHOT: &str = "request a snapshot of the table";
@@ -25,8 +25,8 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
         }
 
         if let Some(defect) = state.defect {
-            warnings
-                .push(format!("topic {topic} may differ from table {table}: {}", explain(defect)));
+            let cause = explain(defect, state);
+            warnings.push(format!("topic {topic} may differ from table {table}: {cause}"));
             // Another read would not help, and a placeholder is part of Debezium's format.
             let has_placeholder = defect == TopicDefect::PartialRow && state.content.is_envelope;
             if defect != TopicDefect::NotAdopted && !has_placeholder {
@@ -66,8 +66,12 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
     facts
 }
 
-fn explain(defect: TopicDefect) -> String {
+fn explain(defect: TopicDefect, state: &TopicState) -> String {
     match defect {
+        TopicDefect::NotAdopted if state.has_stale_adoption => format!(
+            "it was recreated with other records, and {ADOPTED_TOPICS} covered only the earlier \
+             topic; remove it from that list, and add it again once this warning has changed"
+        ),
         TopicDefect::NotAdopted => format!(
             "it had other records, so the sink does not remove the keys of vanished rows; to allow \
              that, add the topic to {ADOPTED_TOPICS}"

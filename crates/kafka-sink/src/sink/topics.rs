@@ -134,7 +134,7 @@ impl TopicSet {
 
         let mut state = match self.states.get(name).filter(|it| it.topic_id == remote.id) {
             Some(stored) => stored.clone(),
-            None => self.new_state(&remote, content),
+            None => self.new_state(name, &remote, content),
         };
         let is_new = state.partitions == 0;
         state.follow(content.clone());
@@ -143,7 +143,9 @@ impl TopicSet {
             state.partitions = remote.partitions;
         }
 
-        let is_adopted = self.settings.adopted_topics.iter().any(|topic| topic == name);
+        let is_listed = self.settings.adopted_topics.iter().any(|topic| topic == name);
+        state.has_stale_adoption &= is_listed;
+        let is_adopted = is_listed && !state.has_stale_adoption;
         if state.owned_until.is_none()
             && (is_adopted || is_new && self.cluster.is_empty(&remote).await?)
         {
@@ -167,12 +169,15 @@ impl TopicSet {
         Ok(open)
     }
 
-    fn new_state(&self, remote: &RemoteTopic, content: &TopicContent) -> TopicState {
+    fn new_state(&self, name: &str, remote: &RemoteTopic, content: &TopicContent) -> TopicState {
+        let earlier = self.states.get(name);
         let had_topic = self.states.values().any(|state| is_same_table(&state.content, content));
         TopicState {
             content: content.clone(),
             topic_id: remote.id.clone(),
             defect: had_topic.then_some(TopicDefect::Replaced),
+            has_stale_adoption: earlier
+                .is_some_and(|it| it.owned_until.is_some() || it.has_stale_adoption),
             ..TopicState::default()
         }
     }

@@ -65,9 +65,15 @@ impl Publisher {
         });
 
         let adopted = self.topics.settings.adopted_topics.clone();
+        let is_listed = |name: &str| adopted.iter().any(|it| it == name);
+        self.topics.edit_where(
+            |name, state| state.has_stale_adoption && !is_listed(name),
+            |state| state.has_stale_adoption = false,
+        );
+
         let needs_read = |name: &str, state: &TopicState| match state.defect {
             Some(TopicDefect::Replaced) => false,
-            Some(TopicDefect::NotAdopted) if adopted.iter().any(|it| it == name) => true,
+            Some(TopicDefect::NotAdopted) if is_listed(name) && !state.has_stale_adoption => true,
             _ => !exists(name, &state.topic_id),
         };
         self.topics.edit_where(needs_read, |state| state.note_defect(TopicDefect::Replaced));
