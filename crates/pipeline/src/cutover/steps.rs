@@ -111,7 +111,8 @@ impl CutoverRun<'_> {
             let hidden = report.ignored_columns.iter();
             for column in hidden.filter(|name| options.ignores(&report.source, name)) {
                 self.log.warn(&format!(
-                    "the target lacks the values of {}.{column}, which the pipeline excludes or masks",
+                    "the target lacks the values of {}.{column}, which the pipeline excludes or masks. \
+                     If it lacks the column too, add that before the applications start",
                     report.source
                 ));
             }
