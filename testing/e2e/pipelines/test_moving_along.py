@@ -54,7 +54,9 @@ class OneServer(MoveTest):
         self.assertEqual(self.passwords(), {"${env:SHOP_PASSWORD}"})
 
         self.write(destinations, exclude_columns=["customers.card"])
-        self.assertIn(f"write url: {self.url('other')}", self.apply())
+        printed = self.apply()
+        self.assertIn(f"write url: {self.url('other')}", printed)
+        self.assertNotIn("keeps bookkeeping", printed)
         self.sql("INSERT INTO customers VALUES (2, 'Bob', 'CARD-2')", "other")
         self.expect("customers", "1|Ada|CARD-1\n2|Bob")
 
@@ -196,6 +198,10 @@ class BetweenPostgres(MoveTest):
         self.new.stop()
         printed = self.command("pipeline", "cutover", "shop-back", "--to", "sink", "--source-lost", "--yes")
         self.assertRegex(printed, "shop-reports.* may be ahead")
+        if self.scheme == "postgres":
+            self.assertIn("slot highwater_shop_back stays", printed)
+            self.assertIn("read-only by default", printed)
+        self.assertIn("reversed, from moved", self.server.run(["pipeline", "show", "shop"]).stdout)
         self.old.run("INSERT INTO customers VALUES (3, 'Cy', 'CARD-3')", "shop")
         self.order(self.old)
         self.assert_each_order_arrived_once()

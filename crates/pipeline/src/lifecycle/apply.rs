@@ -24,6 +24,7 @@ use crate::observe::checks::{Checked, Checks};
 use crate::observe::removal::{advise_of_renamed_copy, describe_losses};
 use crate::plan::changes::{Change, Changes};
 use crate::plan::effects::{Effects, planned, step};
+use crate::plan::moved_source::BOOKKEEPING_TABLES;
 use crate::plan::steps::plan_steps;
 use crate::plan::url_references::record_urls;
 use crate::plan::wanted::{Wanted, WantedPart};
@@ -356,12 +357,14 @@ fn note_kept_settings(
         Some(destination) => Some(&destination.part.settings),
         None => (name == pipeline.name).then_some(&stored.source.settings),
     };
+    let has_moved = pipeline.record.source_moves().next().is_some();
     for (part, change) in parts(wanted, changes) {
         let known = pipeline.record.known_keys.get(&part.name);
         let is_kept = |key: &&String| {
             change.after.contains_key(*key)
                 && !part.keys.contains_key(*key)
                 && known.is_none_or(|it| !it.contains(*key))
+                && (!has_moved || key.as_str() != BOOKKEEPING_TABLES)
         };
         let kept: Vec<_> =
             exported(&part.name).into_iter().flat_map(|it| it.keys()).filter(is_kept).collect();

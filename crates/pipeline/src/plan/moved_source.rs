@@ -14,6 +14,9 @@ use crate::model::Context;
 use crate::model::pipeline::{Observed, Pipeline, form_of};
 use crate::source::ADOPT;
 
+/// The setting that a cut-over turns off in each source that it moves.
+pub(crate) const BOOKKEEPING_TABLES: &str = "bookkeeping.tables.enabled";
+
 /// The settings under `database.` that do not describe a connection.
 const PORTABLE: [&str; 7] = [
     "include.list",

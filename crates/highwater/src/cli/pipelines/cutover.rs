@@ -5,6 +5,7 @@ use std::path::Path;
 
 use highwater_api::build;
 use highwater_api::cutover::{CutoverStage, CutoverState};
+use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::CutoverLog;
 use highwater_control::remedy::RETRY;
@@ -116,13 +117,29 @@ async fn run_and_print(
     Ok(())
 }
 
-/// Describes a pipeline's cut-over in one line.
-pub(super) fn summary(state: &CutoverState) -> String {
+/// Describes a pipeline's cut-over in one line. `source_url` is the database that the pipeline reads now.
+pub(super) fn summary(state: &CutoverState, source_url: Option<&str>) -> String {
     let CutoverState { stage, destination, target, .. } = state;
     safe(match &state.way_back_of {
         Some(name) if *stage == CutoverStage::Replicating => format!("the way back of {name}"),
+        _ if has_gone_back(state, source_url) => {
+            format!("reversed, from {destination} back to {}", state.source)
+        }
         _ => format!("{stage}, to {destination} at {target}"),
     })
+}
+
+/// Returns true if the old database is live again after a complete cut-over.
+fn has_gone_back(state: &CutoverState, source_url: Option<&str>) -> bool {
+    let place = |url: &str| {
+        let endpoint = Endpoint::new("source", url, &|_| None).ok()?;
+        Some(endpoint.place().map(str::to_owned))
+    };
+
+    // `returned` is set only if the pipeline's source has stayed with the abandoned database.
+    let present = source_url.and_then(place);
+    let reads_old = state.moves_source && present.is_some() && present == place(&state.source);
+    state.stage == CutoverStage::Complete && (state.returned || reads_old)
 }
 
 fn report(result: &CutoverReport, flags: &CutoverFlags) -> Report {

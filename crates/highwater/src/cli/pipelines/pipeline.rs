@@ -323,7 +323,10 @@ pub(super) fn show(api: &dyn Server, pipeline: &PipelineStatus) -> String {
         lines.extend(output::concern_lines(&concern, pipeline.sentence.as_deref()));
     }
     lines.extend(pipeline.file.iter().map(|file| ("file", safe(file))));
-    lines.extend(pipeline.cutover.iter().map(|state| ("cutover", cutover::summary(state))));
+    if let Some(state) = &pipeline.cutover {
+        let source_url = pipeline.source.as_ref().and_then(|source| source.place.as_deref());
+        lines.push(("cutover", cutover::summary(state, source_url)));
+    }
     lines.extend(pipeline.held.iter().map(|step| ("held", safe(&step.sentence))));
     for part in &pipeline.destinations {
         lines.extend(

@@ -11,7 +11,7 @@ use highwater_api::lifecycle::PipelineStatus;
 use highwater_cdc::schema::internal::HANDOVER_KEY;
 use highwater_connector::{SourceObject, SourceOffset};
 use highwater_control::connector::{Connector, PASSWORD, adopts_position};
-use highwater_control::endpoint::{Endpoint, invalid_url};
+use highwater_control::endpoint::{Endpoint, READ_WRITE_OPTION, invalid_url};
 use highwater_control::error::{CommandError, Exit, listed};
 use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::{CutoverLog, Kinds, Settings, setting};
@@ -26,7 +26,7 @@ use crate::cutover::state::is_unavailable;
 use crate::membership::reads;
 use crate::model::removal::SourceDatabase;
 use crate::model::{route, settings_of};
-use crate::plan::moved_source::is_tied_to_database;
+use crate::plan::moved_source::{BOOKKEEPING_TABLES, is_tied_to_database};
 use crate::plan::wanted::CLASS;
 use crate::recovery::{patch, resume, source_reached};
 use crate::waiting::catch_up::{SHORT_POLL_INTERVAL, confirmed, through_outage};
@@ -56,11 +56,16 @@ impl SourceHandover<'_> {
         let url = self.target.url(true);
         self.log.say("destinations", &format!("pipeline {name} now reads {url}"));
         self.log.operator.note(&format!(
-            "If pipeline {} has a file, remove the destination that was cut over, and write this \
+            "If pipeline {} has a file, remove any destination that was cut over, and write this \
              source, with its password and any schema parameter:\n    source:\n      url: {}",
             safe(name),
             json!(url)
         ));
+        if self.target.part("options").contains(READ_WRITE_OPTION) {
+            self.log.operator.note(
+                "The url's options let the source work while that database is read-only by default.",
+            );
+        }
         Ok(())
     }
 
@@ -232,7 +237,7 @@ pub(super) fn settings_at(kinds: &Kinds, stored: &Settings, at: &Endpoint) -> Re
     settings.retain(|key, _| !is_tied_to_database(key));
     settings.extend(connection);
     // The sink that filled the database has left its own tables there.
-    settings.insert("bookkeeping.tables.enabled".to_owned(), "false".to_owned());
+    settings.insert(BOOKKEEPING_TABLES.to_owned(), "false".to_owned());
     Ok(settings)
 }
 

@@ -13,6 +13,7 @@ mod survey;
 
 use highwater_api::build;
 use highwater_api::cutover::StayingDestination;
+use highwater_connector::SourceObject;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::CommandError;
@@ -24,7 +25,7 @@ use highwater_control::server::{Server, url_flag};
 use highwater_control::text::{safe, shell_word};
 use serde_json::json;
 
-use self::handover::SourceHandover;
+use self::handover::{SourceHandover, local_source};
 use self::readers::{TrailReader, can_move, moved_sources, readers_of};
 use self::renames::{ColumnNames, doubtful_rename};
 use self::survey::read_catalog;
@@ -170,6 +171,8 @@ pub(super) async fn return_without_source(
     way_back: &Pipeline,
     old: &Endpoint,
 ) -> Result<bool> {
+    warn_of_lost_position(kinds, log, &way_back.source, old);
+
     let mut target = old.clone();
     target.override_read_only();
     let reference = sink_reference(&way_back.sink, old);
@@ -205,6 +208,23 @@ pub(super) async fn return_without_source(
         ));
     }
     Ok(true)
+}
+
+/// Names the slot that a way back leaves on the lost server. Its name does not depend on `login`.
+fn warn_of_lost_position(
+    kinds: &Kinds,
+    log: &CutoverLog<'_>,
+    way_back: &Connector,
+    login: &Endpoint,
+) {
+    let Ok(database) = local_source(kinds, &settings_of(&way_back.config), login) else { return };
+    for SourceObject { label, sql, .. } in database.objects.iter().filter(|it| it.is_position) {
+        log.warn(&format!(
+            "{label} stays in the lost database. If that returns after you have deleted pipeline {}, \
+             run there: {sql};",
+            way_back.name
+        ));
+    }
 }
 
 /// Describes a rename through which the handover of `source` could reveal a hidden value.
