@@ -24,7 +24,7 @@ class Replica:
         if operation in ("SNAPSHOT_BEGIN", "TRUNCATE"):
             rows.clear()
         elif operation == "DDL":
-            self.migrate(table, change["schema_change"] or {})
+            self.migrate(table, change.get("schema_change") or {})
         elif table in self.keyless:
             # After an edit of the rules, rows have their earlier form until the table is sent again.
             if change.get("before") in rows:
