@@ -76,9 +76,11 @@ impl Pass {
         gaps.sort_by_key(|gap| {
             (!matches!(gap, Gap::Surplus(_)), gap.item().class() == Class::Partitioning)
         });
+        // Under column rules, a missing column may be an excluded one.
+        let has_all_columns = !self.survey.ledger.copies_partitions;
         let lagging: BTreeSet<_> = gaps
             .iter()
-            .filter(|gap| is_missing_column(gap))
+            .filter(|gap| has_all_columns && is_missing_column(gap))
             .filter_map(|gap| gap.item().relation.clone())
             .collect();
 
