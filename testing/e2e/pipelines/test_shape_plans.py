@@ -125,6 +125,7 @@ class ShapePlans(UnattendedTest):
         self.highwater("pipeline", "verify")
         self.has_definitions("REFERENCES people(login)", "amount > 0", without="SECRET|of_sale")
         self.assertNotIn("SECRET", self.rows("people") + self.rows("eu.big_sales"))
+        self.assertEqual(self.sql("SELECT attname FROM pg_attribute WHERE attname = 'loud'", "copy"), "")
         self.assertEqual(self.rows("items"), "1|1\n2|2")
 
         self.write({"staging": plain})

@@ -59,6 +59,13 @@ impl TableRules {
                 .names
                 .extend(name.filter(|it| *it != column.name).map(|it| (column.name.clone(), it)));
         }
+
+        // If a copy merely stopped generating such a column, it would keep what the originals gave.
+        for column in &table.columns {
+            if !rules.values.contains_key(&column.name) && rules.is_altered_in(&column.generated) {
+                rules.values.insert(column.name.clone(), CopiedValues::Absent);
+            }
+        }
         rules
     }
 
