@@ -108,7 +108,13 @@ class Orders(ShapedCopies):
         self.shows("SHAPE_NOT_APPLICABLE")
         self.assertIn("has no column region", self.highwater("pipeline", "verify", code=1))
 
-        del self.orders.names["region"]
+        # The source reads the table again by itself, which is no consent to test another column.
+        self.change("ALTER TABLE orders ADD region text DEFAULT 'eu'")
+        self.highwater("snapshot", "shop", "public.tokens", "--wait")
+        self.change("INSERT INTO tokens VALUES ('y')")
+        wait_until("the other table continues", lambda: self.sql("SELECT count(*) FROM tokens", "copy") == "4")
+        self.assertEqual(self.sql("SELECT count(*) FROM eu_orders", "copy"), "3")
+
         self.orders.where = "{id} > 3"
         self.edit()
         self.check()

@@ -7,6 +7,7 @@ use highwater_cdc::apply::internal::EnvelopePatterns;
 use highwater_cdc::apply::is_source_envelope;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
+use highwater_cdc::internal::ReadReason;
 use highwater_cdc::rules::shape::{self, ShapeError};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::remedy::internal::DISCARDS;
@@ -245,7 +246,7 @@ impl Narrower {
         self.review();
         let (known, rows) = self.known.find(&record.original, hw)?;
         let KnownDecision { verdict, operation, is_selected } = known.clone();
-        if is_selected && self.is_stopped(&verdict, operation) {
+        if is_selected && self.is_stopped(&verdict, operation, &record.original) {
             return None;
         }
 
@@ -325,7 +326,7 @@ impl Narrower {
             narrowed.withheld = Some(field);
         }
 
-        if narrowed.is_written() && self.is_stopped(&verdict, event.operation) {
+        if narrowed.is_written() && self.is_stopped(&verdict, event.operation, original) {
             narrowed.admission = Admission::Stopped;
         }
 
@@ -370,9 +371,14 @@ impl Narrower {
     }
 
     /// After a lost change, only a snapshot can make the copy right. Its definition still follows.
-    fn is_stopped(&self, verdict: &Verdict, operation: Operation) -> bool {
+    /// An operator must have requested that snapshot, because the condition may select other rows now.
+    fn is_stopped(&self, verdict: &Verdict, operation: Operation, record: &LogRecord) -> bool {
+        let resumes = operation == Operation::SnapshotBegin
+            && ReadReason::of_mark(&record.headers) == ReadReason::Requested;
+
         verdict.is_unbound()
-            || !matches!(operation, Operation::SnapshotBegin | Operation::Ddl)
+            || !resumes
+                && operation != Operation::Ddl
                 && self.omissions.get(verdict.id()).is_some_and(|omission| omission.is_stopped)
     }
 
