@@ -362,6 +362,7 @@ impl Destination for Publisher {
         if !round.is_open() && self.upkeep.is_due() {
             self.find_replaced_topics().await?;
             self.request_reads(traffic).await?;
+            self.forget_stale_adoptions();
             if self.topics.has_changes() {
                 round.commit(self).await?;
             }

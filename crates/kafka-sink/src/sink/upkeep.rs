@@ -66,11 +66,6 @@ impl Publisher {
 
         let adopted = self.topics.settings.adopted_topics.clone();
         let is_listed = |name: &str| adopted.iter().any(|it| it == name);
-        self.topics.edit_where(
-            |name, state| state.has_stale_adoption && !is_listed(name),
-            |state| state.has_stale_adoption = false,
-        );
-
         let needs_read = |name: &str, state: &TopicState| match state.defect {
             Some(TopicDefect::Replaced) => false,
             Some(TopicDefect::NotAdopted) if is_listed(name) && !state.has_stale_adoption => true,
@@ -78,6 +73,15 @@ impl Publisher {
         };
         self.topics.edit_where(needs_read, |state| state.note_defect(TopicDefect::Replaced));
         Ok(())
+    }
+
+    /// Lets `kafka.adopted.topics` cover a recreated topic again, once its old entry is gone.
+    pub(super) fn forget_stale_adoptions(&mut self) {
+        let adopted = self.topics.settings.adopted_topics.clone();
+        self.topics.edit_where(
+            |name, state| state.has_stale_adoption && !adopted.iter().any(|it| it == name),
+            |state| state.has_stale_adoption = false,
+        );
     }
 
     pub(super) async fn request_reads(&mut self, traffic: Traffic) -> Result<()> {
