@@ -16,7 +16,7 @@ use crate::evolve::{Mapping, Planner, set_aside};
 use crate::record::{Action, Shape, TableName};
 use crate::schema::Store;
 use crate::sql::Dialect as _;
-use crate::sql::Table;
+use crate::sql::{Table, literal};
 use crate::target::CopyEvent;
 use crate::types::Engine;
 
@@ -199,6 +199,10 @@ impl Applier {
                 if let Some(table) = self.vacate(subject).await? {
                     return Err(self.name_taken(&table, &copy.name));
                 }
+                let is_by_rule = mapping.is_renamed || self.is_named_by_rule(shape);
+                if is_by_rule && copy.name.schema != name.schema {
+                    self.leave_sequences(&copy.name).await?;
+                }
                 self.rename_table(&copy.name, name).await?;
             }
             None => {
@@ -219,6 +223,28 @@ impl Applier {
         let source = shape.source.as_ref().map(|(_, table)| table.as_str());
         self.record_move(&mut mapping, name.clone(), source).await?;
         Ok(mapping)
+    }
+
+    /// Keeps the sequences of a PostgreSQL table's serial columns from following it to another schema.
+    /// The source's have not moved, so a full copy would create them again under their old names.
+    async fn leave_sequences(&mut self, table: &TableName) -> Result<()> {
+        let engine = self.settings.engine();
+        if engine != Engine::Postgres {
+            return Ok(());
+        }
+
+        let query = format!(
+            "SELECT format('ALTER SEQUENCE %s OWNED BY NONE', seqrelid::regclass)
+             FROM pg_sequence JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = seqrelid
+             WHERE refclassid = 'pg_class'::regclass AND refobjid = to_regclass({}) AND deptype = 'a'",
+            literal(&engine.qualified(table))
+        );
+        for sql in self.target.query(&query).await?.concat() {
+            if let Err(error) = self.alter(&sql).await {
+                return Err(self.not_altered(error, &sql));
+            }
+        }
+        Ok(())
     }
 
     async fn rename_table(&mut self, from: &TableName, to: &TableName) -> Result<()> {

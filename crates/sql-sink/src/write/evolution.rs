@@ -226,7 +226,7 @@ impl Applier {
     }
 
     /// Returns true if the rule `rename` gives a shape's table its name.
-    fn is_named_by_rule(&self, shape: &Shape) -> bool {
+    pub(super) fn is_named_by_rule(&self, shape: &Shape) -> bool {
         let Some((_, table)) = &shape.source else { return false };
         self.settings.selection.copy_name(&source_table(table).to_string()).is_some()
     }
