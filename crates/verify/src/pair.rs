@@ -173,10 +173,14 @@ impl Pair {
     /// Applies the mask `hash` to a result row of the source's [`Side::texts`].
     pub(crate) fn apply_hashes(&self, fields: &mut Fields) {
         for at in &self.hashed {
-            if let Some(mask) = self.shape.mask(&self.sides[0].columns[*at].0.name)
-                && let Some(field) = fields.get_mut(*at)
-            {
-                *field = mask.apply(field.as_deref());
+            let (column, form) = &self.sides[0].columns[*at];
+            let Some(mask) = self.shape.mask(&column.name) else { continue };
+            let Some(field) = fields.get_mut(*at) else { continue };
+
+            *field = mask.apply(field.as_deref());
+            // A hash is padded like the column's other values, which the query trims.
+            if let (Some(text), Form::Padded(_)) = (field, form) {
+                text.truncate(text.trim_end_matches(' ').len());
             }
         }
     }
