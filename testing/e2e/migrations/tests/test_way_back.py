@@ -144,7 +144,9 @@ class WayBack(unittest.TestCase):
 
         self.move.run("cutover")
         for name in "tuvxy":
-            self.assertEqual(self.old.run(f"INSERT INTO {name} (a) VALUES (9); SELECT max(id) FROM {name}"), "2")
+            # PostgreSQL's sequence may keep its lead if another table had the name.
+            allowed = ["2", "1002"] if engine == "postgres" and name != "y" else ["2"]
+            self.assertIn(self.old.run(f"INSERT INTO {name} (a) VALUES (9); SELECT max(id) FROM {name}"), allowed)
             self.assertRaisesRegex(RuntimeError, "uplicate", self.old.run, f"INSERT INTO {name} (a) VALUES (9)")
 
     def test_names_of_unwritten_tables_are_used_again_in_postgres(self) -> None:
