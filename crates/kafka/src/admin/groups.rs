@@ -15,7 +15,7 @@ use crate::group::membership::Identity;
 use crate::group::offsets::{self, Commit, GroupOffsets, by_topic};
 use crate::network::CLIENT_ID;
 use crate::network::cluster::{Failure, refused};
-use crate::network::coordinator::{Coordinator, KeyType};
+use crate::network::coordinator::Coordinator;
 use crate::{Admin, KafkaError};
 
 /// The state and members of a group, as reported by DescribeGroups.
@@ -151,7 +151,7 @@ impl Admin {
     }
 
     fn coordinator(&self, group: &str) -> Coordinator {
-        Coordinator::new(Arc::clone(self.shared_cluster()), KeyType::Group, group)
+        Coordinator::pooled(Arc::clone(self.shared_cluster()), group)
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) struct Leader {
 #[derive(Debug)]
 pub(crate) struct Cluster {
     bootstrap: Bootstrap,
-    pool: Pool,
+    pub(super) pool: Pool,
     pub(crate) limits: Limits,
     retry_for: Duration,
     known: Mutex<Known>,

@@ -1,5 +1,5 @@
-//! Discovers and calls the coordinator of a group or transactional id. Uses a dedicated connection,
-//! because a pending JoinGroup blocks all other requests on its connection.
+//! Discovers and calls the coordinator of a group or transactional id. Members and producers use a
+//! dedicated connection, because a pending JoinGroup blocks all other requests on its connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +24,21 @@ pub(crate) struct Coordinator {
     cluster: Arc<Cluster>,
     key_type: KeyType,
     key: String,
+    is_pooled: bool,
     /// The connection. Locked during discovery, so that concurrent callers share one lookup.
     link: Mutex<Option<Arc<Connection>>>,
 }
 
 impl Coordinator {
     pub(crate) fn new(cluster: Arc<Cluster>, key_type: KeyType, key: &str) -> Self {
-        Self { cluster, key_type, key: key.to_owned(), link: Mutex::default() }
+        Self { cluster, key_type, key: key.to_owned(), is_pooled: false, link: Mutex::default() }
+    }
+
+    /// Returns a group's coordinator for requests that it answers at once. They share the cluster's
+    /// connections, because a login for each of them would cost a key derivation. No long poll can
+    /// delay them there: the watch on a partition's end has a connection of its own.
+    pub(crate) fn pooled(cluster: Arc<Cluster>, group: &str) -> Self {
+        Self { is_pooled: true, ..Self::new(cluster, KeyType::Group, group) }
     }
 
     /// Returns a handle to the same coordinator that uses a separate connection.
@@ -95,11 +103,14 @@ impl Coordinator {
         }
         *link = None;
         let address = self.find().await?;
-        let limits = &self.cluster.limits;
-        let security = &self.cluster.bootstrap().security;
-        let opened = Connection::open(&address, limits, security).await;
+        let opened = if self.is_pooled {
+            self.cluster.pool.connection(&address).await
+        } else {
+            let security = &self.cluster.bootstrap().security;
+            Connection::open(&address, &self.cluster.limits, security).await.map(Arc::new)
+        };
         let opened = opened.map_err(|error| self.cluster.failure(error))?;
-        Ok(Arc::clone(link.insert(Arc::new(opened))))
+        Ok(Arc::clone(link.insert(opened)))
     }
 
     async fn find(&self) -> Result<String, Failure> {
