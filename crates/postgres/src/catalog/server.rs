@@ -28,6 +28,24 @@ pub(crate) struct QueryPoint {
     pub(crate) barrier: Lsn,
     /// The server's clock, in microseconds since 1970.
     pub(crate) time_us: i64,
+    /// The snapshot and the barrier after the empty transaction of [`Catalog::settle`], if it ran one.
+    after_flush: Option<(Visibility, Lsn)>,
+}
+
+impl QueryPoint {
+    /// Returns a barrier for a later query, if no transaction of the application has ended since this
+    /// settled point.
+    pub(crate) fn barrier_for(&self, later: &Visibility) -> Option<Lsn> {
+        if later.replayed.is_some() {
+            return None;
+        }
+        if *later == self.visibility {
+            return Some(self.barrier);
+        }
+
+        let (visibility, barrier) = self.after_flush.as_ref()?;
+        (visibility == later).then_some(*barrier)
+    }
 }
 
 /// A session that holds a slot and has a connector's mark.
@@ -193,31 +211,65 @@ impl Catalog {
         let (mut visibility, barrier) =
             parsed.ok_or_else(|| unreadable("the server's snapshot cannot be parsed"))?;
         visibility.replayed = replayed;
-        Ok(QueryPoint { visibility, barrier, time_us: row.get(1) })
+        Ok(QueryPoint { visibility, barrier, time_us: row.get(1), after_flush: None })
     }
 
     /// Waits until the server has flushed its WAL up to `point.barrier`, so that the replication
     /// stream can reach that position. On timeout, lowers `point.barrier` to the flushed position.
     ///
-    /// The stream sends only flushed WAL, and an idle server may not flush its last records for a
-    /// long time. Lowering the position is safe, because asynchronous commits are flushed within
-    /// three times `wal_writer_delay` (PostgreSQL manual, "Asynchronous Commit"). After that time,
-    /// the unflushed WAL contains no visible commit.
+    /// The stream sends only flushed WAL. An idle server keeps its last records unflushed for up to
+    /// 15 seconds if no commit follows them, such as those of a read that prunes a page. Meanwhile the
+    /// flushed position can be inside a record, where the stream cannot arrive. An empty transaction
+    /// makes the server flush them.
+    ///
+    /// Lowering the position is safe, because asynchronous commits are flushed within three times
+    /// `wal_writer_delay` (PostgreSQL manual, "Asynchronous Commit"). After that time, the unflushed
+    /// WAL contains no visible commit.
     pub(crate) async fn settle(&self, point: &mut QueryPoint) -> Result<(), ConnectorError> {
-        let sql = "SELECT pg_current_wal_flush_lsn()::text, 3 * setting::int8
+        if point.visibility.replayed.is_some() {
+            return Ok(());
+        }
+
+        let sql = "SELECT pg_current_wal_flush_lsn()::text, pg_current_wal_insert_lsn()::text,
+                          3 * setting::int8
                    FROM pg_settings WHERE name = 'wal_writer_delay'";
         let began = Instant::now();
-        while point.visibility.replayed.is_none() {
+        let mut last_inserted = None;
+        let mut has_asked = false;
+        let mut after_flush = None;
+        let flushed = loop {
+            let waited = began.elapsed();
             let row = self.one("reading the flushed WAL position", sql, &[]).await?;
             let flushed = lsn(row.get(0)).unwrap_or_default();
-            let limit = Duration::from_millis(row.get::<_, i64>(1).unsigned_abs());
-            if flushed >= point.barrier || began.elapsed() >= limit {
-                point.barrier = point.barrier.min(flushed);
-                break;
+            let inserted = lsn(row.get(1));
+            let limit = Duration::from_millis(row.get::<_, i64>(2).unsigned_abs());
+            if flushed >= point.barrier || waited >= limit {
+                break flushed;
             }
+
+            if inserted == last_inserted && !has_asked {
+                has_asked = true;
+                // After a failure, the server's next flush ends the wait.
+                after_flush = Box::pin(self.commit_empty_transaction()).await.ok();
+            }
+            last_inserted = inserted;
             tokio::time::sleep(FLUSH_PAUSE).await;
-        }
+        };
+
+        point.barrier = point.barrier.min(flushed);
+        point.after_flush = after_flush.filter(|(_, barrier)| *barrier <= flushed);
         Ok(())
+    }
+
+    /// Commits a transaction that has an id and no changes, and returns the snapshot and the WAL
+    /// position after it. Such a commit needs no privilege, and waits for no standby.
+    async fn commit_empty_transaction(&self) -> Result<(Visibility, Lsn), ConnectorError> {
+        // This connection may be inside a snapshot's transaction.
+        let other = Self::connect(&self.login).await?;
+        other.statement("flushing the WAL", "SELECT pg_current_xact_id()").await?;
+
+        let point = other.point(None).await?;
+        Ok((point.visibility, point.barrier))
     }
 
     /// Returns the ids of all running and prepared transactions that have been assigned an id.

@@ -134,12 +134,8 @@ pub(super) async fn read(
         catalog.end().await?;
     }
 
-    match query
-        .previous
-        .as_ref()
-        .filter(|it| it.visibility == point.visibility && it.visibility.replayed.is_none())
-    {
-        Some(previous) => point.barrier = previous.barrier,
+    match query.previous.as_ref().and_then(|previous| previous.barrier_for(&point.visibility)) {
+        Some(barrier) => point.barrier = barrier,
         None => catalog.settle(&mut point).await?,
     }
     Ok(Chunk { query, point, layout, writers, rows, end, catalog: Some(catalog) })
