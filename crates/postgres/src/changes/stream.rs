@@ -180,7 +180,10 @@ impl Stream {
         // Until the baseline is stored, a crash would forget a table that a survey adds.
         if !std::mem::replace(&mut self.is_watched, true) {
             watch.compared(self.engine.delivery.tracker.files());
-            watch.hurry();
+            // A waiting barrier requests the check itself, and could not use an earlier one.
+            if self.barrier != Some(Barrier::Requested) {
+                watch.hurry();
+            }
         }
 
         self.catalog.take_if(|(_, asked)| asked.elapsed() > CATALOG_IDLE);
@@ -188,11 +191,16 @@ impl Stream {
             self.input.restart(self.engine.floor(), self.stored.0).await?;
         }
 
+        let had_passed = self.has_passed_barrier();
         let had_turn = self.engine.is_between_transactions();
         if had_turn {
             self.take_turn(watch, items).await?;
         }
 
+        // The worker answers a barrier only between polls.
+        if self.has_passed_barrier() && !had_passed {
+            return Ok(());
+        }
         if self.engine.delivery.must_store || self.incremental.holds_stream() {
             if items.is_empty() && !self.engine.delivery.must_store {
                 tokio::time::sleep(SHORT_PAUSE).await;
@@ -202,7 +210,7 @@ impl Stream {
 
         let wait = if self.incremental.is_active() { SHORT_PAUSE } else { wait };
         let from = items.len();
-        if let Err(error) = self.take_events(Instant::now() + wait, had_turn, items).await {
+        if let Err(error) = self.take_events(watch, Instant::now() + wait, had_turn, items).await {
             // After a lost connection, the held record may turn out to end its transaction.
             if error.retry == Retry::Never {
                 self.engine.give_up(items);
@@ -227,6 +235,7 @@ impl Stream {
     /// must be applied at that position.
     async fn take_events(
         &mut self,
+        watch: &Watch,
         deadline: Instant,
         had_turn: bool,
         items: &mut Vec<SourceItem>,
@@ -243,7 +252,7 @@ impl Stream {
                 if !items.is_empty()
                     || is_due
                     || wait.is_zero() && taken > 0
-                    || !self.input.receive(wait).await.map_err(|it| self.with_remedy(it))?
+                    || !self.receive(watch, wait).await?
                 {
                     break;
                 }
@@ -276,6 +285,16 @@ impl Stream {
             }
         }
         Ok(())
+    }
+
+    /// Waits up to `wait` for messages. Returns false if there are none, or a catalog check ends first.
+    async fn receive(&mut self, watch: &Watch, wait: Duration) -> Result<bool, ConnectorError> {
+        let received = tokio::select! {
+            biased;
+            received = self.input.receive(wait) => received,
+            () = watch.surveyed() => Ok(false),
+        };
+        received.map_err(|error| self.with_remedy(error))
     }
 
     /// Fails if a dump has created this table. A publication of all tables, or of a schema, sends its

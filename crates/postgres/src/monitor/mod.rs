@@ -99,6 +99,8 @@ pub(crate) struct Watch {
     settings: Arc<Settings>,
     shared: Arc<Mutex<Shared>>,
     wake: Arc<Notify>,
+    /// Notified when a check has left a survey.
+    surveyed: Arc<Notify>,
     _work: Background<()>,
 }
 
@@ -118,6 +120,8 @@ impl Watch {
         let settings = Arc::clone(settings);
         let results = Arc::clone(&shared);
         let woken = Arc::clone(&wake);
+        let surveyed = Arc::new(Notify::new());
+        let announced = Arc::clone(&surveyed);
         let own = Arc::clone(&settings);
         let work = Background::spawn(async move {
             let keeper = SessionKeeper::for_task();
@@ -130,6 +134,10 @@ impl Watch {
                 };
                 let has_failed = failure.is_some();
                 results.lock().failure = failure;
+                if results.lock().survey.is_some() {
+                    announced.notify_one();
+                }
+
                 // A large catalog is never read without a pause.
                 let pause = began.elapsed().max(MIN_PAUSE);
                 let interval = if has_failed {
@@ -141,7 +149,7 @@ impl Watch {
                 let _ = timeout(interval.saturating_sub(pause), woken.notified()).await;
             }
         });
-        Self { settings, shared, wake, _work: work }
+        Self { settings, shared, wake, surveyed, _work: work }
     }
 
     /// Tells the background monitor that the task is ready for the next catalog check.
@@ -177,6 +185,11 @@ impl Watch {
     /// Takes the newest result of reading the tables from the catalog, if there is one.
     pub(crate) fn survey(&self) -> Option<Box<Survey>> {
         self.shared.lock().survey.take()
+    }
+
+    /// Waits until [`Self::survey`] may have a new result. Cancel-safe.
+    pub(crate) async fn surveyed(&self) {
+        self.surveyed.notified().await;
     }
 
     /// Returns an error if a background check found that the replication stream is missing changes.
