@@ -21,6 +21,7 @@ pub struct Round {
     omissions: Omissions,
     is_open: bool,
     schedule: Schedule,
+    has_interval: bool,
     context: Arc<dyn SinkContext>,
     reporter: Reporter,
 }
@@ -46,6 +47,7 @@ impl Round {
             omissions: Omissions::new(),
             is_open: false,
             schedule,
+            has_interval: matches!(policy, CommitPolicy::Interval(_)),
             context,
             reporter,
         }
@@ -108,6 +110,12 @@ impl Round {
                 progress.committed.extend(stored);
             }
         });
+
+        // A command that waits for the target reads the group's offset. Beside a commit that has its
+        // own interval, storing that offset at once costs nothing.
+        if self.has_interval {
+            self.context.request_commit();
+        }
         Ok(())
     }
 

@@ -16,6 +16,7 @@ use highwater_connector::{
 };
 use highwater_kafka::OffsetSpec;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
 use super::offset_tracker::SinkOffsetTracker;
 use super::reporter::Reporter;
@@ -41,6 +42,8 @@ pub(crate) struct WorkerSinkContext {
     pub(crate) tracker: Mutex<SinkOffsetTracker>,
     pub(crate) rewinds: Mutex<SinkOffsets>,
     pub(crate) commit_asked: AtomicBool,
+    /// Ends the task's wait for records when an early commit is requested.
+    pub(crate) wake: Notify,
     pub(crate) meter: Arc<TaskMetrics>,
     /// The herder, which is set before the task starts.
     pub(crate) herder: OnceLock<Weak<dyn SinkBaselines>>,
@@ -177,6 +180,7 @@ impl SinkContext for WorkerSinkContext {
 
     fn request_commit(&self) {
         self.commit_asked.store(true, Ordering::Release);
+        self.wake.notify_one();
     }
 
     fn keeps_dead_letters(&self) -> bool {

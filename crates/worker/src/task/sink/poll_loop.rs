@@ -209,12 +209,12 @@ impl RunningSink {
         // A paused batch is not due until the task resumes.
         let due = self.batch.due().filter(|_| !paused);
         let left = due.map_or(POLL, |due| due.saturating_duration_since(Instant::now()));
-        let polled = self
-            .consumer
-            .poll(POLL.min(left))
-            .boxed()
-            .await
-            .map_err(|error| group_error(&error))?;
+        let polled = tokio::select! {
+            biased;
+            polled = self.consumer.poll(POLL.min(left)).boxed() => polled,
+            () = self.context.wake.notified() => Ok(Polled::Records(Vec::new())),
+        };
+        let polled = polled.map_err(|error| group_error(&error))?;
         self.take(polled).boxed().await?;
         let is_asked = !self.starts.is_waiting() && self.context.take_commit();
         if is_asked || self.flushed.elapsed() >= self.flush_interval {

@@ -67,6 +67,7 @@ pub(crate) async fn open(
         tracker: Default::default(),
         rewinds: Default::default(),
         commit_asked: AtomicBool::new(false),
+        wake: Default::default(),
         meter,
         herder: Default::default(),
         planned: Default::default(),
