@@ -168,13 +168,14 @@ pub(super) async fn start_with_source(
 
 /// Waits until a connector's task runs. Failures are left to the caller's own watch.
 async fn until_running(client: Client<'_>, name: &str) {
+    let began = tokio::time::Instant::now();
     loop {
         if let Ok(status) = client.status(name).await
             && status.tasks.first().is_some_and(|task| task.state == ConnectorState::Running)
         {
             return;
         }
-        tokio::time::sleep(catch_up::SHORT_POLL_INTERVAL).await;
+        catch_up::pause_since(began, catch_up::SHORT_POLL_INTERVAL).await;
     }
 }
 

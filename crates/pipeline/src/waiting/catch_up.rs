@@ -23,6 +23,9 @@ pub(crate) const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(75);
 /// The lag, in records, that a sink can apply between two polls.
 const SHORT_LAG: u64 = 100_000;
 
+/// The pause after the first request of a wait.
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// Maximum time for which the server may be unreachable, such as during a restart.
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -30,6 +33,12 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_mins(1);
 const TRANSIENT: [&str; 3] = ["SERVER_STARTING", "WORKERS_REBALANCING", "REQUEST_NOT_DONE"];
 
 pub(crate) const UNSUPPORTED: &str = "BARRIER_UNSUPPORTED";
+
+/// Pauses a wait for a tenth of its time so far, and at most for `limit`. Most waits are short, and
+/// a fixed interval would be most of their time.
+pub(crate) async fn pause_since(began: Instant, limit: Duration) {
+    tokio::time::sleep((began.elapsed() / 10).max(FIRST_POLL_INTERVAL).min(limit)).await;
+}
 
 /// Retries an idempotent operation while the server is unavailable, for at most [`OUTAGE_TIMEOUT`].
 pub(crate) async fn through_outage<T>(
@@ -116,17 +125,18 @@ pub(super) async fn confirmed_offset(
     sink: &str,
     end: u64,
 ) -> Result<u64, CommandError> {
+    let began = Instant::now();
     let offset = loop {
-        let pause = match through_outage(async || next_poll(api, sink, end).await).await? {
-            ControlFlow::Continue(pause) => pause,
+        let limit = match through_outage(async || next_poll(api, sink, end).await).await? {
+            ControlFlow::Continue(limit) => limit,
             ControlFlow::Break(offset) => break offset,
         };
         through_outage(async || no_stopped_table(api, sink).await).await?;
-        tokio::time::sleep(pause).await;
+        pause_since(began, limit).await;
     };
     while through_outage(async || is_filling(api, sink).await).await? {
         through_outage(async || no_stopped_table(api, sink).await).await?;
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pause_since(began, POLL_INTERVAL).await;
     }
     Ok(offset)
 }
@@ -152,7 +162,7 @@ async fn is_filling(api: &dyn Server, sink: &str) -> Result<bool, CommandError> 
         .any(|task| task.fact("filling").is_some() || task.fact("tables_rebuilding").is_some()))
 }
 
-/// Returns the time after which to ask again, or the sink's offset if the records are confirmed.
+/// Returns the longest pause before the next request, or the sink's offset if the records are confirmed.
 async fn next_poll(
     api: &dyn Server,
     sink: &str,

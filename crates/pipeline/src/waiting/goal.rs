@@ -12,8 +12,9 @@ use highwater_control::kind::{TargetCheck, TargetState};
 use highwater_control::selection::Narrowing;
 use highwater_control::server::{Server, decode, fetch, own_path};
 use highwater_control::text::{items, or_dash, printable, shell_word};
+use tokio::time::Instant;
 
-use super::catch_up::{self, POLL_INTERVAL, UNSUPPORTED, through_outage};
+use super::catch_up::{self, POLL_INTERVAL, UNSUPPORTED, pause_since, through_outage};
 use super::log_position;
 
 /// Waits for the target database to catch up, for `--until-caught-up`. The wait is for fixed log
@@ -37,9 +38,10 @@ impl<'a> Goal<'a> {
         api: &dyn Server,
         names: Connectors<'_>,
     ) -> Result<u64, CommandError> {
+        let began = Instant::now();
         // A baseline that is requested later would lie after the barrier, and not be waited for.
         while through_outage(async || awaits_snapshots(api, names).await).await? {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            pause_since(began, POLL_INTERVAL).await;
         }
 
         loop {
