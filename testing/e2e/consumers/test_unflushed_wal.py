@@ -10,8 +10,8 @@ from contextlib import ExitStack
 from testing.e2e.consumers.pipeline import Pipeline
 from testing.support.barrier import await_barrier
 
-# The WAL writer flushes only the complete pages of this record, so the flushed position is inside it.
-LONG_RECORD = "SELECT pg_logical_emit_message(false, 'other', repeat('x', 20000)) IS NOT NULL;"
+# Without a commit, the WAL writer flushes only complete pages. The flushed position is then inside this record.
+LONG_RECORD = "BEGIN; SELECT pg_logical_emit_message(false, 'other', repeat('x', 20000)); ROLLBACK;"
 
 
 class UnflushedWal(unittest.TestCase):
