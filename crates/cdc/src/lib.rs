@@ -68,6 +68,10 @@ pub use change::{
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::direct::cells::{CellReader, InvalidCells, retain_cells};
+    pub use crate::direct::fanout::{Demand, DirectSinks, Fanout, Invitation, RowFormat};
+    pub use crate::direct::outcome::{DirectOutcome, DirectReport};
+    pub use crate::encode::cells::{CellEncoder, UnsuitableRow};
     pub use crate::extra_rows::ExtraRowsFinding;
     pub use crate::filter::renames::{ListedTables, TableRenames};
     pub use crate::read_reason::{ReadReason, attach_hidden_rows, has_hidden_rows};

@@ -51,7 +51,10 @@ impl ReadReason {
     /// Returns the reason for the request or signal with this id.
     pub fn of_request(id: &str) -> Self {
         let has_prefix = |reason: &Self| id.starts_with(&reason.request_id(""));
-        [Self::Change, Self::Gap].into_iter().find(has_prefix).unwrap_or(Self::Requested)
+        [Self::Baseline, Self::Change, Self::Gap]
+            .into_iter()
+            .find(has_prefix)
+            .unwrap_or(Self::Requested)
     }
 
     /// Adds the reason to a `snapshot_begin` or `snapshot_end` record.

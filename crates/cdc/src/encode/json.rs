@@ -359,7 +359,7 @@ fn times(json: &mut Json, time_us: i64, is_precise: bool) {
 }
 
 #[inline(always)]
-fn write(json: &mut Json, datum: &Datum<'_>) {
+pub(super) fn write(json: &mut Json, datum: &Datum<'_>) {
     match datum {
         Datum::Null => json.raw("null"),
         Datum::Boolean(value) => json.raw(if *value { "true" } else { "false" }),

@@ -5,6 +5,7 @@
 //! builds Connect values for transforms and converters. Both take every cell through `datum`, and
 //! a property test keeps them equal.
 
+pub(crate) mod cells;
 pub(crate) mod composite;
 mod connect_schema;
 mod datum;

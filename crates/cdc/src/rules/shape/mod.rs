@@ -8,6 +8,7 @@
 //! Unlike [`Rules`](super::Rules), a shape fails closed: whatever it cannot decide is an error.
 
 mod binding;
+mod cells;
 mod check;
 mod definition;
 mod differences;

@@ -203,14 +203,14 @@ impl TableShape {
     }
 
     /// Tests a row. Returns `None` if it lacks a tested value.
-    fn verdict(&self, row: &[Option<&str>]) -> Result<Option<bool>, ShapeError> {
+    pub(super) fn verdict(&self, row: &[Option<&str>]) -> Result<Option<bool>, ShapeError> {
         if self.filter.iter().flat_map(|filter| &filter.tested).any(|at| row[*at].is_none()) {
             return Ok(None);
         }
         self.test(&|at| row[at].and_then(text_of)).map(Some)
     }
 
-    fn lacks(&self, what: &str) -> ShapeError {
+    pub(super) fn lacks(&self, what: &str) -> ShapeError {
         self.error(format!("a change lacks {what}"), LOG_WHOLE_ROWS)
     }
 

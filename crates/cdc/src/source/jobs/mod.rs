@@ -8,11 +8,13 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_connector::StaleTable;
+use highwater_connector::{Generation, StaleTable};
 
 use super::{Name, SourceSettings};
 use crate::SnapshotMark;
 use crate::debezium::side::Notification;
+use crate::read_reason::ReadReason;
+use crate::repair::Repair;
 pub use command::{CapturedTables, Command, Plan, check_partial_read, plan_action};
 pub use job::{BaselineOutcome, Cursor, Ending, Job, Outcome, TableJobs};
 pub use report::{TableReport, baseline_report, pending_requests, snapshot_report};
@@ -145,6 +147,24 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     /// the same rows. A baseline is dropped if the table has any job.
     pub fn queue(&mut self, name: &N, job: Job<C>) {
         self.change_table(name, |table| table.queue(job));
+    }
+
+    /// Queues a baseline of a table for each sink that has missed its direct copy.
+    #[doc(hidden)]
+    pub fn queue_missed_copy(&mut self, name: &N, sinks: &[String]) {
+        for sink in sinks {
+            tracing::warn!("sink {sink} has missed the direct copy of {name}, and gets a baseline");
+            let repair = Repair {
+                id: ReadReason::Baseline.request_id(&Generation::mint().to_string()),
+                sink: sink.clone(),
+                table: name.to_string(),
+                ..Repair::default()
+            };
+
+            // `queue` would drop it beside another job, and nobody would ask again.
+            let job = repair.into_job(C::requested(None));
+            self.change_table(name, |table| table.jobs.push_back(job));
+        }
     }
 
     /// Ends a table's current snapshot job with the status `ending`. `failure` is the error message

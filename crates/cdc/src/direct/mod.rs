@@ -1,13 +1,20 @@
-//! A direct copy: the rows of a first snapshot pass from a source task to one sink task of the same
+//! A direct copy: the rows of a first snapshot pass from a source task to sink tasks of the same
 //! process, and are not written to the trail.
 //!
-//! The source publishes an [`Offer`], and writes a gap record whose [`HEADER`] has the offer's id.
-//! The sink takes the offer when it reaches that record, so the rows are ordered among its changes.
+//! The source publishes an [`Offer`] for each sink, and writes a gap record whose [`HEADER`] has their
+//! id. A sink takes its offer when it reaches that record, so the rows are ordered among its changes.
 //! For every other reader, and for a sink that finds no offer, the record remains a gap. The trail
 //! has no snapshot marks of the table, so a new reader receives a [baseline](crate::baseline).
 //!
-//! The source counts the table as read only after the sink has committed the rows and the record's
-//! offset, or has left the table out. After any other outcome, it reads the table again.
+//! The rows travel as batches of cells, or as unparsed `COPY` data to a single PostgreSQL sink.
+//!
+//! The source counts the table as read only after a sink has committed the rows and the record's
+//! offset, or has left the table out. A sink that has failed meanwhile gets a baseline of its own. If
+//! any sink declines, or none succeeds, the source reads the table again for all.
+
+pub(crate) mod cells;
+pub(crate) mod fanout;
+pub(crate) mod outcome;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,7 +27,7 @@ use tokio::sync::{mpsc, oneshot};
 /// The name of the header that has the id of an offer.
 pub const HEADER: &str = "hw.direct";
 
-/// The source's setting that names the sink.
+/// The source's setting that names the sinks, separated by commas.
 pub const SINK_KEY: &str = "snapshot.direct.sink";
 
 /// The signature, the flags and the empty extension with which binary `COPY` data begins.
@@ -34,10 +41,22 @@ pub const BINARY_TRAILER: &[u8] = b"\xff\xff";
 pub struct Column {
     /// The name in the source.
     pub name: String,
-    /// The type as SQL, with a domain resolved to its base type.
+    /// The type as SQL, with a domain resolved to its base type. Empty if the source sends only cells.
     pub declared: String,
     /// Whether the type has the same binary format on every server.
     pub is_portable: bool,
+}
+
+impl Column {
+    /// Returns a column that the source sends only as cells.
+    pub fn of_cells(name: &str) -> Self {
+        Self { name: name.to_owned(), declared: String::new(), is_portable: false }
+    }
+
+    /// Returns true if the source can send the column as `COPY` data.
+    pub fn has_copy_data(&self) -> bool {
+        !self.declared.is_empty()
+    }
 }
 
 /// A table that the source can send.
@@ -65,7 +84,8 @@ pub enum Answer {
 /// A sink's request for the rows of an offer.
 #[derive(Debug)]
 pub struct Request {
-    /// The source's names of the wanted columns.
+    /// The source's names of the columns that are wanted as `COPY` data. Without any, the rows are
+    /// the cells of all offered columns.
     pub columns: Vec<String>,
     /// Whether the rows have `COPY`'s binary format, without its header and trailer, or its text format.
     pub is_binary: bool,
@@ -85,16 +105,22 @@ pub enum Rows {
     End(u64),
 }
 
-struct PublishedOffer {
+/// An offer's id, and the sink that may take it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct OfferKey {
+    id: String,
     sink: String,
+}
+
+struct PublishedOffer {
     offer: Offer,
     /// The time of the publication, or of the sink's last progress since then.
     progress: Instant,
 }
 
-static OFFERS: Mutex<BTreeMap<String, PublishedOffer>> = Mutex::new(BTreeMap::new());
+static OFFERS: Mutex<BTreeMap<OfferKey, PublishedOffer>> = Mutex::new(BTreeMap::new());
 
-fn offers() -> MutexGuard<'static, BTreeMap<String, PublishedOffer>> {
+fn offers() -> MutexGuard<'static, BTreeMap<OfferKey, PublishedOffer>> {
     OFFERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -112,20 +138,23 @@ pub fn set_remote_sinks(sinks: BTreeSet<String>) {
 
 /// A published offer. Dropping it withdraws the offer.
 #[derive(Debug)]
-pub struct Ticket(String);
+pub struct Ticket(OfferKey);
 
 impl Ticket {
     /// Publishes an offer that only `sink` can take.
     pub fn publish(sink: &str, offer: Offer) -> Self {
-        let id = Generation::mint().to_string();
-        let published = PublishedOffer { sink: sink.to_owned(), offer, progress: Instant::now() };
-        offers().insert(id.clone(), published);
-        Self(id)
+        Self::publish_as(&Generation::mint().to_string(), sink, offer)
+    }
+
+    fn publish_as(id: &str, sink: &str, offer: Offer) -> Self {
+        let key = OfferKey { id: id.to_owned(), sink: sink.to_owned() };
+        offers().insert(key.clone(), PublishedOffer { offer, progress: Instant::now() });
+        Self(key)
     }
 
     /// Returns the value for [`HEADER`].
     pub fn id(&self) -> &str {
-        &self.0
+        &self.0.id
     }
 
     /// Returns the time for which the sink has made no progress. It is zero once the offer is taken,
@@ -133,9 +162,13 @@ impl Ticket {
     pub fn idle_time(&self) -> Duration {
         match offers().get(&self.0) {
             None => Duration::ZERO,
-            Some(published) if remote_sinks().contains(&published.sink) => Duration::MAX,
+            Some(_) if remote_sinks().contains(&self.0.sink) => Duration::MAX,
             Some(published) => published.progress.elapsed(),
         }
+    }
+
+    fn is_taken(&self) -> bool {
+        !offers().contains_key(&self.0)
     }
 }
 
@@ -148,16 +181,18 @@ impl Drop for Ticket {
 /// Takes the offer with this id, if it is still published and is meant for `sink`.
 pub fn take(sink: &str, id: &[u8]) -> Option<Offer> {
     let id = std::str::from_utf8(id).ok()?;
-    let mut offers = offers();
-    if offers.get(id)?.sink != sink {
-        return None;
-    }
-    offers.remove(id).map(|published| published.offer)
+    let key = OfferKey { id: id.to_owned(), sink: sink.to_owned() };
+    offers().remove(&key).map(|published| published.offer)
 }
 
 /// Reports that `sink` is working on earlier records, so that its source continues to wait.
 pub fn note_progress(sink: &str) {
-    for published in offers().values_mut().filter(|published| published.sink == sink) {
+    for (_, published) in offers().iter_mut().filter(|(key, _)| key.sink == sink) {
         published.progress = Instant::now();
     }
+}
+
+/// Returns the sinks that a value of [`SINK_KEY`] names.
+pub fn sink_names(setting: &str) -> impl Iterator<Item = &str> {
+    setting.split(',').map(str::trim).filter(|name| !name.is_empty())
 }
