@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use highwater_connector::{Hw, LogRecord, TopicPartition};
 
-use crate::selection::Omission;
+use crate::selection::{DirectSelection, Omission};
 
 /// A queued record and its place in the source transaction. It dereferences to its decoded item.
 #[derive(Clone, Debug)]
@@ -22,6 +22,8 @@ pub struct Entry<T> {
     pub follows_skip: bool,
     /// The omissions that the record has changed.
     pub(crate) omissions: Box<[Omission]>,
+    /// The part of a direct copy that the sink receives, if the record announces one.
+    pub(crate) direct: DirectSelection,
 }
 
 impl<T: Default> Entry<T> {
@@ -42,6 +44,7 @@ impl<T: Default> Entry<T> {
             is_boundary: true,
             follows_skip: false,
             omissions: Box::default(),
+            direct: DirectSelection::default(),
         }
     }
 }

@@ -29,6 +29,7 @@ mod change;
 mod checkpoint;
 pub mod conformance;
 mod destination;
+mod direct;
 mod entry;
 pub mod net;
 mod policy;
@@ -58,6 +59,7 @@ pub use task::ApplyTask;
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::direct::{Receipt, RowStream, Sequel, TableOffer, TakenOffer, offer_id};
     pub use crate::progress::rebuilds_of;
     pub use crate::rebuild::Rebuilds;
     pub use crate::removal::{

@@ -6,6 +6,7 @@ use highwater_cdc::apply::{Applied, PartitionState};
 use highwater_cdc::decode::TABLE_HEADER;
 use highwater_connector::{Hw, LogRecord, SinkOffsets, SinkRecord, TopicPartition};
 
+use crate::selection::DirectSelection;
 use crate::{CommitPolicy, Decoded, Entry, ErrorCodes, Reader, Result};
 
 /// The delete half of a primary key change, which delays the commit until its create arrives.
@@ -110,6 +111,7 @@ impl Sequencer {
             is_boundary: self.open == 0 && !is_held,
             follows_skip: state.skipped.len() < skipped,
             omissions: Box::default(),
+            direct: DirectSelection::default(),
         });
         Ok(())
     }

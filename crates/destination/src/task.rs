@@ -15,10 +15,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use crate::direct::offer_id;
 use crate::progress::{Phase, Progress};
 use crate::queue::{Message, Queue};
 use crate::rebuild::{ReadRequester, Rebuilds};
-use crate::selection::{NarrowedContext, Narrower, Omission, Selector};
+use crate::selection::{DirectSelection, NarrowedContext, Narrower, Omission, Selector};
 use crate::sequencer::Sequencer;
 use crate::writer::Writer;
 use crate::{Claim, Entry, Reader, Reporter, Result, Round, Store};
@@ -56,18 +57,26 @@ impl<T: Default> Run<T> {
             Box::pin(self.rebuilds.observe(&record.original)).await?;
         }
 
+        let earlier = entries.len();
         let hw = hw_header(&record.original.headers);
         let Some(narrower) = &mut self.narrower else {
-            return self.sequencer.admit(reader, record, hw, true, entries).await;
+            self.sequencer.admit(reader, record, hw, true, entries).await?;
+            if let Some(entry) = direct_entry(&mut entries[earlier..]) {
+                entry.direct = DirectSelection::whole();
+            }
+            return Ok(());
         };
 
         let narrowed = match hw.as_ref().and_then(|hw| narrower.narrow_known(record, hw)) {
             Some(narrowed) => narrowed,
             None => narrower.narrow(record).await?,
         };
-        let earlier = entries.len();
         let record = narrowed.record.as_ref().unwrap_or(record);
         self.sequencer.admit(reader, record, hw, narrowed.is_written(), entries).await?;
+        if let Some(entry) = direct_entry(&mut entries[earlier..]) {
+            entry.direct = narrowed.direct_selection();
+        }
+
         // An applied record has no entry, and a repeat has no position.
         if let Some(entry) = entries[earlier..].last_mut().filter(|entry| entry.hw.is_some()) {
             entry.omissions = narrower.queued(&narrowed, entry.record.offset);
@@ -78,6 +87,12 @@ impl<T: Default> Run<T> {
         }
         Ok(())
     }
+}
+
+/// Returns the last of a record's entries, if the record announces a direct copy and is no repeat.
+#[inline]
+fn direct_entry<T>(entries: &mut [Entry<T>]) -> Option<&mut Entry<T>> {
+    entries.last_mut().filter(|entry| entry.hw.is_some() && offer_id(&entry.record).is_some())
 }
 
 impl<T> Drop for Run<T> {

@@ -9,6 +9,7 @@
 //! fail.
 
 mod context;
+mod direct;
 mod narrower;
 mod omission;
 mod published;
@@ -30,6 +31,7 @@ use highwater_connector::KeyType::List;
 use highwater_connector::{Config, ConfigKey, Problem, WorkerOptions, keys, name_parts, patterns};
 
 pub(crate) use context::NarrowedContext;
+pub(crate) use direct::DirectSelection;
 pub(crate) use narrower::Narrower;
 pub(crate) use omission::{Omission, Omissions};
 use published::{PublishedShapes, completed_name};

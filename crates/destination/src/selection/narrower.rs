@@ -17,6 +17,7 @@ use highwater_connector::{
 };
 use parking_lot::Mutex;
 
+use super::direct::DirectSelection;
 use super::selector::Verdict;
 use super::stops::{ShapeStops, append_fact};
 use super::{
@@ -59,6 +60,12 @@ impl Narrowed {
 
     pub(crate) const fn is_written(&self) -> bool {
         matches!(self.admission, Admission::Written)
+    }
+
+    /// Returns the part of a direct copy that the sink receives, for the record that announces it.
+    pub(crate) fn direct_selection(&self) -> DirectSelection {
+        let verdict = self.subject.as_ref().map(|(verdict, _)| verdict);
+        DirectSelection::of(self.is_written(), verdict)
     }
 
     pub(crate) fn is_omitted_truncate(&self) -> bool {
