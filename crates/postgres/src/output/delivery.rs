@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::internal::{DirectSinks, ReadReason};
 use highwater_cdc::repair::Repair;
 use highwater_cdc::source::{Cleanup, NoRow, Warnings};
 use highwater_cdc::{Op, Origin, SnapshotMark, direct};
@@ -223,20 +223,17 @@ impl Delivery {
     }
 
     /// Appends the gap record that replaces a table's rows in a direct copy. `offer` is the id with
-    /// which `sink` finds them.
+    /// which `sinks` find them.
     pub(crate) fn announce_direct(
         &mut self,
         table: &Table,
-        sink: &str,
+        sinks: &DirectSinks,
         offer: Bytes,
         stamp: &SnapshotStamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        let what = format!(
-            "the existing rows of {} go directly to sink {sink}, and not to this topic",
-            table.name
-        );
-        self.mark(table, Op::Gap { code: "DIRECT_COPY", what: &what }, stamp, items)?;
+        let what = sinks.announcement(&table.name);
+        self.mark(table, Op::Gap { code: DirectSinks::GAP_CODE, what: &what }, stamp, items)?;
         if let Some(SourceItem::Record(record)) = items.last_mut() {
             record.headers.push((direct::HEADER, offer));
         }

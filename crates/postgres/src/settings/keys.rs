@@ -150,9 +150,9 @@ fn snapshot_keys() -> Vec<ConfigKey> {
         /// auto: page for a table of a trail that exceeds half of shared_buffers and is not stored in
         /// key order. New copies get auto.
         "snapshot.read.order": Choice(&["auto", "key", "page"]), Some("key"), Low;
-        /// The SQL sink that receives the first snapshot of a new trail directly, if it writes to
-        /// PostgreSQL and runs on the same server. The trail gets a gap record instead of each such
-        /// table's rows. Empty: all rows go to the trail.
+        /// The SQL and Iceberg sinks that receive the first snapshot of a new trail directly, if they
+        /// run on the same server, separated by commas. The trail gets a gap record instead of each
+        /// such table's rows. Empty: all rows go to the trail.
         "snapshot.direct.sink": String, Some(""), Medium;
         /// Rows that a snapshot passes to the worker at a time, 1 to 100000.
         "snapshot.fetch.size": Int { min: 1, max: 100_000 }, Some("1024"), Low;

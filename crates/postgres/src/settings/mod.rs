@@ -108,7 +108,7 @@ pub(crate) struct Settings {
     /// The number of connections that read the initial snapshot in parallel.
     pub(crate) snapshot_threads: usize,
     pub(crate) read_order: ReadOrder,
-    /// The sink that is offered the first snapshot.
+    /// The sinks that are offered the first snapshot, separated by commas.
     pub(crate) direct_sink: Option<String>,
     /// The action to take when a table's contents change without row events, for example through
     /// `ALTER TABLE` (`table.change.handling.mode`).

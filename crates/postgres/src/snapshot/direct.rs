@@ -1,36 +1,33 @@
-//! Sends a table's rows to a sink as `COPY` data; see [`highwater_cdc::direct`].
+//! Sends a table's rows to sinks, as cells or as `COPY` data; see [`highwater_cdc::direct`].
 //!
 //! Several connections read ranges of pages in the exported snapshot, into one bounded queue.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use highwater_cdc::direct::{
-    Answer, BINARY_HEADER, BINARY_TRAILER, Column, Offer, Request, Rows, Ticket,
+use highwater_cdc::direct::{BINARY_HEADER, BINARY_TRAILER, Column, Rows};
+use highwater_cdc::internal::{
+    CellEncoder, Demand, DirectReport, DirectSinks, Invitation, RowFormat, UnsuitableRow,
 };
 use highwater_connector::{ConnectorError, RecordPath};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
-use super::{Background, pages, readers};
+use super::{Background, copy_text, pages, readers};
 use crate::catalog::Catalog;
 use crate::catalog::rows::{Layout, Target};
 use crate::error::{connection, unreadable};
+use crate::output::row::Image;
 use crate::schema::table_schema::Table;
 use crate::settings::{Settings, SnapshotMode};
 
 /// The size from which a direct copy is faster than the trail, which handles many tables at once.
 pub(super) const MIN_BYTES: u64 = 256 << 10;
 
-/// The time for which the source waits for a sink that makes no progress.
-const SINK_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The size of the batch that the sink writes with one statement.
-const BATCH_BYTES: usize = 2 << 20;
+/// The size of the batch of `COPY` data that the sink writes with one statement.
+const COPY_BATCH_BYTES: usize = 2 << 20;
 
 /// Returns the reason that no table of this source can be copied directly.
 pub(super) fn obstacle(settings: &Settings, catalog: &Catalog) -> Option<&'static str> {
@@ -49,35 +46,24 @@ pub(super) fn obstacle(settings: &Settings, catalog: &Catalog) -> Option<&'stati
 /// A table that may be copied directly.
 pub(super) struct Candidate {
     pub(super) target: Arc<Target>,
+    /// The table's columns, without an order of the rows.
     pub(super) layout: Layout,
     /// The types of all columns of the table.
     pub(super) columns: Vec<Column>,
     pub(super) pages: u64,
 }
 
-/// The end of one offer.
-pub(super) enum Outcome {
-    Copied,
-    /// The sink leaves the table out.
-    Unwanted,
-    /// The rows must take the trail, for this reason.
-    Declined(String),
-    /// The sink stopped before its commit, and may take another offer.
-    Interrupted,
-    /// The sink does not run in this process, or makes no progress.
-    Unanswered,
-}
-
-/// An offer that is waiting for the sink, or is being copied.
+/// An offer that is waiting for the sinks, or is being copied.
 pub(super) struct Transfer {
     pub(super) id: Bytes,
     pub(super) rows: Arc<AtomicU64>,
-    pub(super) work: Background<Result<Outcome, ConnectorError>>,
+    pub(super) work: Background<Result<DirectReport, ConnectorError>>,
 }
 
 impl Candidate {
-    /// Returns the columns that may leave the connector, or `None` if one needs a change of its values.
-    pub(super) fn offered_columns(&self, table: &Table) -> Option<Vec<Column>> {
+    /// Returns the columns that may leave the connector as `COPY` data, or `None` if one needs a
+    /// change of its values.
+    fn unparsed_columns(&self, table: &Table) -> Option<Vec<Column>> {
         let delivered = table.schema.columns().iter().filter(|column| !column.is_excluded);
         let mut offered = Vec::new();
         for column in delivered {
@@ -90,154 +76,223 @@ impl Candidate {
         table.local_money.is_empty().then_some(offered)
     }
 
-    /// Offers the table to `sink`. The caller must write the gap record with the offer's id.
+    /// Offers the table to `sinks`. The caller must write the gap record with the offer's id.
     pub(super) fn offer(
         &self,
         settings: &Arc<Settings>,
-        sink: &str,
+        sinks: &DirectSinks,
         exported: &str,
-        columns: Vec<Column>,
+        table: &Arc<Table>,
     ) -> Transfer {
-        let (answer, answered) = oneshot::channel();
-        let connections = settings.snapshot_threads.clamp(2, 8);
-        let source = Source {
+        let connections =
+            settings.snapshot_threads.clamp(2, 8).min(pages::ranges(self.pages).len());
+        let columns =
+            self.unparsed_columns(table).unwrap_or_else(|| CellEncoder::columns(&table.schema));
+        let invitation = sinks.invite(columns, connections);
+
+        let read = DirectRead {
             settings: Arc::clone(settings),
             exported: exported.to_owned(),
             target: Arc::clone(&self.target),
-            offered: columns.iter().map(|column| column.name.clone()).collect(),
+            layout: self.layout.clone(),
+            table: Arc::clone(table),
             ranges: Mutex::new(Box::new(pages::ranges(self.pages))),
             rows: Arc::default(),
         };
-        let connections = connections.min(pages::ranges(self.pages).len());
-        let ticket = Ticket::publish(sink, Offer { columns, connections, answer });
         Transfer {
-            id: ticket.id().to_owned().into(),
-            rows: Arc::clone(&source.rows),
-            work: Background::spawn(Arc::new(source).serve(ticket, answered, connections)),
+            id: invitation.id(),
+            rows: Arc::clone(&read.rows),
+            work: Background::spawn(Arc::new(read).serve(invitation, connections)),
         }
     }
 }
 
+/// The reason that a read ended before the table's last row.
+enum ReadFailure {
+    /// The rows must take the trail, for this reason.
+    NeedsTrail(String),
+    Source(ConnectorError),
+}
+
 /// The state that the readers of one table share.
-struct Source {
+struct DirectRead {
     settings: Arc<Settings>,
     exported: String,
     target: Arc<Target>,
-    offered: Vec<String>,
+    layout: Layout,
+    table: Arc<Table>,
     /// The conditions of the ranges that no reader has taken.
     ranges: Mutex<Box<dyn Iterator<Item = String> + Send>>,
     rows: Arc<AtomicU64>,
 }
 
-impl Source {
+impl DirectRead {
     async fn serve(
         self: Arc<Self>,
-        ticket: Ticket,
-        mut answered: oneshot::Receiver<Answer>,
+        invitation: Invitation,
         connections: usize,
-    ) -> Result<Outcome, ConnectorError> {
-        let Request { columns, is_binary, rows, outcome } = loop {
-            match timeout(Duration::from_secs(1), &mut answered).await {
-                Ok(Ok(Answer::Accepted(request))) => break request,
-                Ok(Ok(Answer::Unwanted)) => return Ok(Outcome::Unwanted),
-                Ok(Ok(Answer::Declined(reason))) => return Ok(Outcome::Declined(reason)),
-                Ok(Err(_)) => return Ok(Outcome::Interrupted),
-                Err(_) if ticket.idle_time() > SINK_TIMEOUT => return Ok(Outcome::Unanswered),
-                Err(_) => {}
+    ) -> Result<DirectReport, ConnectorError> {
+        let (demand, fanout) = invitation.gather().await;
+        let read = async {
+            match demand {
+                Some(demand) => self.read_all(demand, connections).await,
+                None => Ok(()),
             }
         };
-        if !columns.iter().all(|name| self.offered.contains(name)) {
-            return Ok(Outcome::Declined("the sink needs a column that is excluded".to_owned()));
-        }
 
+        let (read, report) = tokio::join!(read, fanout.run());
+        match read {
+            Ok(()) => Ok(report),
+            Err(ReadFailure::NeedsTrail(reason)) => Ok(report.declined(reason)),
+            Err(ReadFailure::Source(error)) => Err(error),
+        }
+    }
+
+    /// Sends all rows and their end, unless the sinks stop listening.
+    async fn read_all(
+        self: Arc<Self>,
+        Demand { format, rows: queue }: Demand,
+        connections: usize,
+    ) -> Result<(), ReadFailure> {
         let mut readers = JoinSet::new();
         for _ in 0..connections {
             // A connection limit that the trail's one reader would meet must not stop the snapshot.
             let catalog = match Catalog::connect(&self.settings.login).await {
                 Ok(catalog) => catalog,
-                Err(error) if readers.is_empty() => return Ok(Outcome::Declined(error.what)),
+                Err(error) if readers.is_empty() => {
+                    return Err(ReadFailure::NeedsTrail(error.what));
+                }
                 Err(_) => break,
             };
-            let batch = Batch { data: BytesMut::new(), sender: rows.clone() };
-            readers.spawn(Arc::clone(&self).read(catalog, columns.clone(), is_binary, batch));
+            readers.spawn(Arc::clone(&self).read_ranges(catalog, format.clone(), queue.clone()));
         }
 
         let read = async {
             while let Some(ended) = readers.join_next().await {
-                ended.map_err(|_| connection("a snapshot reader ended early"))??;
+                let early = |_| ReadFailure::Source(connection("a snapshot reader ended early"));
+                ended.map_err(early)??;
             }
-            let _ = rows.send(Rows::End(self.rows.load(Ordering::Relaxed))).await;
-            Ok::<_, ConnectorError>(())
+            let _ = queue.send(Rows::End(self.rows.load(Ordering::Relaxed))).await;
+            Ok(())
         };
         tokio::select! {
-            read = read => read?,
-            () = rows.closed() => {}
+            read = read => read,
+            () = queue.closed() => Ok(()),
         }
-        // A session of the sink that waits for rows ends when the queue closes.
-        drop((readers, rows));
-        Ok(match outcome.await {
-            Ok(Ok(())) => Outcome::Copied,
-            Ok(Err(reason)) => Outcome::Declined(reason),
-            Err(_) => Outcome::Interrupted,
-        })
     }
 
     /// Reads ranges until none is left.
-    async fn read(
+    async fn read_ranges(
         self: Arc<Self>,
         catalog: Catalog,
-        columns: Vec<String>,
-        is_binary: bool,
-        mut batch: Batch,
-    ) -> Result<(), ConnectorError> {
+        format: RowFormat,
+        queue: mpsc::Sender<Rows>,
+    ) -> Result<(), ReadFailure> {
         let Self { settings, exported, target, .. } = &*self;
+        let mut batch = RowBatch::new(format, queue, &self.rows);
         let next = || self.ranges.lock().next();
+
         while let Some(range) = next() {
-            let condition = readers::open(settings, &catalog, target, exported).await?;
-            let copy = async {
-                let condition = format!("{condition} AND {range}");
-                let mut rows =
-                    catalog.copy_columns(target, &columns, &condition, is_binary).await?;
-                let mut has_header = is_binary;
-                let mut count = 0;
-                while let Some(data) = catalog.next_message(&mut rows).await? {
-                    let row = match std::mem::take(&mut has_header) {
-                        true => data.strip_prefix(BINARY_HEADER),
-                        false => Some(&data[..]),
-                    };
-                    let row = row.ok_or_else(|| unreadable("COPY sent an unknown header"))?;
-                    if is_binary && (row.is_empty() || row == BINARY_TRAILER) {
-                        continue;
-                    }
-                    if batch.data.len() + row.len() > batch.data.capacity() {
-                        self.rows.fetch_add(std::mem::take(&mut count), Ordering::Relaxed);
-                        batch.send().await;
-                        batch.data = BytesMut::with_capacity(BATCH_BYTES.max(row.len()));
-                    }
-                    batch.data.extend_from_slice(row);
-                    count += 1;
-                }
-                self.rows.fetch_add(count, Ordering::Relaxed);
-                catalog.end().await
-            };
-            pages::yielding(settings, target, copy).await?;
+            let opened = readers::open(settings, &catalog, target, exported).await;
+            let condition = format!("{} AND {range}", opened.map_err(ReadFailure::Source)?);
+            let read = self.read_range(&catalog, &condition, &mut batch);
+            pages::yielding(settings, target, read)
+                .await
+                .map_err(ReadFailure::Source)?
+                .map_err(|unsuitable| ReadFailure::NeedsTrail(unsuitable.to_string()))?;
         }
+
         batch.send().await;
         Ok(())
     }
-}
 
-/// The rows that one reader has not sent yet.
-struct Batch {
-    data: BytesMut,
-    sender: mpsc::Sender<Rows>,
-}
+    async fn read_range(
+        &self,
+        catalog: &Catalog,
+        condition: &str,
+        batch: &mut RowBatch<'_>,
+    ) -> Result<Result<(), UnsuitableRow>, ConnectorError> {
+        match batch.format.clone() {
+            RowFormat::Cells => {
+                let statement = catalog.prepare_copy(&self.target, &self.layout, condition).await?;
+                let mut lines = catalog.copy(&self.target, statement).await?;
+                while let Some(line) = catalog.next_row(&mut lines).await? {
+                    if let Err(unsuitable) = self.encode(&line, &mut batch.cells) {
+                        return Ok(Err(unsuitable));
+                    }
+                    batch.count += 1;
+                    if batch.cells.is_full() {
+                        batch.send().await;
+                    }
+                }
+            }
+            RowFormat::Copy { columns, is_binary } => {
+                let mut messages =
+                    catalog.copy_columns(&self.target, &columns, condition, is_binary).await?;
+                let mut has_header = is_binary;
+                while let Some(data) = catalog.next_message(&mut messages).await? {
+                    let mut row = &data[..];
+                    if std::mem::take(&mut has_header) {
+                        let rest = row.strip_prefix(BINARY_HEADER);
+                        row = rest.ok_or_else(|| unreadable("COPY sent an unknown header"))?;
+                    }
+                    if is_binary && (row.is_empty() || row == BINARY_TRAILER) {
+                        continue;
+                    }
 
-impl Batch {
-    /// Ignores a closed queue, because [`Source::serve`] then ends the readers.
-    async fn send(&mut self) {
-        if !self.data.is_empty() {
-            let _ = self.sender.send(Rows::Batch(std::mem::take(&mut self.data).freeze())).await;
+                    if batch.data.len() + row.len() > batch.data.capacity() {
+                        batch.send().await;
+                        batch.data = BytesMut::with_capacity(COPY_BATCH_BYTES.max(row.len()));
+                    }
+                    batch.data.extend_from_slice(row);
+                    batch.count += 1;
+                }
+            }
         }
+        catalog.end().await.map(Ok)
+    }
+
+    fn encode(&self, line: &Bytes, cells: &mut CellEncoder) -> Result<(), UnsuitableRow> {
+        let tuple = copy_text::row(line, self.layout.columns.len()).map_err(|_| UnsuitableRow)?;
+        let image = Image::after(&self.table, &tuple).map_err(|_| UnsuitableRow)?;
+        cells.push(&self.table.schema, image)
+    }
+}
+
+/// The rows that one reader has not sent yet. They are in `cells` or in `data`, by the format.
+struct RowBatch<'a> {
+    format: RowFormat,
+    cells: CellEncoder,
+    data: BytesMut,
+    count: u64,
+    queue: mpsc::Sender<Rows>,
+    /// The number of rows that all readers have sent.
+    total: &'a AtomicU64,
+}
+
+impl<'a> RowBatch<'a> {
+    fn new(format: RowFormat, queue: mpsc::Sender<Rows>, total: &'a AtomicU64) -> Self {
+        Self {
+            format,
+            cells: CellEncoder::default(),
+            data: BytesMut::new(),
+            count: 0,
+            queue,
+            total,
+        }
+    }
+
+    /// Ignores a closed queue, because [`DirectRead::read_all`] then ends the readers.
+    async fn send(&mut self) {
+        if self.count == 0 {
+            return;
+        }
+
+        self.total.fetch_add(std::mem::take(&mut self.count), Ordering::Relaxed);
+        let rows = match self.format {
+            RowFormat::Cells => self.cells.finish(),
+            RowFormat::Copy { .. } => std::mem::take(&mut self.data).freeze(),
+        };
+        let _ = self.queue.send(Rows::Batch(rows)).await;
     }
 }

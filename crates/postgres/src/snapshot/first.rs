@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_cdc::SnapshotMark;
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::internal::{DirectOutcome, DirectReport, DirectSinks, ReadReason};
 use highwater_cdc::schema::MERGED_HEADER;
 use highwater_cdc::source::{TableRead, after_last_row, before_first_row};
 use highwater_connector::{ConnectorError, Fact, SourceItem, TaskStore};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::direct::{Candidate, Outcome, Transfer};
+use super::direct::{Candidate, Transfer};
 use super::progress::Progress;
 use super::readers::{self, Batch, Piece, Pieces, Through};
 use super::{Background, copy_text, recovery};
@@ -73,8 +73,8 @@ pub(crate) struct Exported {
 pub(crate) struct FirstReader {
     /// The name of the exported snapshot.
     exported: String,
-    /// The sink of direct copies, until it fails to answer.
-    direct_sink: Option<String>,
+    /// The sinks of direct copies, until all of them fail to answer.
+    direct_sinks: Option<DirectSinks>,
     direct: Option<Direct>,
     stamp: SnapshotStamp,
     point: Lsn,
@@ -97,7 +97,7 @@ pub(crate) struct FirstReader {
     logged: Instant,
 }
 
-/// A table that is being offered to the sink.
+/// A table that is being offered to the sinks.
 struct Direct {
     candidate: Box<Candidate>,
     is_copied: oneshot::Sender<bool>,
@@ -204,18 +204,21 @@ impl FirstReader {
         stamp.xid = settings.marks_snapshot_rows().then_some(inventory.visibility.horizon.xmax);
         // After a loss, every reader needs the gap records and the rows that replace the changes.
         let is_direct = tracker.header().is_direct && !exported.has_lost_changes;
-        let mut direct_sink = settings.direct_sink.clone().filter(|_| is_direct);
+        let mut direct_sinks = None;
+        if is_direct {
+            direct_sinks = settings.direct_sink.as_deref().and_then(DirectSinks::new);
+        }
         if let Some(reason) = super::direct::obstacle(settings, &catalog)
-            && direct_sink.take().is_some()
+            && direct_sinks.take().is_some()
         {
             tracing::warn!("snapshot.direct.sink has no effect, because {reason}");
         }
 
         let (pieces, planner) =
-            readers::spawn(settings, catalog, &exported.name, tables, direct_sink.is_some());
+            readers::spawn(settings, catalog, &exported.name, tables, direct_sinks.is_some());
         Ok(Self {
             exported: exported.name.clone(),
-            direct_sink,
+            direct_sinks,
             direct: None,
             stamp,
             point: exported.point,
@@ -333,7 +336,7 @@ impl FirstReader {
         delivery.row(&current.table, row.as_ref(), &self.stamp, items)
     }
 
-    /// Offers a table to the sink. Dropping `is_copied` sends the table to the trail.
+    /// Offers a table to the sinks. Dropping `is_copied` sends the table to the trail.
     fn offer(
         &mut self,
         candidate: Box<Candidate>,
@@ -342,20 +345,13 @@ impl FirstReader {
         delivery: &mut Delivery,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        let Some(sink) = self.direct_sink.clone() else { return Ok(()) };
+        let Some(sinks) = &self.direct_sinks else { return Ok(()) };
         let Candidate { target, layout, .. } = &*candidate;
-        let table = delivery.describe(target, layout, &self.stamp, true, items)?;
-        let Some(columns) = candidate.offered_columns(&table) else {
-            tracing::info!(
-                "{} takes the trail, because its values are masked or converted",
-                target.name
-            );
-            return Ok(());
-        };
+        let table = Arc::new(delivery.describe(target, layout, &self.stamp, true, items)?);
 
-        let transfer = candidate.offer(&delivery.output.settings, &sink, &self.exported, columns);
+        let transfer = candidate.offer(&delivery.output.settings, sinks, &self.exported, &table);
         self.stamp.mark = SnapshotMark::True;
-        delivery.announce_direct(&table, &sink, transfer.id.clone(), &self.stamp, items)?;
+        delivery.announce_direct(&table, sinks, transfer.id.clone(), &self.stamp, items)?;
         self.notify_begun(&target.name, delivery);
         delivery.checkpoint(items);
         self.direct = Some(Direct { candidate, is_copied, transfer, offers });
@@ -364,7 +360,7 @@ impl FirstReader {
 
     fn conclude(
         &mut self,
-        outcome: Outcome,
+        report: DirectReport,
         delivery: &mut Delivery,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
@@ -373,33 +369,33 @@ impl FirstReader {
         };
 
         let name = &candidate.target.name;
-        let reason = match outcome {
-            Outcome::Copied | Outcome::Unwanted => {
+        let Some(sinks) = &mut self.direct_sinks else { return Ok(()) };
+        let reason = match sinks.conclude(report) {
+            DirectOutcome::Finished { is_read, missed } => {
                 let rows = transfer.rows.load(Ordering::Relaxed);
-                if matches!(outcome, Outcome::Copied) {
+                if is_read {
                     tracing::info!(rows, "copied {name} directly");
                 } else {
                     tracing::info!("{name} is not read, because the sink leaves it out");
                 }
+
                 self.read += rows;
                 self.end_table(name, rows, delivery);
                 self.reach(name, Through::Table, delivery);
+                delivery.tracker.jobs.queue_missed_copy(name, &missed);
                 // A restart before this is stored would send the table through the trail again.
                 delivery.checkpoint(items);
                 let _ = is_copied.send(true);
                 return Ok(());
             }
-            Outcome::Interrupted if offers < OFFERS => {
+            DirectOutcome::Interrupted if offers < OFFERS => {
                 return self.offer(candidate, is_copied, offers + 1, delivery, items);
             }
-            Outcome::Interrupted => "the sink was interrupted repeatedly".to_owned(),
-            Outcome::Declined(reason) => reason,
-            Outcome::Unanswered => {
-                let sink = self.direct_sink.take().unwrap_or_default();
-                tracing::warn!(
-                    "{name} and the remaining tables take the trail, because sink {sink} \
-                     (snapshot.direct.sink) does not respond on this server"
-                );
+            DirectOutcome::Interrupted => "the sink was interrupted repeatedly".to_owned(),
+            DirectOutcome::Declined(reason) => reason,
+            DirectOutcome::Unanswered => {
+                tracing::warn!("{}", sinks.silence_warning(name));
+                self.direct_sinks = None;
                 return Ok(());
             }
         };

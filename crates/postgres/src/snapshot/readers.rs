@@ -43,7 +43,7 @@ pub(super) enum Piece {
     /// The start of a table. `is_resumed` is true if an interrupted read of the table is being
     /// continued. The layout has no order if the rows come in page order.
     Table { target: Arc<Target>, layout: Arc<Layout>, is_resumed: bool },
-    /// A table to offer to the sink. Unless `is_copied` receives true, the table's start follows.
+    /// A table to offer to the sinks. Unless `is_copied` receives true, the table's start follows.
     Direct { candidate: Box<Candidate>, is_copied: oneshot::Sender<bool> },
     /// A chunk of rows. `end` is the `source.snapshot` value for the last row.
     Chunk { rows: mpsc::Receiver<Batch>, through: Through, end: SnapshotMark },
@@ -164,7 +164,7 @@ impl Planner {
             let columns = self.catalog.column_types(&target).await?;
             self.catalog.end().await?;
             let target = Arc::clone(&target);
-            let layout = layout.clone();
+            let layout = Layout { order: None, ..layout.clone() };
             if self.offer(Candidate { target, layout, columns, pages: size.pages }).await? {
                 return Ok(());
             }
@@ -184,9 +184,9 @@ impl Planner {
         }
     }
 
-    /// Returns true if the sink has copied the table directly, or does not want it.
+    /// Returns true if the sinks have copied the table directly, or do not want it.
     async fn offer(&self, candidate: Candidate) -> Result<bool, ConnectorError> {
-        // The sink takes an offer as proof that its empty table is not the source's own.
+        // A sink takes an offer as proof that its empty table is not the source's own.
         if !self.has_rows(&candidate.target, "true").await? {
             return Ok(false);
         }
