@@ -354,8 +354,7 @@ fn erasure_reaches_an_earlier_data_folder() {
     assert_eq!(["first", "second"].map(|folder| lake.paths(folder).len()), [0, 1]);
 }
 
-#[test]
-fn a_restarted_writer_leaves_one_file_in_each_quiet_partition() {
+fn partitioned_by_text() -> Arc<Lake> {
     let field = PartitionField {
         source_id: 2,
         field_id: 1000,
@@ -363,7 +362,12 @@ fn a_restarted_writer_leaves_one_file_in_each_quiet_partition() {
         transform: Transform::Identity,
     };
     let design = Design { partition: vec![field], ..Design::default() };
-    let lake = Lake::designed(&schema(&[Type::Long, Type::String], &[1]), &design);
+    Lake::designed(&schema(&[Type::Long, Type::String], &[1]), &design)
+}
+
+#[test]
+fn a_restarted_writer_leaves_one_file_in_each_quiet_partition() {
+    let lake = partitioned_by_text();
     let rows = |ids: std::ops::Range<i64>| ids.map(|id| row(id, &(id % 5).to_string()));
     lake.write(rows(0..10));
     let mut writer = lake.write(rows(10..20));
@@ -385,14 +389,7 @@ fn a_restarted_writer_leaves_one_file_in_each_quiet_partition() {
 
 #[test]
 fn erasure_leaves_no_partition_value_in_the_manifests() {
-    let field = PartitionField {
-        source_id: 2,
-        field_id: 1000,
-        name: "c2".into(),
-        transform: Transform::Identity,
-    };
-    let design = Design { partition: vec![field], ..Design::default() };
-    let lake = Lake::designed(&schema(&[Type::Long, Type::String], &[1]), &design);
+    let lake = partitioned_by_text();
     let mut writer = lake.write((0..6).map(|id| row(id, &id.to_string())));
     writer.delete(row(3, "")).unwrap();
     commit(&mut writer);
