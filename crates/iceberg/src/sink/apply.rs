@@ -4,6 +4,7 @@
 
 mod cascade;
 mod ddl;
+pub(super) mod direct;
 mod excluded;
 pub(super) mod inquiry;
 mod rebuild;
@@ -23,6 +24,7 @@ use highwater_connector::{
     TableDescription, TableKey, schema_topic,
 };
 use highwater_destination::Reporter;
+use highwater_destination::internal::offer_id;
 use tokio::runtime::Handle;
 
 use self::cascade::{ParentRow, Waiting};
@@ -124,6 +126,8 @@ impl Applier {
             {
                 self.note_unfilled(change)
             }
+            // `copy_directly` acts on the record.
+            (Operation::Gap, Some(_)) if offer_id(record).is_some() => Ok(()),
             (Operation::Gap, _) => {
                 self.lake.counts.gaps += 1;
                 self.note_skipped(record, event.qualified_table());

@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_connector::{ConnectorError, TopicPartition};
+use highwater_destination::internal::{TakenOffer, offer_id};
 use highwater_destination::{Destination, Entry, Round, Traffic, Written};
 use tokio::sync::oneshot;
 
 use super::errors::{Result, interrupted};
 use super::reader::Item;
 use super::writer::Writer;
+use crate::settings::Settings;
 
 /// The minimum time between two checks of the target.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -24,17 +26,20 @@ type Job = Box<dyn FnOnce(&mut Writer) + Send>;
 pub(crate) struct LakeDestination {
     jobs: mpsc::Sender<Job>,
     partition: TopicPartition,
+    connector: String,
     commit_interval: Duration,
     checked: Instant,
     /// The duration of the latest check.
     check_cost: Duration,
+    /// Whether a source waits for the commit of its direct copy.
+    has_loaded: bool,
 }
 
 impl LakeDestination {
     pub(super) fn start(
         mut writer: Writer,
         partition: TopicPartition,
-        commit_interval: Duration,
+        settings: &Settings,
     ) -> Result<Self> {
         let (jobs, received) = mpsc::channel::<Job>();
         let span = tracing::Span::current();
@@ -45,9 +50,11 @@ impl LakeDestination {
         Ok(Self {
             jobs,
             partition,
-            commit_interval,
+            connector: settings.connector.clone(),
+            commit_interval: settings.interval,
             checked: Instant::now(),
             check_cost: Duration::ZERO,
+            has_loaded: false,
         })
     }
 
@@ -60,11 +67,34 @@ impl LakeDestination {
         let _ = self.jobs.send(Box::new(move |writer| drop(answer.send(work(writer)))));
         answered.await.map_err(|_| interrupted("the writer ended unexpectedly"))?
     }
+
+    /// Loads the table that a written entry announces, or leaves it to the trail.
+    async fn copy_directly(&mut self, entry: &Entry<Item>, is_open: bool) -> Result<()> {
+        let offer = match TakenOffer::of(entry, &self.connector) {
+            TakenOffer::Open(offer) if is_open || !entry.is_boundary => TakenOffer::Closed(
+                offer.decline("the sink is within a source transaction".to_owned()),
+            ),
+            offer => offer,
+        };
+
+        // The writer's thread outlives this call, and must then stop waiting for rows.
+        let (_waiting, cancellation) = oneshot::channel();
+        let record = entry.record.clone();
+        self.has_loaded =
+            self.run(move |writer| writer.copy_directly(&record, offer, cancellation)).await?;
+        Ok(())
+    }
 }
 
 #[async_trait]
 impl Destination for LakeDestination {
     type Item = Item;
+
+    /// Gives a direct copy a batch of its own, so that its commit follows at once.
+    async fn prepare(&mut self, batch: &mut [Entry<Item>], _round: &mut Round) -> Result<usize> {
+        let first_offer = batch.iter().position(|entry| offer_id(&entry.record).is_some());
+        Ok(first_offer.map_or(batch.len(), |at| at.max(1)))
+    }
 
     async fn write(&mut self, batch: &mut Vec<Entry<Item>>, round: &mut Round) -> Result<Written> {
         let entries = std::mem::take(batch);
@@ -73,12 +103,19 @@ impl Destination for LakeDestination {
         if outcome.has_snapshot_end {
             round.allow_early_commit();
         }
+
+        if let [entry] = &batch[..]
+            && offer_id(&entry.record).is_some()
+        {
+            self.copy_directly(entry, round.is_open()).await?;
+        }
         Ok(outcome.written)
     }
 
     async fn commit(&mut self, round: &Round) -> Result<()> {
         let applied = round.checkpoints()[&self.partition].clone();
         let omissions = round.omissions();
+        self.has_loaded = false;
         self.run(move |writer| writer.commit(&applied, omissions)).await
     }
 
@@ -98,6 +135,14 @@ impl Destination for LakeDestination {
     }
 
     async fn check(&mut self, round: &mut Round, traffic: Traffic) -> Result<()> {
+        // The round has passed the announcing record only now.
+        if self.has_loaded {
+            round.commit(self).await?;
+            // The offsets that end the source's snapshot should not wait for the interval either.
+            round.allow_early_commit();
+            return Ok(());
+        }
+
         if let Some(next_offset) = round.checkpoints()[&self.partition].next_offset
             && !round.is_open()
             && self.run(move |writer| writer.has_news(next_offset)).await?

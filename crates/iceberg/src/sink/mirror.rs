@@ -256,6 +256,16 @@ impl Mirror {
         Ok(())
     }
 
+    /// Adds a row of a direct copy.
+    pub(super) fn load_row(&mut self, layout: &Layout, cells: &[Cell<'_>]) -> Result<()> {
+        let row = self.convert(layout, cells, &Value::Null)?;
+        self.writer.load_row(&row)?;
+
+        self.checkpoint.has_rows = true;
+        self.empty_snapshot = None;
+        Ok(())
+    }
+
     /// Appends a change to a history table. A truncate has no layout.
     pub(super) fn append(
         &mut self,

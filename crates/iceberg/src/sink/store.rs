@@ -137,8 +137,7 @@ impl Store for IcebergStore {
         let copies = copies.filter_map(|entry| entry.table_id.clone()).collect();
         let applier = Applier::new(lake, Arc::clone(context), Handle::current(), reporter.clone());
         let writer = Writer::new(applier, reporter);
-        let destination =
-            LakeDestination::start(writer, partition.clone(), self.settings.interval)?;
+        let destination = LakeDestination::start(writer, partition.clone(), &self.settings)?;
         let mut claim = Claim::new(destination, checkpoints);
         claim.omissions = omissions;
         claim.copies = copies;

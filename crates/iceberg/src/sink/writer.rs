@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use highwater_cdc::apply::{Applied, is_source_envelope};
 use highwater_cdc::decode::{ChangeEvent, Operation, hw_header, stated_format};
+use highwater_cdc::direct::note_progress;
 use highwater_connector::{ConnectorError, Hw, LogRecord, qualified_name};
+use highwater_destination::internal::TakenOffer;
 use highwater_destination::{Entry, Reporter, Written};
 
+use super::apply::direct::{Cancellation, LoadedCopy};
 use super::apply::inquiry::BARRIER_WAIT;
 use super::apply::{Applier, servicenow};
 use super::errors::{RECORD, Result, bad_record, not_a_trail};
@@ -32,6 +35,17 @@ pub(super) struct Writer {
     is_partial: bool,
     /// The highest timestamp of the records that were read.
     newest_timestamp: i64,
+    /// The direct copy that the next commit completes.
+    loaded: Option<LoadedCopy>,
+}
+
+/// Returns a function that reports progress to the task, and to a source that waits with an offer.
+/// It fails if the task has stopped.
+fn step_reporter(reporter: &Reporter, sink: String) -> impl Fn() -> Result<()> + Sync {
+    move || {
+        note_progress(&sink);
+        reporter.step()
+    }
 }
 
 impl Writer {
@@ -45,6 +59,7 @@ impl Writer {
             is_trail: applied.marks.generation.is_some(),
             newest_timestamp: i64::MIN,
             is_partial: false,
+            loaded: None,
         }
     }
 
@@ -73,7 +88,20 @@ impl Writer {
 
         self.applier.run_cascades()?;
         self.applier.lake.limit_memory()?;
+        note_progress(&self.applier.lake.settings.connector);
         Ok(Outcome { entries, written: Written::All, has_snapshot_end })
+    }
+
+    /// Acts on the offer that the last written record announces. Returns true if its source now waits
+    /// for a commit.
+    pub(super) fn copy_directly(
+        &mut self,
+        record: &LogRecord,
+        offer: TakenOffer,
+        cancellation: Cancellation,
+    ) -> Result<bool> {
+        self.loaded = self.applier.copy_directly(record, offer, cancellation)?;
+        Ok(self.loaded.is_some())
     }
 
     /// Applies a record. `hw` moves into the event and back, because the checkpoint needs it and a
@@ -179,27 +207,31 @@ impl Writer {
 
         self.applier.remove_late_rows()?;
         self.applier.compare_stamps(applied.next_offset.unwrap_or(0));
+        // A source that waits for this commit passes no barrier.
+        let wait = if self.loaded.is_some() { Duration::ZERO } else { BARRIER_WAIT };
         // A barrier that is already pending may precede the last change.
         for _ in 0..2 {
-            self.applier.consult_source(
-                applied.next_offset.unwrap_or(0),
-                BARRIER_WAIT,
-                &departed,
-            )?;
+            self.applier.consult_source(applied.next_offset.unwrap_or(0), wait, &departed)?;
         }
 
-        self.applier.lake.commit(applied, self.newest_timestamp, &|| self.reporter.step())?;
+        let step = step_reporter(&self.reporter, self.applier.lake.settings.connector.clone());
+        self.applier.lake.commit(applied, self.newest_timestamp, &step)?;
         if !self.applier.lake.stopped.is_empty() {
             self.reporter.stop_confirming();
             self.is_partial = true;
         }
         publish(&self.applier.lake, &self.reporter);
+
+        if let Some(loaded) = self.loaded.take() {
+            loaded.conclude(&self.applier.lake);
+        }
         Ok(())
     }
 
     pub(super) fn maintain(&mut self) -> Result<()> {
         self.reporter.maintaining();
-        self.applier.lake.maintain(&|| self.reporter.step())?;
+        let step = step_reporter(&self.reporter, self.applier.lake.settings.connector.clone());
+        self.applier.lake.maintain(&step)?;
         publish(&self.applier.lake, &self.reporter);
         Ok(())
     }

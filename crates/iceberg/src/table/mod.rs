@@ -7,6 +7,7 @@ mod draft;
 mod equality;
 mod erasure;
 mod files;
+mod load;
 mod maintain;
 mod manifests;
 mod options;

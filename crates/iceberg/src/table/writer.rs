@@ -204,9 +204,7 @@ impl TableWriter {
         mut new: Option<Row>,
         confirms: bool,
     ) -> Result<()> {
-        if old.iter().chain(&new).any(|row| row.len() != self.schema().fields.len()) {
-            return Err(self.invalid_change("has the wrong number of columns"));
-        }
+        old.iter().chain(&new).try_for_each(|row| self.check_width(row))?;
 
         self.has_changes = true;
         if self.key.is_empty()
@@ -245,6 +243,13 @@ impl TableWriter {
         Ok(())
     }
 
+    pub(super) fn check_width(&self, row: &[Value]) -> Result<()> {
+        if row.len() != self.schema().fields.len() {
+            return Err(self.invalid_change("has the wrong number of columns"));
+        }
+        Ok(())
+    }
+
     fn invalid_change(&self, problem: &str) -> Error {
         Error::Invalid(format!("a change to table {} {problem}", self.table.name))
     }
@@ -253,6 +258,11 @@ impl TableWriter {
         std::mem::take(&mut self.batch)
             .apply(&mut self.contents, self.sweep.as_mut(), &mut self.counts)
             .map_err(|error| self.explain(error))?;
+        self.limit_new_files()
+    }
+
+    /// Merges the uncommitted files if there are too many.
+    pub(super) fn limit_new_files(&mut self) -> Result<()> {
         if self.contents.files.data.len() >= self.settled_files + MERGED_AFTER_FILES {
             self.contents.merge_new_files().map_err(|error| self.explain(error))?;
             self.settled_files = self.contents.files.data.len();

@@ -142,7 +142,8 @@ impl Applier {
         let id = &layout.description.identity.id;
         let tables = &self.lake.state.ledger.tables;
         id.is_some()
-            && change.event.operation != Operation::SnapshotRow
+            // A gap record stands for the rows of a direct copy.
+            && !matches!(change.event.operation, Operation::SnapshotRow | Operation::Gap)
             && tables.get(change.table).is_none_or(|own| own.is_removed || own.table_id != *id)
             && tables.values().any(|other| !other.is_removed && other.table_id == *id)
     }
