@@ -147,6 +147,7 @@ bench-sink: release-build
 	@$(RELEASE) python3 -m testing.benchmarks.sink
 
 bench-replicate: release-build
+	@testing/support/install.sh pgloader
 	@$(RELEASE) python3 -m testing.benchmarks.replicate.bench
 
 bench-iceberg: release-build

@@ -3,6 +3,7 @@
 # (as root, or with sudo that asks for no password), else it says what to install and ends with 1.
 # `install.sh test` also asks for what tests and benches need, `install.sh test compat` for what all of
 # other people's clients need besides. `install.sh mysql` asks for MariaDB instead of PostgreSQL.
+# `install.sh pgloader` also asks for that peer of `make bench-replicate`.
 # `install.sh servers` asks for what `make test` needs, `lint` for the linters, and `rust` for the compilers alone.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -69,6 +70,9 @@ if [ "${2:-}" = compat ] || is_for lint; then
     want node nodejs
     want npm npm
     want shellcheck shellcheck
+fi
+if is_for pgloader; then
+    want pgloader pgloader
 fi
 is_for mysql rust lint || have_postgres || missing+=(postgresql)
 

@@ -1,4 +1,4 @@
-"""`make bench-replicate`: `highwater replicate` beside a PostgreSQL subscription, between two servers on loopback.
+"""`make bench-replicate`: `highwater replicate` beside a PostgreSQL subscription, pgloader, a pipe and PyArrow.
 
 The times run from the command to the target's last commit, and a checksum confirms each copy. The ratios are the
 medians of the rounds.
@@ -7,10 +7,11 @@ Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no
 
 Environment:
   HW_RUNS=n     rounds (default 3)
-  HW_ROWS=n     rows of the narrow table, and of the larger cut-over (default 1000000); the audit gets twice as many
+  HW_ROWS=n     rows of each copied table, and of the larger cut-over (default 1000000); the audit gets twice as many
   HW_ORDERS=n   orders in the mix (default 50000)
   HW_TABLES=n   tables at the start (default 2000); a tenth of them get changes
-  HW_WORK=a,b   only these of narrow, orders, trips, pause and audit
+  HW_WORK=a,b   only these of move, lake, large_move, large_lake, trail, prepared, own, changes, orders, trips, pause
+                and audit
 """
 
 import os
@@ -19,11 +20,17 @@ from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
-from testing.benchmarks.replicate import audit, narrow, orders, pause, trips
+from testing.benchmarks.replicate import audit, crossing, narrow, orders, pause, trips
 from testing.benchmarks.replicate.servers import Servers
 from testing.benchmarks.verdict import main, report, rounded, say
 
 TARGETS = {
+    "move_of_pgloader": ("at least", 2),
+    "move_of_pipe": ("at least", 0.6),
+    "lake_of_pyarrow": ("at least", 0.5),
+    # Linear growth is 10. The rest allows for sorting the key, and for a table that outgrows the databases' caches.
+    "move_at_ten_times": ("at most", 12),
+    "lake_at_ten_times": ("at most", 12),
     "first_copy_of_native": ("at least", 1.2),
     "own_copy_of_native": ("at least", 1.5),
     "changes_of_native": ("at least", 0.9),
@@ -37,8 +44,12 @@ TARGETS = {
     "trail_bytes_per_row": ("at most", 120),
     "peak_mb": ("below", 200),
     "orders_peak_mb": ("below", 200),
+    "move_peak_mb": ("below", 300),
+    "lake_peak_mb": ("below", 300),
+    "large_move_peak_mb": ("below", 300),
+    "large_lake_peak_mb": ("below", 300),
 }
-WORKLOADS = ("narrow", "orders", "trips", "pause", "audit")
+WORKLOADS = ("move", "lake", "large_move", "large_lake", *narrow.PARTS, "orders", "trips", "pause", "audit")
 
 
 def setting(name: str, default: int) -> int:
@@ -55,8 +66,16 @@ class Bench:
     def measurements(self, chosen: list[str]) -> Iterator[dict[str, float]]:
         """Yields the figures of each run."""
         runs = setting("RUNS", 3)
-        if "narrow" in chosen:
-            yield from narrow.rounds(self.servers, setting("ROWS", 1_000_000), runs)
+        rows = setting("ROWS", 1_000_000)
+        if "move" in chosen:
+            yield from crossing.move_rounds(self.servers, rows, runs)
+        if "lake" in chosen:
+            yield from crossing.lake_rounds(self.servers, rows, runs)
+        for name in "move", "lake":
+            if f"large_{name}" in chosen:
+                yield crossing.at_ten_times(self.servers, name, rows)
+        if parts := set(chosen) & set(narrow.PARTS):
+            yield from narrow.rounds(self.servers, rows, runs, parts)
         if "orders" in chosen:
             count = setting("ORDERS", 50_000)
             yield from (orders.one_round(self.servers, count) for _ in range(runs))
@@ -66,9 +85,9 @@ class Bench:
             yield trips.per_batch(self.servers, max(1, tables // 10))
             yield trips.at_the_start(self.servers, tables)
         if "pause" in chosen:
-            yield pause.at_ten_times(self.servers, setting("ROWS", 1_000_000) // 10)
+            yield pause.at_ten_times(self.servers, rows // 10)
         if "audit" in chosen:
-            yield audit.of_verify(self.servers, 2 * setting("ROWS", 1_000_000))
+            yield audit.of_verify(self.servers, 2 * rows)
 
     def run(self) -> int:
         """Returns the exit code."""

@@ -64,7 +64,7 @@ def shop(servers: Servers, target_schema: str) -> Iterator[None]:
 def apply_sales(servers: Servers, orders: int, resume: Callable[[], object]) -> tuple[float, float]:
     """Returns the seconds that a backlog of orders takes, and the target's CPU seconds."""
     before = cpu_seconds(servers.target)
-    seconds = servers.apply_backlog(sales(orders), resume)
+    seconds = servers.apply_backlog(sales(orders), resume).seconds
     return seconds, cpu_seconds(servers.target) - before
 
 

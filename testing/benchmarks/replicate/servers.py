@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import resource
 import subprocess
 import tempfile
 import time
@@ -9,7 +10,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from testing.support import processes
+from testing.benchmarks.measure import cpu_us
+from testing.support import mysql, processes
 from testing.support.counting_relay import CountingRelay
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE, Postgres
 from testing.support.server import Server, build
@@ -47,12 +49,35 @@ def cpu_seconds(server: Postgres) -> float:
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
+def children_cpu_seconds() -> float:
+    """Returns the CPU time of the child processes that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+@dataclass
+class Cost:
+    """The elapsed and CPU seconds of one contender's work."""
+
+    seconds: float
+    # That of the copying programs.
+    cpu: float
+    databases_cpu: float
+    peak_mb: float | None = None
+
+    def figures(self, name: str) -> dict[str, float]:
+        """Returns the figures, with names that start with `name`."""
+        figures = {"s": self.seconds, "cpu_s": self.cpu, "databases_cpu_s": self.databases_cpu, "peak_mb": self.peak_mb}
+        return {f"{name}_{unit}": figure for unit, figure in figures.items() if figure is not None}
+
+
 @dataclass
 class Highwater:
     """A running server with one pipeline from the source."""
 
     server: Server
     source_url: str
+    start_seconds: float
 
     @property
     def pid(self) -> int:
@@ -84,13 +109,44 @@ class Highwater:
 
 
 class Servers:
-    """Two PostgreSQL servers on loopback."""
+    """Two PostgreSQL servers on loopback, and a MariaDB server while a workload needs it."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         ports = processes.free_ports(2)
         self.source = Postgres(folder / "source", ports[0], **SETTINGS)
         self.target = Postgres(folder / "target", ports[1], **SETTINGS)
+        self.mariadb_pid: int | None = None
+        self.lakes = folder / "lakes"
+        self.lakes.mkdir()
+
+    @contextlib.contextmanager
+    def mariadb(self) -> Iterator[mysql.Database]:
+        """Provides a new MariaDB server, with as large a cache as the others."""
+        server = mysql.Database("--innodb-buffer-pool-size=512M", "--innodb-log-file-size=256M")
+        try:
+            server.start()
+            self.mariadb_pid = int(Path(server.folder, "pid").read_text())
+            yield server
+        finally:
+            self.mariadb_pid = None
+            server.stop()
+
+    def databases_cpu(self) -> float:
+        """Returns the CPU seconds of all database servers."""
+        of_mariadb = cpu_us(self.mariadb_pid) / 1e6 if self.mariadb_pid else 0.0
+        return cpu_seconds(self.source) + cpu_seconds(self.target) + of_mariadb
+
+    def measure(self, work: Callable[[], object], highwater: Highwater | None = None) -> Cost:
+        """Returns the cost of `work`, with the CPU of the programs that it runs and of `highwater`."""
+
+        def programs_cpu() -> float:
+            return children_cpu_seconds() + (cpu_us(highwater.pid) / 1e6 if highwater else 0.0)
+
+        databases_before = self.databases_cpu()
+        programs_before = programs_cpu()
+        seconds = timed(work)
+        return Cost(seconds, programs_cpu() - programs_before, self.databases_cpu() - databases_before)
 
     @contextlib.contextmanager
     def source_database(self, sql: str) -> Iterator[None]:
@@ -113,40 +169,46 @@ class Servers:
         self.target.run(f"DROP DATABASE {COPY} WITH (FORCE)", "postgres")
 
     @contextlib.contextmanager
-    def highwater(self, source_port: int | None = None) -> Iterator[Highwater]:
+    def highwater(self, source_url: str | None = None) -> Iterator[Highwater]:
         """Provides a new server, and removes its pipeline afterwards."""
         with tempfile.TemporaryDirectory(dir=self.folder) as folder:
             server = Server(build(), folder)
+            server.configure(f"worker.allowed_paths = ['{self.lakes}']")
             try:
-                server.start()
-                running = Highwater(server, url(source_port or self.source.port, DATABASE))
+                running = Highwater(server, source_url or url(self.source.port, DATABASE), timed(server.start))
                 yield running
                 running.command("connector", "delete", SINK)
-                running.command("connector", "delete", DATABASE, "--drop-slot")
+                if running.source_url.startswith("postgres:"):
+                    running.command("connector", "delete", DATABASE, "--drop-slot")
             finally:
                 server.stop()
 
-    def await_target(self, query: str, start: Callable[[], object]) -> float:
-        """Returns the seconds from `start` until a query in the target is true."""
+    def await_target(self, query: str, start: Callable[[], object], highwater: Highwater | None = None) -> Cost:
+        """Returns the cost from `start` until a query in the target is true."""
         # A new psql for each attempt would take a notable share of the two cores.
         with contextlib.closing(self.target.session(COPY)) as session:
-            return timed(lambda: (start(), wait_until(query, lambda: session.run(f"{query};") == ["t"], PATIENCE)))
 
-    def apply_backlog(self, changes: str, resume: Callable[[], object]) -> float:
-        """Runs `changes` in the source, and returns the seconds from `resume` until the target has them."""
+            def work() -> None:
+                start()
+                wait_until(query, lambda: session.run(f"{query};") == ["t"], PATIENCE)
+
+            return self.measure(work, highwater)
+
+    def apply_backlog(self, changes: str, resume: Callable[[], object], highwater: Highwater | None = None) -> Cost:
+        """Runs `changes` in the source, and returns the cost from `resume` until the target has them."""
         self.source.run(changes)
         mark = self.source.run("INSERT INTO marks SELECT count(*) FROM marks RETURNING id")
-        return self.await_target(f"SELECT count(*) = 1 FROM marks WHERE id = {mark}", resume)
+        return self.await_target(f"SELECT count(*) = 1 FROM marks WHERE id = {mark}", resume, highwater)
 
     @contextlib.contextmanager
-    def subscription(self) -> Iterator[float]:
-        """Provides a disabled subscription that has finished its first copy, and the seconds that it took."""
+    def subscription(self) -> Iterator[Cost]:
+        """Provides a disabled subscription that has finished its first copy, and that copy's cost."""
         self.source.run("CREATE PUBLICATION everything FOR ALL TABLES")
         create = f"CREATE SUBSCRIPTION copy CONNECTION '{url(self.source.port, DATABASE)}' PUBLICATION everything"
         is_ready = "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel"
-        seconds = self.await_target(is_ready, lambda: self.target.run(create, COPY))
+        cost = self.await_target(is_ready, lambda: self.target.run(create, COPY))
         self.target.run("ALTER SUBSCRIPTION copy DISABLE", COPY)
-        yield seconds
+        yield cost
         self.target.run("DROP SUBSCRIPTION copy", COPY)
         self.source.run("DROP PUBLICATION everything")
 

@@ -3,8 +3,9 @@
 import contextlib
 from collections.abc import Iterator
 
-from testing.benchmarks.replicate.servers import MARKS, Servers
+from testing.benchmarks.replicate.servers import MARKS, Servers, url
 from testing.support.counting_relay import CountingRelay
+from testing.support.postgres import DATABASE
 
 CHANGES = 40_000
 
@@ -30,7 +31,7 @@ def per_batch(servers: Servers, tables: int) -> dict[str, float]:
         highwater.hold()
         relay.delay = 0.02
         backlog = f"SET synchronous_commit = off; {inserts}"
-        seconds = servers.apply_backlog(backlog, lambda: highwater.resume(relay))
+        seconds = servers.apply_backlog(backlog, lambda: highwater.resume(relay)).seconds
         counts = relay.take()
         return {"trips_per_batch": counts["trips"] / counts["commits"], "distant_changes_s": seconds}
 
@@ -41,7 +42,7 @@ def at_the_start(servers: Servers, tables: int) -> dict[str, float]:
         many_tables(servers, tables),
         contextlib.closing(CountingRelay(servers.source.port, 0.002)) as source,
         contextlib.closing(CountingRelay(servers.target.port, 0.002)) as target,
-        servers.highwater(source.port) as highwater,
+        servers.highwater(url(source.port, DATABASE)) as highwater,
     ):
         seconds = highwater.replicate(target.port)
         to_source, to_target = source.take()["trips"], target.take()["trips"]
