@@ -167,6 +167,13 @@ impl SnapshotIndex {
         (start.is_complete && is_continued).then_some(start.offsets)
     }
 
+    /// Returns true if a snapshot of the table has begun that every reader of the trail receives.
+    #[doc(hidden)]
+    pub fn has_shared_snapshot(&self, table: &str) -> bool {
+        let mut marks = self.marks.get(table).into_iter().flatten();
+        marks.any(|mark| matches!(mark.kind, MarkKind::Begin { is_baseline: false }))
+    }
+
     /// Returns the offset of the newest record of the selected tables. DDL does not count, nor do
     /// the records before a rename or drop, which every filter hides.
     pub fn last_record(&self, selects: impl Fn(&str) -> bool) -> Option<i64> {

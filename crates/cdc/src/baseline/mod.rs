@@ -79,6 +79,16 @@ pub trait Baselines: Send + Sync {
         Ok(0)
     }
 
+    /// Returns true if the source has finished a table of which a reader of the whole trail finds no
+    /// snapshot, as after a [direct copy](crate::direct).
+    ///
+    /// # Errors
+    /// When the log cannot be read.
+    #[doc(hidden)]
+    async fn has_bypassed_rows(&self, _topic: &str) -> Result<bool, ConnectorError> {
+        Ok(false)
+    }
+
     /// Returns the tables whose snapshot and later changes do not give their current rows, because
     /// they are stale or no longer captured. Returns `None` if the source's state cannot be read.
     async fn stale_tables(&self, _topic: &str) -> Option<Vec<String>> {

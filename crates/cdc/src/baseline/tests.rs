@@ -154,3 +154,13 @@ fn a_snapshot_is_not_used_after_a_gap_or_for_a_stale_table() {
     let missing = plan(&index(&[begin, end], 0), &wanted, &Ancestors::default()).unwrap_err();
     assert_eq!(missing.to_request, ["s.a"]);
 }
+
+#[test]
+fn a_baseline_is_no_snapshot_for_a_reader_of_the_whole_trail() {
+    let shared = snapshot("s.b").map(|mark| Record { is_baseline: false, ..mark });
+    let trail = [snapshot("s.a"), shared].concat();
+
+    let whole = index(&trail, 0);
+    assert_eq!(TABLES.map(|table| whole.has_shared_snapshot(table)), [false, true, false]);
+    assert!(!index(&trail, 3).has_shared_snapshot("s.b"));
+}

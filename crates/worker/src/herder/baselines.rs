@@ -394,6 +394,25 @@ impl Baselines for Herder {
         self.hidden_history(topic).await.map(HiddenHistory::end)
     }
 
+    async fn has_bypassed_rows(&self, topic: &str) -> Result<bool, ConnectorError> {
+        let source = Box::pin(self.trail_source(topic)).await?;
+        let mut finished = source.and_then(|source| source.report.tables).unwrap_or_default();
+        finished.retain(|_, state| *state != ReadState::Snapshot);
+
+        // The scan follows the report, so it has the marks of every finished read.
+        while !finished.is_empty() {
+            let mut trail = self.trails.get(topic).lock_owned().await;
+            let scanned = trail.scan.advance(&self.shared.cluster, topic, i64::MAX).await;
+            let is_at_end = scanned.map_err(|error| log_error(&error))?;
+
+            finished.retain(|table, _| !trail.scan.index.has_shared_snapshot(table));
+            if is_at_end {
+                break;
+            }
+        }
+        Ok(!finished.is_empty())
+    }
+
     async fn stale_tables(&self, topic: &str) -> Option<Vec<String>> {
         let source = self.source_writing(topic)?;
         let mut tables = Box::pin(self.uncaptured_tables(topic)).await?;

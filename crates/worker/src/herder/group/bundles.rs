@@ -1,6 +1,6 @@
 //! Chooses the tasks that share a worker: those of a source and of the sinks that read only its topics.
 
-use highwater_cdc::direct::SINK_KEY;
+use highwater_cdc::direct::{SINK_KEY, sink_names};
 use highwater_kafka::Subscription;
 
 use crate::config::ownership;
@@ -9,6 +9,7 @@ use crate::herder::Herder;
 use crate::plan::Plan;
 
 /// The number of tasks beyond which a pipeline's sinks are spread, so that it can use several servers.
+/// The sinks of a direct copy are never spread, because it works only within one process.
 const MAX_TASKS: usize = 4;
 
 /// Returns the tasks of each pipeline that fit on one worker. The source's task is the first.
@@ -23,14 +24,14 @@ pub(super) fn of_pipelines(herder: &Herder) -> Vec<Vec<Work>> {
     let mut bundles = Vec::new();
     for (name, plan) in &plans {
         let Some(source) = plan.tasks.first().and_then(|task| task.source()) else { continue };
-        let direct = source.given.get(SINK_KEY);
+        let listed = source.given.get(SINK_KEY).map_or("", String::as_str);
 
-        let mut sinks: Vec<_> =
-            plans.iter().filter(|(_, sink)| feeds(plan, sink)).map(|(name, _)| *name).collect();
-        // A direct copy works only within one process.
-        sinks.sort_by_key(|sink| Some(*sink) != direct);
+        let sinks = plans.iter().filter(|(_, sink)| feeds(plan, sink)).map(|(name, _)| *name);
+        let (direct, others): (Vec<_>, Vec<_>) =
+            sinks.partition(|sink| sink_names(listed).any(|own| own == sink.as_str()));
 
-        let members = [*name].into_iter().chain(sinks).take(MAX_TASKS);
+        let size = MAX_TASKS.max(1 + direct.len());
+        let members = [*name].into_iter().chain(direct).chain(others).take(size);
         bundles.push(members.map(|name| Work::Task(name.clone(), 0)).collect());
     }
     bundles

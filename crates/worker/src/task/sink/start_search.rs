@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_cdc::baseline::{Answer, Filter, Start};
+use highwater_cdc::direct::sink_names;
 use highwater_connector::remedy::Action;
 use highwater_connector::{Begin, ConnectorError, ErrorKind, TopicPartition, schema_topic};
 use highwater_kafka::{KafkaError, OffsetSpec};
@@ -241,19 +242,23 @@ impl StartSearch {
         Ok(listed.map_err(|error| log_error(&error))?.map_or(0, |listed| listed.offset))
     }
 
-    /// Returns true if the trail may lack existing rows, because they go or went directly to a sink.
-    /// Only that sink finds them, and only when it first reads the trail.
+    /// Returns true if the sink may not find all existing rows by reading the whole trail. Rows that
+    /// bypass the trail reach only the listed sinks, and only while the source offers them.
     async fn misses_direct_copy(&self, committed: Option<i64>) -> Result<bool, ConnectorError> {
         let topic = &*self.partition.topic;
-        let Some(sink) = self.baselines()?.direct_sink(topic) else { return Ok(false) };
+        let Some(sinks) = self.baselines()?.direct_sink(topic) else { return Ok(false) };
         if !self.baselines()?.offers_rows(topic).await? {
             return Ok(false);
         }
-        if self.group.strip_prefix("connect-") != Some(sink.as_str()) || committed > Some(0) {
+
+        let name = self.group.strip_prefix("connect-");
+        let is_listed = sink_names(&sinks).any(|sink| Some(sink) == name);
+        let has_offers = sink_names(&sinks).next().is_some();
+        if has_offers && !is_listed || committed > Some(0) {
             return Ok(true);
         }
-        // A sink that was reset finds tables that the source has finished without a snapshot.
-        Ok(matches!(self.baselines()?.start(topic, &|_| true, false).await?, Answer::NeedsRead(_)))
+        // The sink may have started late, or may have been reset or recreated.
+        self.baselines()?.has_bypassed_rows(topic).await
     }
 
     /// Returns the topic's id if the partition can be a trail.
