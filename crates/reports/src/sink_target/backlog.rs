@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::direct;
 use highwater_cdc::schema::SchemaAction;
 use highwater_control::cluster::Cluster;
 use highwater_kafka::{ErrorCode, KafkaError, OffsetSpec, ReadRecord};
@@ -130,7 +131,10 @@ impl Backlog {
                 change.actions.iter().for_each(|action| self.alter(*offset, &change.table, action));
             }
         } else if let Some(table) = event.qualified_table() {
-            self.add(*offset, table, event.operation);
+            // One record stands for all rows of a direct copy, which other sinks may have finished.
+            let is_direct = headers.iter().any(|(name, _)| name == direct::HEADER);
+            let operation = if is_direct { Operation::SnapshotEnd } else { event.operation };
+            self.add(*offset, table, operation);
         }
     }
 
