@@ -14,6 +14,8 @@ use serde_json::Value;
 use super::Hindrance;
 use super::ledger::Gap;
 
+const SKIPS_ROWS: &str = "the settings skip existing rows";
+
 /// Fails if the settings make the copy differ on purpose, or if tables are being read.
 pub(super) fn admit(pipeline: &Pipeline, captured: &SourceTables) -> Result<(), Hindrance> {
     if let Some(reason) = obstacle(pipeline, captured) {
@@ -44,6 +46,13 @@ pub(crate) fn is_idle(captured: &SourceTables, wanted: impl Fn(&str) -> bool) ->
 
 /// Returns the reason why the settings make the copy differ on purpose.
 pub(crate) fn obstacle(pipeline: &Pipeline, captured: &SourceTables) -> Option<&'static str> {
+    obstacle_in_settings(pipeline)
+        .or((!captured.reads_data).then_some(SKIPS_ROWS))
+        .or((!captured.takes_requests).then_some("the source reads no changes"))
+}
+
+/// Does what [`obstacle`] does, apart from the source's snapshot mode.
+pub(crate) fn obstacle_in_settings(pipeline: &Pipeline) -> Option<&'static str> {
     let Pipeline { source, sink, .. } = pipeline;
     let is_set = |connector: &Connector, key| !connector.setting(key).is_empty();
     let is_other = |key, value| is_set(sink, key) && sink.setting(key) != value;
@@ -61,8 +70,7 @@ pub(crate) fn obstacle(pipeline: &Pipeline, captured: &SourceTables) -> Option<&
         (is_set(source, "cdc.users.exclude"), "the source skips the changes of some users"),
         (is_other("insert.mode", "upsert"), "the sink's insert.mode is not upsert"),
         (is_other("primary.key.mode", "record_key"), "the sink chooses its own keys"),
-        (begins_at_end || reads_some || !captured.reads_data, "the settings skip existing rows"),
-        (!captured.takes_requests, "the source reads no changes"),
+        (begins_at_end || reads_some, SKIPS_ROWS),
     ];
     obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
 }

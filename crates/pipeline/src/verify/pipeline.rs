@@ -1,5 +1,6 @@
 //! Compares each copy of a pipeline with its source, through the server's logins, and repairs it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_api::build;
@@ -44,6 +45,8 @@ struct CopyComparisons {
     is_repaired: bool,
     /// The tables that this command has rebuilt. One that stops again needs the operator.
     rebuilt: Vec<String>,
+    /// The warnings that the operator has received.
+    warnings: BTreeSet<String>,
 }
 
 /// Runs one pass over every copy of a pipeline, or over the destination `only`. A difference must
@@ -89,13 +92,20 @@ async fn compare(
         let name = copy.name.clone();
         let sink = copy.part.clone();
         let status = fetch(api, &path).await?;
-        let mut compared =
-            CopyComparisons { name, sink, status, is_repaired: false, rebuilt: Vec::new() };
+        let mut compared = CopyComparisons {
+            name,
+            sink,
+            status,
+            is_repaired: false,
+            rebuilt: Vec::new(),
+            warnings: BTreeSet::new(),
+        };
         // The server finishes the comparison or repair of a command that was killed.
         compared.wait(api).await?;
         if compared.status.obstacle.clone().flatten().is_none() {
             compared.status = post(api, &path, request).await?;
             compared.wait(api).await?;
+            compared.report_warnings(api);
         }
         results.push(compared);
     }
@@ -136,6 +146,15 @@ impl CopyComparisons {
             self.status = fetch(api, &own_path(&self.sink, "/verify")).await?;
         }
         Ok(())
+    }
+
+    /// Passes on the warnings of the server's comparison, each of them once.
+    fn report_warnings(&mut self, api: &dyn Server) {
+        for warning in self.status.warnings.iter().flatten() {
+            if self.warnings.insert(warning.clone()) {
+                api.operator().warn(&safe(format!("destination {}: {warning}", self.name)));
+            }
+        }
     }
 
     /// Rebuilds the tables of a plan, and starts a comparison, which waits for them.
@@ -226,7 +245,9 @@ impl Verified {
             post(api, &own_path(&copy.sink, "/repair"), &request).await?
         };
         copy.is_repaired = true;
-        copy.wait(api).await
+        copy.wait(api).await?;
+        copy.report_warnings(api);
+        Ok(())
     }
 
     /// Returns true if a comparison that is possible did not run to its end.

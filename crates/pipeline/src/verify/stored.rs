@@ -22,6 +22,7 @@ use highwater_control::kind::{
 use highwater_control::selection::internal::{selectable_tables, with_present_names};
 use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::{Server, fetch, own_path};
+use highwater_control::text::shell_word;
 use highwater_database::Address;
 use highwater_verify::{
     CopyOptions, Database, Engine, Error, Listed, Options, RowSource, TableReport,
@@ -32,6 +33,7 @@ use super::advice::{Advice, advice};
 use super::rows::{RowLogin, prefixed_lists};
 use super::verdict::{self, CUT_OVER, DIFFERENT};
 use super::{ignore_hidden_columns, report};
+use crate::audit::scope;
 use crate::waiting::wait_for_pipeline;
 
 /// Maximum time for which a comparison waits until the pipeline has caught up.
@@ -55,7 +57,7 @@ pub struct Findings {
 
 impl Findings {
     pub(crate) fn result(&self, pipeline: &Pipeline) -> FinishedComparison {
-        result(&self.comparison, pipeline, &self.all)
+        result(&self.comparison, pipeline, &self.all, false)
     }
 }
 
@@ -208,7 +210,9 @@ impl StoredPipeline {
 
         pipeline.source.config =
             with_present_names(api, &self.source, &pipeline.source.config).await?;
-        Ok((result(&comparison, &pipeline, &all), Findings { comparison, all }))
+        let can_repair =
+            self.repair_condition.is_some() && scope::obstacle_in_settings(&pipeline).is_none();
+        Ok((result(&comparison, &pipeline, &all, can_repair), Findings { comparison, all }))
     }
 
     /// Returns the columns by which the sink finds a row of a captured table, if there are any.
@@ -375,7 +379,13 @@ fn refused(what: impl Into<String>) -> CommandError {
 }
 
 /// Returns the report of `highwater verify`, with the verdict and each table's remedy.
-fn result(comparison: &Comparison, pipeline: &Pipeline, all: &[Listed]) -> FinishedComparison {
+/// `can_repair` is true if a repair of this one copy is worth trying.
+fn result(
+    comparison: &Comparison,
+    pipeline: &Pipeline,
+    all: &[Listed],
+    can_repair: bool,
+) -> FinishedComparison {
     let mut result = report::body(comparison);
     for (entry, report) in result.tables.iter_mut().zip(&comparison.reports) {
         entry.keys.truncate(Options::default().max_keys);
@@ -383,7 +393,21 @@ fn result(comparison: &Comparison, pipeline: &Pipeline, all: &[Listed]) -> Finis
         entry.table = Some(qualified(&report.source));
         entry.remedy = report.is_different().then(|| remedy(comparison, pipeline, all, report));
     }
-    let error = verdict::outcome(comparison, Some(pipeline), all, false).err();
+
+    let mut error = verdict::outcome(comparison, Some(pipeline), all, false).err();
+    // A repair fixes whatever a snapshot does, and spares the other readers.
+    if can_repair && result.tables.iter().flat_map(|it| &it.remedy).any(|it| it.snapshot) {
+        error = error.map(|error| {
+            let remedy = format!(
+                "run highwater pipeline repair {}, which corrects only this copy; if that does not \
+                 help, {}",
+                shell_word(&pipeline.source.name),
+                error.remedy
+            );
+            error.remedy(remedy)
+        });
+    }
+
     let state = match &error {
         None => VerifyState::Equal,
         Some(error) if error.code == DIFFERENT => VerifyState::Different,
