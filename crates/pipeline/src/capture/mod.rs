@@ -94,9 +94,9 @@ impl Capture {
         let no_settings = Settings::new();
         let settings = webhook.as_ref().map(WebhookRequest::parsed_settings).transpose()?;
         let mut readers =
-            vec![TrailReader { kind: Kind::Stream, name, url: "", settings: &no_settings }];
-        if let Some((webhook, settings)) = webhook.as_ref().zip(settings.as_ref()) {
-            readers.push(TrailReader { kind: Kind::Webhook, name, url: &webhook.url, settings });
+            vec![TrailReader { kind: Kind::Stream, name, target: None, settings: &no_settings }];
+        if let Some(settings) = &settings {
+            readers.push(TrailReader { kind: Kind::Webhook, name, target: None, settings });
         }
 
         let defaults = of_new_source(EntryPolicy::COMMAND, Some(plan.form), engine, &readers);

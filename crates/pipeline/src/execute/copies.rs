@@ -1,6 +1,6 @@
 //! The steps that prepare and start a copy, whatever its target is.
 
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use highwater_connector::qualified_name;
 use highwater_control::connector::{adopts_position, has_snapshot_rows};
 use highwater_control::error::CommandError;
@@ -36,6 +36,13 @@ pub(super) enum FirstRows {
     Unproven,
     /// The copy has them, or the source delivers none.
     NotNeeded,
+}
+
+/// A copy whose target is ready for its sink.
+pub(super) struct PreparedCopy<'a> {
+    pub(super) sink: &'a PartIntent,
+    pub(super) draft: &'a Draft,
+    pub(super) first_rows: FirstRows,
 }
 
 /// Deletes both new connectors if an earlier connector has left records in their trail.
@@ -115,12 +122,8 @@ pub(super) async fn prepare(
 }
 
 /// Starts a copy whose source runs.
-pub(super) async fn start(
-    api: &dyn Server,
-    sink: &PartIntent,
-    draft: &Draft,
-    first_rows: FirstRows,
-) -> Result<()> {
+pub(super) async fn start(api: &dyn Server, copy: &PreparedCopy<'_>) -> Result<()> {
+    let PreparedCopy { sink, draft, first_rows } = *copy;
     let source = &draft.name;
     match first_rows {
         FirstRows::Baseline => api.operator().note(&format!(
@@ -138,30 +141,34 @@ pub(super) async fn start(
     connectors::start(api, sink).await
 }
 
-/// Starts a new source, and its copy while the source's first reads are still being watched.
+/// Starts a new source, and its copies while the source's first reads are still being watched.
 pub(super) async fn start_with_source(
     api: &dyn Server,
     source: &PartIntent,
-    sink: &PartIntent,
-    draft: &Draft,
-    first_rows: FirstRows,
+    copies: &[PreparedCopy<'_>],
 ) -> Result<()> {
     let client = Client::new(api);
     let mut source_start = Box::pin(connectors::start(api, source));
-    let sink_start = Box::pin(start(api, sink, draft, first_rows));
+    let is_first_snapshot = copies.iter().all(|it| it.first_rows == FirstRows::FirstSnapshot);
 
     tokio::select! {
         started = &mut source_start => {
             started?;
-            sink_start.await
+            for copy in copies {
+                Box::pin(start(api, copy)).await?;
+            }
+            Ok(())
         }
-        () = until_running(client, &source.name), if first_rows == FirstRows::FirstSnapshot => {
-            let (source_started, sink_started) = join(source_start, sink_start).await;
+        () = until_running(client, &source.name), if is_first_snapshot => {
+            let sink_starts = join_all(copies.iter().map(|copy| start(api, copy)));
+            let (source_started, sinks_started) = join(source_start, sink_starts).await;
             if source_started.is_err() {
                 // The next run recognises a new sink by this state. The source's error matters more.
-                let _ = client.stop(&sink.name).await;
+                for copy in copies {
+                    let _ = client.stop(&copy.sink.name).await;
+                }
             }
-            source_started.and(sink_started)
+            source_started.and(sinks_started.into_iter().collect())
         }
     }
 }

@@ -8,7 +8,7 @@ use highwater_control::internal::ConnectorState;
 use highwater_control::remedy::RETRY;
 use highwater_control::server::Server;
 
-use super::copies::{self, FirstRows};
+use super::copies::{self, FirstRows, PreparedCopy};
 use super::removal::remove_member;
 use super::{connectors, overwrite, publication, webhooks};
 use crate::file::PipelineSpec;
@@ -131,13 +131,14 @@ impl<'a> StepExecutor<'a> {
             }
             PipelineStep::Start(part) => connectors::start(api, part).await?,
             PipelineStep::StartCopy(sink) => {
-                let first_rows = self.first_rows_of(sink)?;
-                copies::start(api, sink, &self.copy(sink)?.draft, first_rows).await?;
-            }
-            PipelineStep::StartWithSource(sink) => {
-                let first_rows = self.first_rows_of(sink)?;
-                copies::start_with_source(api, source, sink, &self.copy(sink)?.draft, first_rows)
+                let copy = self.prepared(sink);
+                copies::start(api, &copy.ok_or_else(|| unmet_precondition("a prepared target"))?)
                     .await?;
+            }
+            PipelineStep::StartWithSource => {
+                let sinks = intent.destinations.iter().filter(|it| it.kind == Kind::Copy);
+                let prepared: Vec<_> = sinks.filter_map(|it| self.prepared(&it.part)).collect();
+                copies::start_with_source(api, source, &prepared).await?;
             }
             PipelineStep::RestartIfFailed(part) => connectors::restart_if_failed(api, part).await?,
             PipelineStep::ReadAgain => connectors::read_again(api, intent).await?,
@@ -186,11 +187,10 @@ impl<'a> StepExecutor<'a> {
         found.ok_or_else(|| unmet_precondition("a checked target"))
     }
 
-    fn first_rows_of(&self, sink: &PartIntent) -> Result<FirstRows> {
-        self.first_rows
-            .get(&sink.name)
-            .copied()
-            .ok_or_else(|| unmet_precondition("a prepared target"))
+    fn prepared<'b>(&'b self, sink: &'b PartIntent) -> Option<PreparedCopy<'b>> {
+        let first_rows = *self.first_rows.get(&sink.name)?;
+        let copy = self.copies.iter().find(|copy| copy.draft.sink == sink.name)?;
+        Some(PreparedCopy { sink, draft: &copy.draft, first_rows })
     }
 
     fn recorded(&mut self) -> Result<&mut RecordedChange<'a>> {

@@ -44,8 +44,8 @@ pub(crate) enum PipelineStep<'a> {
     Start(&'a PartIntent),
     /// Starts a copy, with a snapshot if its trail cannot fill it.
     StartCopy(&'a PartIntent),
-    /// Starts a new source together with this copy.
-    StartWithSource(&'a PartIntent),
+    /// Starts a new source together with all prepared copies.
+    StartWithSource,
     RestartIfFailed(&'a PartIntent),
     /// Requests the snapshots that give existing destinations the rows and columns they have gained.
     ReadAgain,

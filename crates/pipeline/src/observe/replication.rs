@@ -34,7 +34,7 @@ pub(crate) struct RequestedCopy {
     pub(crate) request: SourceRequest,
     pub(crate) plan: SourceConfigBuilder,
     pub(crate) copy: CheckedCopy,
-    /// Whether both databases are PostgreSQL.
+    /// Whether the source, the target and the sink's settings allow a direct copy.
     can_copy_directly: bool,
 }
 
@@ -58,13 +58,21 @@ impl RequestedCopy {
         let mut copy =
             CheckedCopy::new(plan.form, kind, kind.target(target_url, operator)?, options)?;
 
-        let url = copy.target.url();
         let draft = &mut copy.draft;
-        let can_copy_directly = direct::is_possible(engine, &url);
-        if draft.options.copies_directly == Some(true) && !can_copy_directly {
-            return Err(CommandError::usage("--copy direct needs PostgreSQL as source and target")
-                .remedy("omit --copy"));
+        let settings = settings_of(&json!(draft.options.sink_settings));
+        let is_possible = direct::is_possible(engine, kind);
+        let obstacle = direct::obstacle(&settings);
+        if draft.options.copies_directly == Some(true) {
+            if !is_possible {
+                let what = "--copy direct needs PostgreSQL, MySQL or MariaDB as its source, and a \
+                            database or Iceberg as its target";
+                return Err(CommandError::usage(what).remedy("omit --copy"));
+            }
+            if let Some(key) = obstacle {
+                operator.warn(&format!("--copy direct may have no effect with the sink's {key}"));
+            }
         }
+        let can_copy_directly = is_possible && obstacle.is_none();
 
         draft.source = source;
         draft.definitions = kinds.definitions(plan.form);
@@ -74,9 +82,12 @@ impl RequestedCopy {
             draft.named_tables.clone_from(&request.tables);
         }
 
-        let settings = settings_of(&json!(draft.options.sink_settings));
-        let reader =
-            TrailReader { kind: Kind::Copy, name: &draft.sink, url: &url, settings: &settings };
+        let reader = TrailReader {
+            kind: Kind::Copy,
+            name: &draft.sink,
+            target: Some(kind),
+            settings: &settings,
+        };
         plan.add_defaults(of_new_source(EntryPolicy::COMMAND, Some(plan.form), engine, &[reader]));
         Ok(Self { request, plan, copy, can_copy_directly })
     }
@@ -99,7 +110,7 @@ impl RequestedCopy {
 
         self.copy.derive_source_settings(api, self.plan.form).await?;
         self.plan.given.extend(self.copy.source_settings.clone());
-        self.plan.given.extend(direct::setting(&self.copy.draft)?);
+        self.plan.given.extend(direct::source_setting(&self.copy.draft)?);
         self.update_draft()?;
 
         let is_unchanged = self.runs_unchanged(api).await?;

@@ -3,7 +3,7 @@
 use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
 use highwater_connector::UrlForm;
-use highwater_control::kind::{Settings, setting};
+use highwater_control::kind::{Settings, TargetKind, setting};
 use highwater_control::selection::internal::EXTENSION_TABLES;
 use highwater_control::text::plain;
 use highwater_verify::Engine;
@@ -42,7 +42,8 @@ const WRITES_OTHER_ROWS: [(&str, &str); 7] = [
 pub(crate) struct TrailReader<'a> {
     pub(crate) kind: Kind,
     pub(crate) name: &'a str,
-    pub(crate) url: &'a str,
+    /// The kind of a copy's target.
+    pub(crate) target: Option<&'a dyn TargetKind>,
     /// The settings that the operator has given.
     pub(crate) settings: &'a Settings,
 }
@@ -110,12 +111,16 @@ pub(crate) fn of_new_source(
         set(NEED_EVENTS_KEY, "true");
     }
 
-    if let [only] = readers
-        && has_only_copies
-        && policy.copies_directly
-        && direct::is_possible(engine, only.url)
+    // Any other reader would need a second read of every table.
+    let takes_direct_copy = |it: &TrailReader<'_>| {
+        it.target.is_some_and(|target| direct::is_possible(engine, target))
+            && direct::obstacle(it.settings).is_none()
+    };
+    if policy.copies_directly
+        && readers.iter().all(takes_direct_copy)
+        && let Some(sinks) = direct::sink_list(readers.iter().map(|it| it.name).collect())
     {
-        set(SINK_KEY, only.name);
+        set(SINK_KEY, &sinks);
     }
     defaults
 }

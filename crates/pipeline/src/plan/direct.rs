@@ -1,35 +1,101 @@
 //! Chooses the path of the first copy. No I/O.
 
-use highwater_cdc::direct::SINK_KEY;
-use highwater_control::endpoint::Endpoint;
+use highwater_cdc::direct::{SINK_KEY, sink_names};
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Draft, name_taken};
+use highwater_control::kind::{Draft, Settings, TargetKind, name_taken, setting};
 use highwater_verify::Engine;
 use serde_json::Value;
 
 pub(crate) const SUGGESTION: &str = "If nothing else needs the existing rows from the trail, --copy direct \
     makes the first copy of a new pipeline faster.";
 
-/// Returns true if a direct copy is possible from a source of this engine to the target at `url`.
-pub(crate) fn is_possible(source: Option<Engine>, url: &str) -> bool {
-    let target = Endpoint::new("target", url, &|_| None).ok().map(|target| target.engine);
-    source == Some(Engine::Postgres) && target == source
+/// The kinds of target whose sinks take a direct copy.
+const TARGET_KINDS: [&str; 2] = ["sql", "iceberg"];
+
+/// The settings with which a sink declines every table, or does not read the trail from its start.
+/// Each has the values that do neither.
+const SINK_OBSTACLES: [(&str, &[&str]); 11] = [
+    ("write.mode", &["mirror"]),
+    ("insert.mode", &["upsert"]),
+    ("primary.key.mode", &["record_key"]),
+    ("primary.key.fields", &[]),
+    ("delete.enabled", &["true"]),
+    ("snapshot.delete.enabled", &["true"]),
+    ("transforms", &[]),
+    ("connector.class", &[]),
+    ("begin", &["auto", "earliest"]),
+    ("consumer.override.auto.offset.reset", &["earliest"]),
+    ("consumer.override.group.id", &[]),
+];
+
+/// Returns true if a source of this engine can copy directly to this kind of target.
+pub(crate) fn is_possible(source: Option<Engine>, target: &dyn TargetKind) -> bool {
+    source == Some(Engine::Postgres) && TARGET_KINDS.contains(&target.name())
+}
+
+/// Returns the key among a sink's `settings` that keeps it from taking a direct copy.
+pub(crate) fn obstacle(settings: &Settings) -> Option<&'static str> {
+    let is_obstacle = |(key, harmless): &(&str, &[&str])| {
+        let value = setting(settings, key);
+        !value.is_empty() && !harmless.iter().any(|it| it.eq_ignore_ascii_case(value))
+    };
+    SINK_OBSTACLES.into_iter().find(is_obstacle).map(|(key, _)| key)
+}
+
+/// Returns the value of [`SINK_KEY`] for these sinks, whatever their order is (rule U10). Returns
+/// `None` if there is no sink, or the list cannot hold one of the names.
+pub(crate) fn sink_list(mut sinks: Vec<&str>) -> Option<String> {
+    sinks.sort_unstable();
+    let list = sinks.join(",");
+    let is_readable = !sinks.is_empty() && sink_names(&list).eq(sinks);
+    is_readable.then_some(list)
 }
 
 /// Returns the source's setting for `--copy`, if it needs one.
-pub(crate) fn setting(draft: &Draft) -> Result<Option<(String, Value)>, CommandError> {
+pub(crate) fn source_setting(draft: &Draft) -> Result<Option<(String, Value)>, CommandError> {
     let stored = draft.stored_source.as_ref().map(|it| it[SINK_KEY].as_str().unwrap_or_default());
     let sink = match (draft.options.copies_directly, stored) {
-        (Some(true), Some(stored)) if stored != draft.sink => {
+        (Some(true), None) => draft.sink.as_str(),
+        (Some(true), Some(stored)) if sink_names(stored).any(|sink| sink == draft.sink) => stored,
+        (Some(true), Some(_)) => {
             let what = format!(
                 "connector {} already exists, and only a new one can copy directly",
                 draft.name
             );
             return Err(name_taken(what, "omit --copy direct"));
         }
-        (Some(true), _) => draft.sink.as_str(),
         (Some(false), Some(stored)) if !stored.is_empty() => "",
         _ => return Ok(None),
     };
     Ok(Some((SINK_KEY.to_owned(), sink.into())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_is_sorted_and_is_read_back() {
+        assert_eq!(sink_list(vec!["shop-lake", "shop-db"]).unwrap(), "shop-db,shop-lake");
+        for sinks in [vec![], vec!["a,b"], vec!["a", " b"]] {
+            assert_eq!(sink_list(sinks), None);
+        }
+    }
+
+    #[test]
+    fn only_a_setting_that_departs_from_a_plain_copy_is_an_obstacle() {
+        for (key, value, is_obstacle) in [
+            ("write.mode", "history", true),
+            ("write.mode", " Mirror", false),
+            ("delete.enabled", "false", true),
+            ("begin", "snapshot", true),
+            ("begin", "earliest", false),
+            ("transforms", "mask", true),
+            ("transforms", "", false),
+            ("batch.size", "10", false),
+        ] {
+            let settings = Settings::from([(key.to_owned(), value.to_owned())]);
+            assert_eq!(obstacle(&settings), is_obstacle.then_some(key), "{key}={value}");
+        }
+    }
 }

@@ -141,10 +141,14 @@ impl<'a> StepPlanner<'a> {
 
     fn start_source_and_copies(&mut self) {
         let source = &self.intent.source;
-        let mut copies = self.starting_copies();
+        let copies = self.starting_copies();
         if source.is_new() && !copies.is_empty() {
-            self.add(PipelineStep::StartWithSource(copies.remove(0)));
-        } else if self.intent.starts(source) {
+            // A direct copy waits for every sink.
+            self.add(PipelineStep::StartWithSource);
+            return;
+        }
+
+        if self.intent.starts(source) {
             self.add(PipelineStep::Start(source));
         } else if !copies.is_empty() {
             self.add(PipelineStep::RestartIfFailed(source));
@@ -279,7 +283,7 @@ mod tests {
             prop_assert_eq!(plan.consequences(), printed);
 
             let source_change = position(&plan, |it| matches!(it, Reconfigure(own) if own.name == "source"));
-            let first_start = position(&plan, |it| matches!(it, Start(_) | StartWithSource(_)));
+            let first_start = position(&plan, |it| matches!(it, Start(_) | StartWithSource));
             for DestinationIntent { kind, part, .. } in &intent.destinations {
                 if part.is_changed() && intent.source.is_changed() {
                     let change = position(&plan, |it| {

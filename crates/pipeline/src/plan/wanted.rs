@@ -133,7 +133,7 @@ impl<'a> Wanted<'a> {
         let readers = destinations.iter().map(|it| TrailReader {
             kind: it.kind,
             name: &it.part.name,
-            url: &it.url,
+            target: if it.kind == Kind::Copy { context.kinds.target(&it.url).ok() } else { None },
             settings: &it.part.keys,
         });
         let form = reader.spelling.as_ref().map(|it| it.form);

@@ -54,7 +54,7 @@ pub(crate) enum SchemaFlag {
 pub(crate) enum CopyFlag {
     /// Through the trail, where every reader finds the rows.
     Trail,
-    /// From PostgreSQL to PostgreSQL without the trail, which is faster.
+    /// Without the trail, which is faster. From PostgreSQL, MySQL or MariaDB to a database or Iceberg.
     Direct,
 }
 
