@@ -46,6 +46,9 @@ pub(crate) struct Ledger {
     /// The source's commit time of the last applied change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) source_time_us: Option<i64>,
+    /// The offset of the last direct copy, until a barrier has shown that no further table follows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) last_direct_copy: Option<i64>,
 }
 
 impl Stored for Ledger {
@@ -88,6 +91,7 @@ impl Ledger {
     /// Makes all tables apply the following records, whatever their offsets are.
     pub(super) fn begin_pass(&mut self) {
         self.pass = Uuid::new_v4().simple().to_string();
+        self.last_direct_copy = self.last_direct_copy.map(|_| -1);
         for entry in self.tables.values_mut() {
             if entry.snapshot_from.take().is_some() {
                 entry.note(Defect::Skipped, -1);

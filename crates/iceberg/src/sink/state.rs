@@ -115,10 +115,18 @@ impl State {
         }
     }
 
+    /// Returns true if a barrier has ended the direct copies, and readers do not know that yet.
+    pub(super) fn is_outdated(&self) -> bool {
+        !self.is_frozen
+            && self.stored.last_direct_copy.is_some()
+            && self.ledger.last_direct_copy.is_none()
+    }
+
     /// An idle table gets no commits, so this table's marks stand for all selected tables.
     fn store(&mut self) -> Result<()> {
         let mut entries = self.stored.tables.values();
         let is_complete = self.stored.next_offset.is_some()
+            && self.stored.last_direct_copy.is_none()
             && entries.all(|entry| {
                 entry.defect().is_none()
                     && entry.pending_since_ms.is_none()

@@ -253,11 +253,11 @@ impl Writer {
             Duration::ZERO,
             &self.reporter.departed_tables(),
         )?;
-        Ok(self
-            .applier
-            .lake
-            .tables()
-            .any(|(_, mirror, entry)| mirror.is_outdated(entry, next_offset)))
+
+        let lake = &self.applier.lake;
+        let has_outdated_table =
+            lake.tables().any(|(_, mirror, entry)| mirror.is_outdated(entry, next_offset));
+        Ok(has_outdated_table || lake.state.is_outdated())
     }
 
     pub(super) fn fail(&mut self, error: &ConnectorError) {

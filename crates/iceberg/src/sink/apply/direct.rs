@@ -275,6 +275,7 @@ impl Applier {
 
         self.end_snapshot(change)?;
         self.lake.counts.rows += count;
+        self.lake.state.ledger.last_direct_copy = Some(change.record.offset);
 
         // Other sources read the rows at different times. They are consistent only with the changes
         // that follow the record, and a barrier is after those.

@@ -126,8 +126,9 @@ impl Applier {
             self.compare_stamps(next_offset);
         }
 
-        let mut doubts =
+        let of_tables =
             self.lake.mirrors.values().filter_map(|it| it.checkpoint.doubt.or(it.first_stamped));
+        let mut doubts = of_tables.chain(self.lake.state.ledger.last_direct_copy);
         if self.inquiry.pending.is_none()
             && (doubts.any(|offset| offset < next_offset) || !self.due_repairs().is_empty())
         {
@@ -167,6 +168,7 @@ impl Applier {
             }
         }
 
+        self.lake.state.ledger.last_direct_copy.take_if(|offset| *offset < pending.covers);
         self.inquiry.pending = None;
         if self.lake.mirrors.values().all(|mirror| mirror.checkpoint.doubt.is_none()) {
             self.displaced.clear();
