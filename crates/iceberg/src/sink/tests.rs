@@ -1,5 +1,8 @@
 //! The destinations' conformance suite, on a lake in a folder.
 
+mod direct;
+mod pipeline;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -9,6 +12,7 @@ use highwater_destination::conformance::{self, Scenario, Subject};
 use tempfile::TempDir;
 
 use super::IcebergStore;
+use crate::settings::Settings;
 use crate::{Allowed, IcebergSink, Inspector, TargetUrl};
 
 struct Folder {
@@ -32,6 +36,16 @@ impl Folder {
             ("iceberg.commit.interval.ms".to_owned(), "0".to_owned()),
         ])
     }
+
+    fn settings(&self) -> Settings {
+        let paths = AllowedPaths::new("worker.allowed_paths", [self.root.path().to_owned()]);
+        let sink = IcebergSink::new(Allowed::new(paths, |_| Err("is not allowed".to_owned())))
+            .with_cache(self.root.path().join("cache"));
+        let mut settings =
+            sink.settings(&sink.config().parse(&self.config(), &[]).unwrap()).unwrap();
+        settings.connector = "copy".to_owned();
+        settings
+    }
 }
 
 impl Subject for Folder {
@@ -45,13 +59,7 @@ impl Subject for Folder {
     }
 
     fn store(&self) -> impl Store {
-        let paths = AllowedPaths::new("worker.allowed_paths", [self.root.path().to_owned()]);
-        let sink = IcebergSink::new(Allowed::new(paths, |_| Err("is not allowed".to_owned())))
-            .with_cache(self.root.path().join("cache"));
-        let mut settings =
-            sink.settings(&sink.config().parse(&self.config(), &[]).unwrap()).unwrap();
-        settings.connector = "copy".to_owned();
-        IcebergStore::new(settings)
+        IcebergStore::new(self.settings())
     }
 
     async fn notes(&mut self, table: &str) -> Vec<String> {
