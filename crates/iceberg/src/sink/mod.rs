@@ -7,7 +7,7 @@
 //!
 //! `apply` decides the effect of a record, `layout` reads its rows, and `value` converts them.
 //! `mirror` writes one table, whose schema `evolve` plans. `lake` holds all of them. `publication`
-//! decides what readers see of a commit.
+//! decides what readers see of a commit. `apply::direct` loads the rows of a direct copy.
 
 mod apply;
 mod checkpoint;
