@@ -6,7 +6,7 @@ use std::mem::{Discriminant, discriminant};
 
 use super::batch::present;
 use super::{Binding, Column, Verb, join, steps};
-use crate::record::Action;
+use crate::record::{Action, Row};
 
 /// A `COPY` statement, and the kind of change that it can write.
 pub(crate) struct CopyIn {
@@ -27,22 +27,30 @@ impl CopyIn {
         // COPY ignores rules, and does not store the values of a partition's key.
         let is_plain = !binding.table.is_linked && binding.list.is_none();
         let inserts = !listed.is_empty() && matches!(step.verb, Verb::Insert | Verb::Upsert);
-        let reads_differently = |at: &usize| binding.column(*at).is_some_and(has_interval_fields);
-        if !is_plain || !inserts || listed.iter().any(reads_differently) {
+        if !is_plain || !inserts {
             return None;
         }
-        let names = join(&listed, ", ", |at| binding.quoted(*at).to_owned());
-        let sql = format!("COPY {} ({names}) FROM STDIN", binding.name);
-        Some(Self { sql, action: discriminant(action), present: step.columns, listed })
+
+        let copy = Self::of_columns(binding, listed)?;
+        Some(Self { action: discriminant(action), present: step.columns, ..copy })
     }
 
-    /// Returns the `COPY` for rows that a source has formatted. `columns` are quoted.
-    pub(crate) fn direct(binding: &Binding, columns: &[String], is_binary: bool) -> Self {
-        let columns = columns.join(", ");
-        let format = if is_binary { "binary" } else { "text" };
-        let sql = format!("COPY {} ({columns}) FROM STDIN (FORMAT {format})", binding.name);
+    /// Returns the `COPY` for converted rows, or `None` if it would read a value of one of the `listed`
+    /// columns differently than an `INSERT`.
+    pub(crate) fn of_columns(binding: &Binding, listed: Vec<usize>) -> Option<Self> {
+        if listed.iter().any(|at| binding.column(*at).is_some_and(has_interval_fields)) {
+            return None;
+        }
+        Some(Self::direct(binding, listed, false))
+    }
+
+    /// Returns the `COPY` for rows that a source has formatted.
+    pub(crate) fn direct(binding: &Binding, listed: Vec<usize>, is_binary: bool) -> Self {
+        let names = join(&listed, ", ", |at| binding.quoted(*at).to_owned());
+        let format = if is_binary { " (FORMAT binary)" } else { "" };
+        let sql = format!("COPY {} ({names}) FROM STDIN{format}", binding.name);
         // No change with a row has this action.
-        Self { sql, action: discriminant(&Action::Gap), present: Vec::new(), listed: Vec::new() }
+        Self { sql, action: discriminant(&Action::Gap), present: Vec::new(), listed }
     }
 
     /// Appends the row of a change to `data`. Returns false if the statement cannot write it.
@@ -51,8 +59,13 @@ impl CopyIn {
             discriminant(action) == self.action && present(row).eq(self.present.iter().copied())
         });
         let Some(row) = row else { return false };
-        push_line(data, self.listed.iter().map(|at| row[*at].text()));
+        self.push_row(data, row);
         true
+    }
+
+    /// Appends a row that has a value for each listed column.
+    pub(crate) fn push_row(&self, data: &mut Vec<u8>, row: &Row) {
+        push_line(data, self.listed.iter().map(|at| row[*at].text()));
     }
 }
 

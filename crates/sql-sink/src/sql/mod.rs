@@ -10,6 +10,7 @@
 //! parameters.
 
 mod batch;
+mod bulk_insert;
 mod cascade;
 mod copy;
 mod key_list;
@@ -28,6 +29,7 @@ mod value_list;
 pub(crate) mod whole_row;
 
 pub(crate) use batch::{Step, Verb, steps};
+pub(crate) use bulk_insert::BulkInsert;
 pub(crate) use cascade::{ChildRows, KeyValues, ParentRows};
 pub(crate) use copy::CopyIn;
 pub(crate) use key_list::MAX_KEYS;

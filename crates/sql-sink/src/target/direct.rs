@@ -1,15 +1,16 @@
-//! The statements with which a direct copy prepares a PostgreSQL table.
+//! The statements with which a direct copy prepares a table.
 //!
-//! An index is built faster from all rows than row by row, so the primary key of a table that
-//! Highwater created is dropped during the copy. The statement that restores it is stored in the same
-//! transaction, in the row `^key` of `highwater_tables`.
+//! An index is built faster from all rows than row by row, so the primary key of a PostgreSQL table
+//! that Highwater created is dropped during the copy. The statement that restores it is stored in the
+//! same transaction, in the row `^key` of `highwater_tables`.
 
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::TABLES;
 use super::{Target, not_defined};
-use crate::error::Result;
+use crate::error::{Cause, Result};
 use crate::sql::{Binding, created_row, literal};
+use crate::types::Engine;
 
 pub(crate) const ROW: &str = "'^key'";
 
@@ -28,10 +29,21 @@ struct DroppedKey {
     /// The table's quoted name.
     relation: String,
     statement: String,
+    /// The quoted names of the key's columns, separated by commas.
+    #[serde(default)]
+    columns: String,
+}
+
+/// The state of a table's rows after its primary key was recreated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum KeyRestoration {
+    Complete,
+    /// The copied rows that shared a key were removed, so the table needs a snapshot.
+    WithoutDuplicates,
 }
 
 impl Target {
-    /// Returns the reason that `COPY` must not write the table, if there is one. `scope` selects the
+    /// Returns the reason that a load must not write the table, if there is one. `scope` selects the
     /// rows of the source table, if it shares the target table.
     pub(crate) async fn copy_obstacle(
         &mut self,
@@ -44,9 +56,10 @@ impl Target {
              AND NOT row_security_active(oid)",
             literal(&binding.name)
         );
-        if self.query(&sql).await?.is_empty() {
+        if self.engine() == Engine::Postgres && self.query(&sql).await?.is_empty() {
             return Ok(Some("the target table has rules, or restricts the sink's user"));
         }
+
         let sql =
             format!("SELECT 1 FROM {} t WHERE {} LIMIT 1", binding.rows, scope.unwrap_or("TRUE"));
         Ok((!self.query(&sql).await?.is_empty()).then_some("the target table already has rows"))
@@ -70,7 +83,11 @@ impl Target {
         let [name, definition] = &key[..] else { return Ok(()) };
         let drop = format!("ALTER TABLE {relation} DROP CONSTRAINT {name}");
         let statement = format!("ALTER TABLE {relation} ADD CONSTRAINT {name} {definition}");
-        let json = serde_json::to_string(&DroppedKey { relation, statement }).unwrap_or_default();
+        let names = binding.table.primary_key.iter().flat_map(|(_, names)| names);
+        let names: Vec<_> = names.map(|name| Engine::Postgres.quoted(name)).collect();
+        let key = DroppedKey { relation, statement, columns: names.join(", ") };
+        let json = serde_json::to_string(&key).unwrap_or_default();
+
         self.execute("BEGIN; SET LOCAL lock_timeout = '1s'").await?;
         self.store_row(ROW, &json).await?;
         let end = if self.execute(drop).await.is_ok() { "COMMIT" } else { "ROLLBACK" };
@@ -79,22 +96,42 @@ impl Target {
 
     /// Recreates the primary key that a direct copy has dropped, if there is one. No transaction may
     /// be open.
-    pub(crate) async fn restore_key(&mut self) -> Result<()> {
+    pub(crate) async fn restore_key(&mut self) -> Result<KeyRestoration> {
         let row = format!("target_table = {ROW} AND connector = {}", literal(&self.connector));
         let stored = self.query(&format!("SELECT source_name FROM {TABLES} WHERE {row}")).await?;
         let parse = |json: String| serde_json::from_str::<DroppedKey>(&json).ok();
-        let Some(key) = stored.concat().pop().and_then(parse) else { return Ok(()) };
+        let Some(key) = stored.concat().pop().and_then(parse) else {
+            return Ok(KeyRestoration::Complete);
+        };
+
         // An operator may have dropped the table, or added the key.
         let lacks_key = format!(
             "SELECT 1 FROM pg_catalog.pg_class c WHERE c.oid = to_regclass({}) AND NOT EXISTS
              (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid AND contype = 'p')",
             literal(&key.relation)
         );
+        let mut restoration = KeyRestoration::Complete;
         if !self.query(&lacks_key).await?.is_empty() {
-            self.execute(&key.statement)
-                .await
-                .map_err(|error| not_defined(error, &key.statement))?;
+            let added = self.add_key(&key).await;
+            restoration = added.map_err(|error| not_defined(error, &key.statement))?;
         }
-        self.execute(format!("DELETE FROM {TABLES} WHERE {row}")).await.map(|_| ())
+
+        self.execute(format!("DELETE FROM {TABLES} WHERE {row}")).await.map(|_| restoration)
+    }
+
+    async fn add_key(&mut self, key: &DroppedKey) -> Result<KeyRestoration> {
+        let DroppedKey { relation, statement, columns } = key;
+        match self.execute(statement).await {
+            Err(error) if error.cause == Cause::Unique && !columns.is_empty() => {}
+            added => return added.map(|_| KeyRestoration::Complete),
+        }
+
+        // A mask or the target's type has made different keys equal. The table was empty before the
+        // copy, which is not confirmed yet, so the source sends these rows again.
+        let shared =
+            format!("SELECT {columns} FROM ONLY {relation} GROUP BY {columns} HAVING count(*) > 1");
+        self.execute(format!("DELETE FROM ONLY {relation} WHERE ({columns}) IN ({shared})"))
+            .await?;
+        self.execute(statement).await.map(|_| KeyRestoration::WithoutDuplicates)
     }
 }

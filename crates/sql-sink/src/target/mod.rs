@@ -34,7 +34,7 @@ pub(crate) use self::checkpoint::{
 pub(crate) use self::cleanup::Cleanup;
 pub(crate) use self::constraints::Violation;
 pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissal};
-pub(crate) use self::direct::ROW as DROPPED_KEY;
+pub(crate) use self::direct::{KeyRestoration, ROW as DROPPED_KEY};
 pub(crate) use self::grants::Grants;
 pub(crate) use self::mappings::OMISSION;
 use self::mysql::MySql;

@@ -51,8 +51,6 @@ type Entry = highwater_destination::Entry<Item>;
 /// A decoded record, and what the writer has found out about it.
 #[derive(Clone, Default)]
 pub(crate) struct Item {
-    /// False if the record was not decoded, because it is a repeat or the sink's lists leave it out.
-    is_selected: bool,
     change: Option<Change>,
     /// The parent row's delete or update, if it triggered foreign key actions that the source did
     /// not log.

@@ -40,11 +40,8 @@ impl Reader for SqlReader {
         hw: Option<&Hw>,
     ) -> Result<Decoded<Item>, ConnectorError> {
         let outcome = self.decoder.decode((&self.settings, &*self.context), record, hw).await;
-        let mut decoded = Decoded::new(Item {
-            is_selected: true,
-            key_change: key_change(record, hw),
-            ..Item::default()
-        });
+        let mut decoded =
+            Decoded::new(Item { key_change: key_change(record, hw), ..Item::default() });
         decoded.is_key_change = decoded.item.key_change.is_some();
         match outcome {
             Ok(read) => {

@@ -8,7 +8,7 @@ use highwater_destination::{Destination, Reporter, Round, Traffic, Written};
 use tokio::sync::watch;
 
 use super::apply::{Applier, untolerated};
-use super::direct::{Loaded, offer_id};
+use super::direct::{Loaded, is_offer};
 use super::status::{Counts, Status};
 use super::waiting::Waiting;
 use super::{Entry, Item};
@@ -297,15 +297,14 @@ impl Destination for Writer {
         batch: &mut [Entry],
         round: &mut Round,
     ) -> Result<usize, ConnectorError> {
-        let end = batch.iter().position(|entry| offer_id(entry).is_some()).unwrap_or(batch.len());
+        let end = batch.iter().position(is_offer).unwrap_or(batch.len());
         if end > 0 || batch.is_empty() {
             return self.prepare_tables(&mut batch[..end], round).await;
         }
         let is_open = round.is_open() || self.checkpoints.len() > 1;
         if let Some(offer) = self.applier.take_offer(&mut batch[0], is_open).await? {
             self.prepare_tables(&mut batch[..1], round).await?;
-            let fence = self.applier.target.fence(&batch[0].record.from);
-            let copy = self.applier.copy_directly(&mut batch[0], offer, &fence, &self.reporter);
+            let copy = self.applier.copy_directly(&mut batch[0], offer, &self.reporter);
             self.loaded = Box::pin(copy).await?;
         }
         Ok(1)
@@ -381,8 +380,8 @@ impl Destination for Writer {
 
         let mut counts = self.applier.commit(&stored).await?;
         if let Some(loaded) = self.loaded.take() {
-            counts.rows += loaded.rows;
-            loaded.confirm();
+            counts += loaded.counts;
+            loaded.receipt.confirm();
         }
 
         highwater_cdc::direct::note_progress(&self.applier.settings.connector);

@@ -1,0 +1,218 @@
+//! Takes a table's rows directly from its source; see [`highwater_cdc::direct`].
+//!
+//! `plan` decides whether and how a table is loaded, `cells` converts the rows, and `load` writes them.
+//!
+//! Only an empty table is loaded. The sessions commit after the last row, so an interruption normally
+//! leaves the table empty for the next offer. If it strikes between those commits and the checkpoint's,
+//! the next offer is declined, and the snapshot that then takes the trail replaces the rows.
+
+mod cells;
+mod load;
+mod plan;
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use highwater_destination::Reporter;
+use highwater_destination::internal::{Receipt, Sequel, TableOffer, TakenOffer, offer_id};
+
+use self::load::{Failure, TableLoad};
+use self::plan::{Transfer, is_plain_copy, needs_one_session};
+use super::Entry;
+use super::apply::Applier;
+use super::status::Counts;
+use super::waiting::Waiting;
+use crate::error::Result;
+use crate::record::{Action, Cell};
+use crate::sql::Binding;
+use crate::target::{CopyEvent, Fence, KeyRestoration, Target};
+use crate::types::Engine;
+
+/// A table whose rows are committed. The source waits until the checkpoint is committed too.
+pub(super) struct Loaded {
+    pub(super) counts: Counts,
+    pub(super) receipt: Receipt,
+}
+
+/// Returns true if the entry's record announces a direct copy.
+pub(super) fn is_offer(entry: &Entry) -> bool {
+    // Only a gap record can have the header, and this spares the search for all other decoded ones.
+    entry.change.as_ref().is_none_or(|change| change.action == Action::Gap)
+        && offer_id(&entry.record).is_some()
+}
+
+impl Applier {
+    /// Takes the offer that `entry` announces, and makes the entry a row without values, for which the
+    /// writer prepares the target table. Otherwise, the entry is left without a change.
+    pub(super) async fn take_offer(
+        &mut self,
+        entry: &mut Entry,
+        is_open: bool,
+    ) -> Result<Option<TableOffer>> {
+        let is_between_transactions = entry.is_boundary && !is_open;
+        let sequel = match TakenOffer::of(entry, &self.settings.connector) {
+            TakenOffer::Unwanted => {
+                entry.change = None;
+                return Ok(None);
+            }
+            TakenOffer::Closed(sequel) => sequel,
+            TakenOffer::Open(offer) => match &mut entry.change {
+                Some(_) if !is_plain_copy(&self.settings) => {
+                    offer.decline("the sink does not keep an exact copy of it".to_owned())
+                }
+                Some(change) if is_between_transactions => {
+                    change.action = Action::Upsert(vec![Cell::Missing; change.shape.columns.len()]);
+                    return Ok(Some(offer));
+                }
+                _ => offer.decline("the sink cannot load it between two transactions".to_owned()),
+            },
+        };
+
+        self.forgo_offer(entry, sequel).await.map(|()| None)
+    }
+
+    /// Copies the rows of an offer into the entry's table, or declines. No transaction may be open.
+    pub(super) async fn copy_directly(
+        &mut self,
+        entry: &mut Entry,
+        offer: TableOffer,
+        reporter: &Reporter,
+    ) -> Result<Option<Loaded>> {
+        let Some(binding) = entry.binding.take() else {
+            let sequel = offer.decline("the sink has no table for it".to_owned());
+            return self.forgo_offer(entry, sequel).await.map(|()| None);
+        };
+        let transfer = match self.plan_copy(&binding, &offer, &entry.record.from.topic).await? {
+            Ok(transfer) => transfer,
+            Err(reason) => {
+                return self.forgo_offer(entry, offer.decline(reason)).await.map(|()| None);
+            }
+        };
+
+        let is_alone = needs_one_session(&binding, &transfer) || self.target.is_pooled();
+        let sessions = if is_alone { 1 } else { offer.connections() };
+        let (rows, receipt) = match &transfer {
+            Transfer::CopyData { columns, is_binary, .. } => {
+                offer.accept_copy_data(columns.clone(), *is_binary)
+            }
+            Transfer::Cells(_) => offer.accept_cells(),
+        };
+
+        let fence = self.target.fence(&entry.record.from);
+        let load = TableLoad { binding: &binding, transfer, rows, fence: &fence, reporter };
+        match self.load_table(load, sessions).await {
+            Ok(counts) => {
+                entry.change = None;
+                let begin = CopyEvent::SnapshotBegin { has_table: true };
+                self.target.note(&binding.shape, begin).await?;
+                self.target.note(&binding.shape, CopyEvent::SnapshotEnd).await?;
+                Ok(Some(Loaded { counts, receipt }))
+            }
+            Err(Failure::Rejected(reason)) => {
+                self.forgo_offer(entry, receipt.reject(reason)).await.map(|()| None)
+            }
+            Err(Failure::Fatal(error)) => Err(error),
+        }
+    }
+
+    /// Removes the change of an entry whose rows were not copied. If the table's changes may arrive
+    /// before its rows, the copy is reported as incomplete until a snapshot ends.
+    async fn forgo_offer(&mut self, entry: &mut Entry, sequel: Sequel) -> Result<()> {
+        if let Some(change) = entry.change.take()
+            && sequel == Sequel::Missed
+        {
+            self.target.note(&change.shape, CopyEvent::MissedChange).await?;
+            self.target.note(&change.shape, CopyEvent::Skipped).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the form in which the rows are wanted, or the reason to decline.
+    async fn plan_copy(
+        &mut self,
+        binding: &Arc<Binding>,
+        offer: &TableOffer,
+        topic: &str,
+    ) -> Result<Result<Transfer, String>> {
+        // A waiting row may belong to the table, which then only seems empty.
+        if self.waiting.as_ref().is_some_and(Waiting::has_rows) {
+            return Ok(Err("rows wait in the target for a unique value".to_owned()));
+        }
+
+        let copy_columns = offer.copy_columns().unwrap_or_default();
+        let names = offer.cell_names();
+        let transfer = match Transfer::choose(&self.settings, binding, topic, &copy_columns, names)
+        {
+            Ok(transfer) => transfer,
+            declined => return Ok(declined),
+        };
+
+        let scope = self.scope(binding).await?;
+        if scope.as_deref() == Some("FALSE") {
+            return Ok(Err("its rows cannot be told from those of other partitions".to_owned()));
+        }
+        let obstacle = self.target.copy_obstacle(binding, scope.as_deref()).await?;
+        Ok(obstacle.map_or(Ok(transfer), |reason| Err(reason.to_owned())))
+    }
+
+    /// Writes and commits the rows on at most this number of sessions, and builds the primary key.
+    async fn load_table(
+        &mut self,
+        load: TableLoad<'_>,
+        sessions: usize,
+    ) -> Result<Counts, Failure> {
+        self.drop_own_key(load.binding, load.fence).await.map_err(Failure::Fatal)?;
+
+        let connections = join_all((1..sessions).map(|_| Target::connect(&self.settings))).await;
+        let mut helpers: Vec<_> = connections.into_iter().flatten().collect();
+        let sessions = std::iter::once(&mut self.target).chain(&mut helpers).collect();
+        let loaded = load.run(sessions, &self.settings, &self.follower).await;
+        // Closing their connections rolls the helpers back.
+        drop(helpers);
+        if matches!(loaded, Err(Failure::Fatal(_))) {
+            return loaded;
+        }
+
+        self.forget_descriptions();
+        let restoration = self.end_load(loaded.is_err()).await.map_err(Failure::Fatal)?;
+        match restoration {
+            KeyRestoration::Complete => loaded,
+            KeyRestoration::WithoutDuplicates => {
+                Err(Failure::Rejected("two rows have the same key in the target".to_owned()))
+            }
+        }
+    }
+
+    /// Drops the primary key of a PostgreSQL table that Highwater has created.
+    async fn drop_own_key(&mut self, binding: &Binding, fence: &Fence) -> Result<()> {
+        // InnoDB stores the rows in the primary key, and would copy them to build it.
+        if self.settings.engine() != Engine::Postgres || binding.shape.partition().is_some() {
+            return Ok(());
+        }
+
+        let is_own = binding.shape.identity.as_ref().is_some_and(|identity| {
+            self.mappings.get(&identity.table_id).is_some_and(|mapping| mapping.is_created)
+        });
+        if is_own || self.target.has_created(binding).await? {
+            self.target.hold(fence).await?;
+            self.target.drop_key(binding).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the sink's session and the table to their usual state.
+    async fn end_load(&mut self, has_failed: bool) -> Result<KeyRestoration> {
+        if has_failed {
+            self.target.execute("ROLLBACK").await?;
+        }
+
+        if self.settings.engine() == Engine::Postgres {
+            return self.target.restore_key().await;
+        }
+        // MySQL's variables outlast a transaction.
+        if self.settings.suspends_foreign_keys {
+            self.target.resume_foreign_keys().await?;
+        }
+        Ok(KeyRestoration::Complete)
+    }
+}
