@@ -15,7 +15,7 @@ use crate::monitor::{Monitor, Purge};
 use crate::name::TableName;
 use crate::offset::resume::unlogged;
 use crate::offset::{Gtids, Location};
-use crate::snapshot::{Readers, Schedule, Step};
+use crate::snapshot::{DirectCopies, Readers, Schedule, Step};
 use crate::startup;
 use crate::tracking::{Captured, Cursor, Header, Known, Tracker};
 
@@ -32,6 +32,7 @@ pub struct MySqlSource {
     pub(crate) tracker: Tracker,
     pub(crate) schedule: Schedule,
     pub(crate) readers: Readers,
+    pub(crate) direct: DirectCopies,
     pub(crate) monitor: Monitor,
     /// The purged transactions that are checked once the log has been read far enough.
     pub(crate) purge: Option<Purge>,
@@ -123,6 +124,8 @@ impl DatabaseSource for MySqlSource {
         }
 
         while !cx.is_full() && log.step(cx, tracker).await? {}
+        self.check_transfer();
+
         if self.purge.is_none() {
             self.purge = self.monitor.backlog.take_purge();
         }
@@ -138,7 +141,8 @@ impl DatabaseSource for MySqlSource {
     }
 
     fn next_job(&mut self) -> Option<TableName> {
-        self.schedule.next(&self.cx)
+        // The sinks read nothing else until a direct copy has ended.
+        self.direct.table().cloned().or_else(|| self.schedule.next(&self.cx))
     }
 
     async fn read_chunk(&mut self, table: &TableName) -> Result<bool> {

@@ -81,6 +81,7 @@ impl Delivery<'_> {
     /// snapshot has yet to read the row.
     pub(super) fn cascade_during_snapshots(
         &mut self,
+        name: &TableName,
         cascades: &[Cascade],
         layout: &Layout,
         change: Images<'_>,
@@ -111,6 +112,9 @@ impl Delivery<'_> {
             let job = self.cx.jobs.job(&child);
             let is_complete = has_parents && job.is_none_or(|job| !job.is_first);
             let has_rows = job.is_none_or(|job| job.cursor.reach != Reach::Nothing);
+            if let Some(watch) = &mut self.tracker.direct {
+                watch.note_cascade(name, &child, has_rows);
+            }
             if has_rows && (!has_parents || is_update && moves_unread_rows(self.cx, &child, key)) {
                 read_again(self.cx, &child);
             }

@@ -21,7 +21,9 @@ use crate::offset::resume::skip_to;
 use crate::output::Open;
 use crate::schema::Layout;
 use crate::source::Context;
-use crate::tracking::{Captured, Job, Mapped, MappedRows, Reach, Tracker, note_merged};
+use crate::tracking::{
+    Captured, DirectStage, Job, Mapped, MappedRows, Reach, Tracker, note_merged,
+};
 
 /// The before and the after image of a row.
 pub(super) type Images<'a> = [Option<&'a [Field<'a>]>; 2];
@@ -127,6 +129,7 @@ impl Delivery<'_> {
             if let Some(reach) = &reach {
                 self.during_snapshot(&mapped.name, layout, change);
                 change = change.map(|image| image.filter(|image| is_reached(reach, layout, image)));
+                self.during_direct_copy(&mapped.name, layout, change);
             }
 
             let first = self.cx.output.records.len();
@@ -150,6 +153,7 @@ impl Delivery<'_> {
                     self.note_cascades(&mapped.cascades, layout, logged);
                     if !self.cx.jobs.is_idle() {
                         self.cascade_during_snapshots(
+                            &mapped.name,
                             &mapped.cascades,
                             layout,
                             logged,
@@ -200,6 +204,23 @@ impl Delivery<'_> {
                 let job = Job { reason: Some(reason.to_owned()), condition, ..Job::default() };
                 table.jobs.extend((table.jobs.len() == 1).then_some(job));
             });
+        }
+    }
+
+    /// Notes a delivered change, which the sinks of a direct copy apply after all of its rows.
+    fn during_direct_copy(&mut self, name: &TableName, layout: &Layout, change: Images<'_>) {
+        if matches!(change, [None, None]) {
+            return;
+        }
+
+        let stage = self.cx.jobs.job(name).and_then(|job| job.cursor.direct);
+        if stage == Some(DirectStage::Offered) {
+            self.cx.jobs.change_job(name, |job| job.cursor.direct = Some(DirectStage::Changed));
+        }
+
+        if let (Some(watch), [Some(before), Some(after)]) = (&mut self.tracker.direct, change) {
+            let keeps_key = || key_of(layout, before) == key_of(layout, after);
+            watch.note_update(name, || !after.contains(&Field::Absent) && keeps_key());
         }
     }
 

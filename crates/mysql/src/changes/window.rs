@@ -5,7 +5,7 @@
 //! window and none after it. Applying all changes in the window gives the rows as of the window's
 //! end, whether or not the query saw those changes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::binlog::rows::Field;
 use crate::name::TableName;
@@ -92,6 +92,12 @@ impl Window {
         let change: [Option<OwnedRow>; 2] = images.map(|row| row.map(owned));
         self.bytes += change.iter().flatten().flatten().map(Field::size).sum::<usize>();
         self.changes.push(change);
+    }
+
+    /// Returns the keys of all rows that [`Self::apply`] may replace or remove.
+    pub(crate) fn changed_keys(&self, layout: &Layout) -> HashSet<Vec<String>> {
+        let images = self.changes.iter().flatten().flatten();
+        images.map(|row| key_of(layout, row).unwrap_or_default()).collect()
     }
 
     /// Applies the collected row changes to the rows of a snapshot chunk, preserving row order.

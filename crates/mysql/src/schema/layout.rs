@@ -94,23 +94,35 @@ impl Layout {
     /// Converts the value of column `index` in a query result to text. The query must select
     /// floating-point columns as doubles.
     pub(crate) fn selected(&self, index: usize, bytes: &[u8]) -> Parsed<String> {
-        let mut out = String::new();
+        self.selected_text(index, bytes, &mut String::new()).map(str::to_owned)
+    }
+
+    /// Returns the text of [`Self::selected`]. It is built in `out` only if it differs from `bytes`.
+    #[inline]
+    pub(crate) fn selected_text<'s>(
+        &self,
+        index: usize,
+        bytes: &'s [u8],
+        out: &'s mut String,
+    ) -> Parsed<&'s str> {
         let invalid = Malformed("it is not a valid value of its type");
         let text = || str::from_utf8(bytes).map_err(|_| invalid);
+
+        out.clear();
         match &self.definition.columns[index].kind {
             Kind::Text(_) | Kind::Enum(_) | Kind::Set(_) => {
-                return self.charsets[index].decode(bytes, &mut out).map(str::to_owned);
+                return self.charsets[index].decode(bytes, out);
             }
             // ZEROFILL pads numbers.
             Kind::Int { .. } | Kind::Year | Kind::Decimal { .. } => {
                 let digits = text()?.trim_start_matches('0');
-                out.extend((digits.is_empty() || digits.starts_with('.')).then_some('0'));
-                out.push_str(digits);
+                if !digits.is_empty() && !digits.starts_with('.') {
+                    return Ok(digits);
+                }
+                out.extend(["0", digits]);
             }
-            Kind::Float => {
-                value::float(text()?.parse::<f64>().map_err(|_| invalid)? as f32, &mut out)
-            }
-            Kind::Double => value::float(text()?.parse::<f64>().map_err(|_| invalid)?, &mut out),
+            Kind::Float => value::float(text()?.parse::<f64>().map_err(|_| invalid)? as f32, out),
+            Kind::Double => value::float(text()?.parse::<f64>().map_err(|_| invalid)?, out),
             Kind::Timestamp(_) => {
                 out.extend([text()?, if bytes.starts_with(b"0000") { "" } else { "+00" }])
             }
@@ -122,8 +134,8 @@ impl Layout {
             | Kind::DateTime(_)
             | Kind::Json
             | Kind::Uuid
-            | Kind::Inet4 => out.push_str(text()?),
-            kind => binary(kind, bytes, &mut out)?,
+            | Kind::Inet4 => return text(),
+            kind => binary(kind, bytes, out)?,
         }
         Ok(out)
     }

@@ -13,4 +13,4 @@ mod suspects;
 
 pub(crate) use definition::{Column, Definition, Kind, ROW_HASH};
 pub(crate) use foreign_keys::rename_columns;
-pub(crate) use layout::{Image, Layout};
+pub(crate) use layout::{Image, Layout, RowError};

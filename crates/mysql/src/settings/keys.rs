@@ -227,8 +227,12 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// tables are read only on request.
         "snapshot.mode": Choice(MODES), Some("initial"), High;
         /// Connections that read consecutive chunks of a table in parallel. 0 counts as 1, and more than 32
-        /// as 32.
+        /// as 32. A direct copy uses 2 to 8.
         "snapshot.max.threads": Int { min: 0, max: 2_147_483_647 }, Some("1"), Medium;
+        /// The SQL and Iceberg sinks that receive the first snapshot of a new trail directly, if they
+        /// run on the same server, separated by commas. The trail gets a gap record instead of each
+        /// such table's rows. Empty: all rows go to the trail.
+        "snapshot.direct.sink": KeyType::String, Some(""), Medium;
         /// The response when a table changes without rows that can be delivered. snapshot: the table is read
         /// again. warn: the status reports the table as stale. fail: the task stops. Empty: snapshot, or warn
         /// with snapshot.mode no_data or with transforms; but a write in statement format stops the task.

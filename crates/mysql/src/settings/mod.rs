@@ -7,6 +7,7 @@ pub(crate) mod url;
 
 use highwater_cdc::columns::type_rules::{BINLOG_CONVERTERS, converter_problems};
 use highwater_cdc::debezium::{self, Options};
+use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::encode::TimeMode;
 use highwater_cdc::schema::internal::HANDOVER_KEY;
 use highwater_cdc::source::{Name as _, SourceSettings};
@@ -29,6 +30,8 @@ pub struct Settings {
     pub(crate) filter: Filter,
     /// The number of connections that read the chunks of a snapshot.
     pub(crate) snapshot_threads: usize,
+    /// The sinks that receive the first snapshot of a new trail directly, separated by commas.
+    pub(crate) direct_sink: Option<String>,
     /// Whether the pipeline may recover from a lost position by itself.
     pub(crate) recovers: bool,
     /// Whether a person decides after the restore of a dump, as in a pipeline by default.
@@ -80,6 +83,7 @@ impl Settings {
             snapshot_threads: usize::try_from(config.int("snapshot.max.threads"))
                 .unwrap_or(1)
                 .clamp(1, 32),
+            direct_sink: config.given(SINK_KEY).map(str::to_owned),
             recovers: config.given(RECOVERY_POLICY).is_some_and(|policy| policy != "manual"),
             is_handover: config.given(HANDOVER_KEY).is_some(),
             follows_loss: config.given("recovery.gap.enabled") == Some("true"),

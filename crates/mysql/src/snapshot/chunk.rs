@@ -1,8 +1,13 @@
 //! Merges the rows of a snapshot chunk with concurrent binlog changes, and tracks the key range
 //! that the snapshot has covered. Does no I/O.
 
+use bytes::Bytes;
+use highwater_database::mysql::reader::Parsed;
+
 use super::KeyOrdering;
 use super::boundary::Boundary;
+use super::query::selected_row;
+use crate::binlog::rows::Field;
 use crate::changes::{OwnedRow, Window, key_of, sort_key};
 use crate::schema::{Definition, Layout};
 use crate::tracking::{Job, Reach};
@@ -10,10 +15,28 @@ use crate::tracking::{Job, Reach};
 /// The size in bytes after which a chunk takes no more rows.
 pub(super) const MAX_CHUNK_BYTES: usize = 16 << 20;
 
+/// The form in which a chunk holds a row of its query.
+pub(super) trait FetchedRow: Default + Send + 'static {
+    fn of(layout: &Layout, encoded: &Bytes) -> Parsed<Self>;
+
+    /// Returns the approximate size in memory.
+    fn size(&self) -> usize;
+}
+
+impl FetchedRow for OwnedRow {
+    fn of(layout: &Layout, encoded: &Bytes) -> Parsed<Self> {
+        selected_row(layout, encoded)
+    }
+
+    fn size(&self) -> usize {
+        self.iter().map(Field::size).sum()
+    }
+}
+
 /// The rows of one query or of consecutive queries, in key order.
 #[derive(Default)]
-pub(super) struct Fetched {
-    pub(super) rows: Vec<OwnedRow>,
+pub(super) struct Fetched<R> {
+    pub(super) rows: Vec<R>,
     pub(super) bytes: usize,
     /// The key of the last row. `None` if there is no row, or its key cannot be decoded.
     pub(super) last: Option<Boundary>,
@@ -42,7 +65,7 @@ pub(super) fn is_exact(job: &Job, definition: &Definition) -> bool {
         && job.condition.is_none()
 }
 
-impl Fetched {
+impl<R> Fetched<R> {
     /// Appends `next`, the rows of the following chunk.
     pub(super) fn append(&mut self, mut next: Self) {
         if !next.rows.is_empty() {
@@ -59,12 +82,14 @@ impl Fetched {
         (MAX_CHUNK_BYTES / 2 / row_bytes).max(1)
     }
 
-    /// Returns false if the snapshot would make no progress, because the next chunk would not start
-    /// after this chunk.
-    pub(super) fn advances(&self, job: &Job) -> bool {
-        if self.last.is_none() { self.is_last } else { self.last != Boundary::stored(&job.cursor) }
+    /// Returns false if the snapshot would make no progress, because the next chunk would start at
+    /// the same key, `after`, as this one.
+    pub(super) fn advances(&self, after: Option<&Boundary>) -> bool {
+        if self.last.is_none() { self.is_last } else { self.last.as_ref() != after }
     }
+}
 
+impl Fetched<OwnedRow> {
     /// Applies the binlog changes that were buffered during the query to these rows. Returns `None`
     /// if this is the table's first chunk and all its rows were deleted. It must then be read
     /// again.

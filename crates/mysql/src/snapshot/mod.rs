@@ -7,11 +7,13 @@
 //! other keys, all changes are delivered from the start of the snapshot.
 //!
 //! `schedule` and `chunk` make the decisions. `step`, `read` and `readers` do the I/O. `batch`
-//! writes the records.
+//! writes the records. `direct`, `transfer` and `encoded` send the rows to sinks instead.
 
 mod batch;
 mod boundary;
 mod chunk;
+mod direct;
+mod encoded;
 mod query;
 mod read;
 mod readers;
@@ -19,8 +21,10 @@ mod recheck;
 pub(crate) mod request;
 mod schedule;
 mod step;
+mod transfer;
 
 pub(crate) use boundary::is_unambiguous;
+pub(crate) use direct::DirectCopies;
 pub(crate) use query::KeyOrdering;
 pub(crate) use readers::Readers;
 pub(crate) use schedule::Schedule;

@@ -11,11 +11,11 @@ use highwater_database::mysql::{ClientError, Connection, Flavor};
 use super::Step;
 use super::batch::Batch;
 use super::boundary::Boundary;
-use super::chunk::is_exact;
+use super::chunk::{Fetched, FetchedRow, is_exact};
 use super::query::{select, select_keys, selected_row};
 use super::readers::ChunkQuery;
 use crate::catalog::{is_locked, is_visible, log_end, snapshot_location, with_brief_wait};
-use crate::changes::Window;
+use crate::changes::{OwnedRow, Window};
 use crate::error::Result;
 use crate::name::TableName;
 use crate::preflight;
@@ -47,24 +47,9 @@ impl Step<'_> {
             job = self.source.cx.jobs.job(name).cloned().unwrap_or_default();
         }
 
-        self.open_window(layout).await?;
-        let MySqlSource { cx, schedule, tracker, readers, .. } = &mut *self.source;
-        let condition = job.condition.as_deref();
-        let query = ChunkQuery {
-            layout: Arc::clone(layout),
-            rows: select(name, definition, &Tracker::newest_shape(cx, name, definition), condition),
-            keys: select_keys(name, definition, condition),
-            limit: schedule.select(name).limit.min(cx.shared().chunk_rows),
-        };
-        let fetched =
-            readers.fetch(&mut tracker.catalog, query, Boundary::stored(&job.cursor)).await?;
-        schedule.select(name).limit = fetched.next_limit();
-        if !fetched.advances(&job) {
-            let why = "a key cannot be decoded, or does not sort as it compares";
-            return Err(ClientError::Server(0, why.to_owned()));
-        }
-
-        self.source.catch_up().await?;
+        let after = Boundary::stored(&job.cursor);
+        let connections = self.source.cx.settings.snapshot_threads;
+        let fetched = self.fetch::<OwnedRow>(layout, &job, after, connections).await?;
         let has_cascades =
             self.source.log.window.as_ref().is_some_and(|window| window.has_cascades);
         let chunk = self.close_window(&job).and_then(|window| fetched.merge(window, layout, &job));
@@ -89,16 +74,74 @@ impl Step<'_> {
         Ok(true)
     }
 
+    /// Opens a window, queries the chunks after the key `after`, and reads the log to its end.
+    pub(super) async fn fetch<R: FetchedRow>(
+        &mut self,
+        layout: &Arc<Layout>,
+        job: &Job,
+        after: Option<Boundary>,
+        connections: usize,
+    ) -> Result<Fetched<R>, ClientError> {
+        self.open_window(layout).await?;
+
+        let MySqlSource { cx, schedule, tracker, readers, .. } = &mut *self.source;
+        let name = self.name;
+        let definition = &layout.definition;
+        let condition = job.condition.as_deref();
+        let query = ChunkQuery {
+            layout: Arc::clone(layout),
+            rows: select(name, definition, &Tracker::newest_shape(cx, name, definition), condition),
+            keys: select_keys(name, definition, condition),
+            limit: schedule.select(name).limit.min(cx.shared().chunk_rows),
+            connections,
+        };
+        let fetched = readers.fetch::<R>(&mut tracker.catalog, query, after.clone()).await?;
+        schedule.select(name).limit = fetched.next_limit();
+        if !fetched.advances(after.as_ref()) {
+            let why = "a key cannot be decoded, or does not sort as it compares";
+            return Err(ClientError::Server(0, why.to_owned()));
+        }
+
+        self.source.catch_up().await?;
+        Ok(fetched)
+    }
+
     /// Snapshots a table in a single query, because its key does not allow reading in chunks.
     /// Returns false if the table changed and must be read again.
-    ///
-    /// The read needs an exact binlog position. On MySQL, that position is known only if the table
-    /// is briefly unchanged.
     pub(super) async fn read_whole(
         &mut self,
         layout: &Layout,
         job: &Job,
     ) -> Result<bool, ClientError> {
+        let Some(mut reader) = self.start_whole(layout, job).await? else { return Ok(false) };
+
+        self.source.cx.jobs.change_job(self.name, restart);
+        let mut next = reader.next_row().await?;
+        let last = if next.is_some() { Some(self.last_mark(job).await?) } else { None };
+        let mut batch = self.begin_batch(layout, Reach::All).await?;
+        batch.may_split = true;
+        let cx = &mut self.source.cx;
+        while let Some(row) = next {
+            // Rows are written, so a failure must restart the task.
+            next = reader.next_row().await.map_err(ConnectorError::from)?;
+            batch
+                .row(cx, layout, &selected_row(layout, &row)?, last.filter(|_| next.is_none()))
+                .await?;
+        }
+        batch.end(cx, true)?;
+        Ok(true)
+    }
+
+    /// Starts the query for all rows of a table, and reads the log up to the query's position.
+    /// Returns `None` if the table changed and must be read again.
+    ///
+    /// The read needs an exact binlog position. On MySQL, that position is known only if the table
+    /// is briefly unchanged.
+    pub(super) async fn start_whole(
+        &mut self,
+        layout: &Layout,
+        job: &Job,
+    ) -> Result<Option<Connection>, ClientError> {
         let name = self.name;
         let definition = &layout.definition;
         let mut reader = self.source.tracker.catalog.endpoint.reader().await?;
@@ -121,27 +164,13 @@ impl Step<'_> {
             .await?;
         self.source.run_to(&point).await?;
         if !self.close_window(job).is_some_and(|window| is_exact || window.is_quiet()) {
-            return Ok(false);
+            return Ok(None);
         }
 
         let shape = Tracker::newest_shape(&self.source.cx, name, definition);
         let sql = select(name, definition, &shape, job.condition.as_deref());
         reader.start(&with_brief_wait(flavor, &sql)).await?;
-        self.source.cx.jobs.change_job(name, restart);
-        let mut next = reader.next_row().await?;
-        let last = if next.is_some() { Some(self.last_mark(job).await?) } else { None };
-        let mut batch = self.begin_batch(layout, Reach::All).await?;
-        batch.may_split = true;
-        let cx = &mut self.source.cx;
-        while let Some(row) = next {
-            // Rows are written, so a failure must restart the task.
-            next = reader.next_row().await.map_err(ConnectorError::from)?;
-            batch
-                .row(cx, layout, &selected_row(layout, &row)?, last.filter(|_| next.is_none()))
-                .await?;
-        }
-        batch.end(cx, true)?;
-        Ok(true)
+        Ok(Some(reader))
     }
 
     async fn begin_batch(&mut self, layout: &Layout, reach: Reach) -> Result<Batch> {
@@ -181,11 +210,14 @@ impl Step<'_> {
 
     /// Stops buffering the table's binlog changes, and returns the buffer. Returns `None` if the
     /// buffer is incomplete, or if the snapshot job changed in the meantime.
-    fn close_window(&mut self, job: &Job) -> Option<Window> {
+    pub(super) fn close_window(&mut self, job: &Job) -> Option<Window> {
         let MySqlSource { cx, tracker, log, .. } = &mut *self.source;
-        // The window has applied a merged change, so that one does not void the read.
+        // A merged or delivered change is noted in the job, and does not void the read.
         let mut stored = cx.jobs.job(self.name).cloned();
-        stored.iter_mut().for_each(|it| it.cursor.has_merged = job.cursor.has_merged);
+        if let Some(stored) = &mut stored {
+            stored.cursor.has_merged = job.cursor.has_merged;
+            stored.cursor.direct = job.cursor.direct;
+        }
         let is_intact = tracker.undisturbed.take().is_some() && stored.as_ref() == Some(job);
         log.window.take().filter(|window| is_intact && !window.is_void)
     }

@@ -1,4 +1,4 @@
-//! Reads consecutive chunks of a table in parallel, on up to `snapshot.max.threads` connections.
+//! Reads consecutive chunks of a table in parallel, on several connections.
 //!
 //! A query on the key columns finds where each chunk ends, so that the next chunk can start at
 //! once. The results are concatenated and delivered as one chunk.
@@ -6,15 +6,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use highwater_cdc::task::Background;
-use highwater_database::mysql::{ClientError, Connection};
+use highwater_database::mysql::{ClientError, Connection, fields};
 
 use super::boundary::Boundary;
-use super::chunk::{Fetched, MAX_CHUNK_BYTES};
-use super::query::{select_chunk, selected_row};
-use crate::binlog::rows::Field;
+use super::chunk::{Fetched, FetchedRow, MAX_CHUNK_BYTES};
+use super::query::select_chunk;
 use crate::catalog::{Catalog, with_brief_wait};
-use crate::changes::key_of;
 use crate::client::Endpoint;
 use crate::error::connection;
 use crate::schema::Layout;
@@ -32,11 +31,20 @@ pub(super) struct ChunkQuery {
     pub(super) keys: String,
     /// The greatest number of rows in a chunk.
     pub(super) limit: usize,
+    /// The number of chunks that are read at the same time.
+    pub(super) connections: usize,
+}
+
+/// The last row of a chunk that is yet to be read.
+struct ChunkEnd {
+    key: Boundary,
+    /// The row as the query for keys has returned it.
+    row: Bytes,
 }
 
 /// The result of one chunk's query.
-struct Part {
-    fetched: Fetched,
+struct Part<R> {
+    fetched: Fetched<R>,
     /// Whether this chunk's last row has the key after which the next chunk starts, so that no rows
     /// are missing between them.
     is_joined: bool,
@@ -44,14 +52,15 @@ struct Part {
 
 /// The connections that read chunks in addition to the task's query connection.
 pub(crate) struct Readers {
-    threads: usize,
+    /// Whether the server has refused a further connection.
+    is_refused: bool,
     idle: Vec<Connection>,
     last_use: Instant,
 }
 
 impl Readers {
-    pub(crate) fn new(threads: usize) -> Self {
-        Self { threads, idle: Vec::new(), last_use: Instant::now() }
+    pub(crate) fn new() -> Self {
+        Self { is_refused: false, idle: Vec::new(), last_use: Instant::now() }
     }
 
     pub(crate) fn close_if_idle(&mut self) {
@@ -62,23 +71,24 @@ impl Readers {
 
     /// Reads the rows that follow the key `after`, as consecutive chunks in parallel, one for each
     /// connection.
-    pub(super) async fn fetch(
+    pub(super) async fn fetch<R: FetchedRow>(
         &mut self,
         catalog: &mut Catalog,
         query: ChunkQuery,
         mut after: Option<Boundary>,
-    ) -> Result<Fetched, ClientError> {
+    ) -> Result<Fetched<R>, ClientError> {
         self.close_if_idle();
         let query = Arc::new(query);
         let mut running = Vec::new();
-        while running.len() + 1 < self.threads
+        while running.len() + 1 < query.connections
+            && !self.is_refused
             && let Some(end) = query.end_of_chunk(catalog.session().await?, after.as_ref()).await?
             && let Some(mut reader) = self.take(&catalog.endpoint).await
         {
             let query = Arc::clone(&query);
-            let start = after.replace(end.clone());
+            let start = after.replace(end.key.clone());
             running.push(Background::spawn(async move {
-                let part = query.read(&mut reader, start.as_ref(), Some(&end)).await?;
+                let part = query.read::<R>(&mut reader, start.as_ref(), Some(&end.row)).await?;
                 Ok::<_, ClientError>((part, reader))
             }));
         }
@@ -89,7 +99,9 @@ impl Readers {
             let (part, reader) = (&mut work.0)
                 .await
                 .map_err(|_| connection("a snapshot reader ended unexpectedly"))??;
-            self.idle.extend((self.threads > 1).then_some(reader));
+            if !self.is_refused {
+                self.idle.push(reader);
+            }
             parts.push(part);
         }
 
@@ -117,7 +129,7 @@ impl Readers {
                 "snapshots continue on one connection: {}",
                 error.what
             );
-            self.threads = 1;
+            self.is_refused = true;
         });
         opened.ok()
     }
@@ -130,27 +142,32 @@ impl ChunkQuery {
         &self,
         session: &mut Connection,
         after: Option<&Boundary>,
-    ) -> Result<Option<Boundary>, ClientError> {
+    ) -> Result<Option<ChunkEnd>, ClientError> {
         let first = select_chunk(self.keys.clone(), &self.layout.definition, after, 1);
         let sql = format!("{first} OFFSET {}", self.limit.saturating_sub(1));
         session.start(&with_brief_wait(session.flavor, &sql)).await?;
         let mut end = None;
         while let Some(row) = session.next_row().await? {
-            end = Boundary::of(&self.layout, &row);
+            end = Boundary::of(&self.layout, &row).map(|key| ChunkEnd { key, row });
         }
         Ok(end)
     }
 
-    /// Reads the chunk after the key `after`. Rows after the key `end` are left to the next chunk.
-    async fn read(
+    /// Reads the chunk after the key `after`. Rows after the row `end` are left to the next chunk.
+    async fn read<R: FetchedRow>(
         &self,
         session: &mut Connection,
         after: Option<&Boundary>,
-        end: Option<&Boundary>,
-    ) -> Result<Part, ClientError> {
+        end: Option<&Bytes>,
+    ) -> Result<Part<R>, ClientError> {
         let layout = &*self.layout;
         let sql = select_chunk(self.rows.clone(), &layout.definition, after, self.limit);
-        let mut fetched = Fetched::default();
+        let key = layout.definition.key_indexes();
+        let has_same_key = |one: &[u8], other: &[u8]| {
+            key.iter().all(|index| fields(one).nth(*index) == fields(other).nth(*index))
+        };
+
+        let mut fetched = Fetched::<R>::default();
         let mut count = 0;
         let mut last = None;
         let mut is_joined = false;
@@ -158,12 +175,9 @@ impl ChunkQuery {
         while let Some(encoded) = session.next_row().await? {
             count += 1;
             if fetched.bytes < MAX_CHUNK_BYTES && !is_joined {
-                let row = selected_row(layout, &encoded)?;
-                is_joined = end.is_some_and(|end| {
-                    key_of(layout, &row).as_ref() == Some(&end.key)
-                        && Boundary::of(layout, &encoded).as_ref() == Some(end)
-                });
-                fetched.bytes += row.iter().map(Field::size).sum::<usize>();
+                let row = R::of(layout, &encoded)?;
+                is_joined = end.is_some_and(|end| has_same_key(end, &encoded));
+                fetched.bytes += row.size();
                 fetched.rows.push(row);
                 last = Some(encoded);
             }

@@ -54,8 +54,9 @@ impl Step<'_> {
                 rows: all.clone(),
                 keys: select_keys(name, definition, condition),
                 limit: schedule.select(name).limit.min(rows.len()),
+                connections: cx.settings.snapshot_threads,
             };
-            let fetched = readers.fetch(&mut tracker.catalog, query, after).await?;
+            let fetched = readers.fetch::<OwnedRow>(&mut tracker.catalog, query, after).await?;
             for now in &fetched.rows {
                 let Some(row) = unseen.remove(&key_of(layout, now)) else { continue };
                 if referring.iter().any(|at| row[*at] != Field::Absent && row[*at] != now[*at]) {

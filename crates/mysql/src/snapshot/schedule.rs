@@ -68,6 +68,12 @@ impl Schedule {
         (!waits).then(|| name.clone())
     }
 
+    /// Returns false if the table's next attempt must still wait.
+    pub(super) fn is_due(&self, name: &TableName) -> bool {
+        let retry = self.current(name).map(|reading| &reading.not_before);
+        self.locked.get(name).into_iter().chain(retry).all(|time| *time <= Instant::now())
+    }
+
     /// Returns the in-memory state of the snapshot in progress, or `None` if that snapshot is not
     /// of the table `name`.
     pub(super) fn current(&self, name: &TableName) -> Option<&Reading> {

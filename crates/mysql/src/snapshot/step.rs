@@ -13,8 +13,11 @@ use crate::catalog::{is_locked, probe};
 use crate::error::Result;
 use crate::name::TableName;
 use crate::output::{SourceBlock, Table};
+use crate::schema::Layout;
 use crate::source::MySqlSource;
-use crate::tracking::{Job, Known, Reach, Vantage, end_jobs, next_point, restart, table_read};
+use crate::tracking::{
+    Job, Known, Reach, Vantage, end_jobs, next_point, restart, table_read, withdraw_offer,
+};
 
 /// The server's error for a table whose tablespace is discarded.
 const DISCARDED: u16 = 1814;
@@ -28,6 +31,10 @@ pub(crate) struct Step<'a> {
 impl Step<'_> {
     /// Runs the next step of the table's snapshot. Returns false if the snapshot made no progress.
     pub(crate) async fn run(mut self) -> Result<bool> {
+        if self.source.direct.table().is_some() {
+            return self.continue_transfer().await;
+        }
+
         let name = self.name;
         if self.is_still_locked().await? {
             return Ok(false);
@@ -51,6 +58,13 @@ impl Step<'_> {
             return self.sweep(&job).await.map(|()| true);
         }
 
+        if job.cursor.is_offered() {
+            // An earlier run made the offer. The reach had to stay until the log was read again
+            // as far as that run had read it, so that the events kept their numbers.
+            cx.jobs.change_job(name, |job| withdraw_offer(job, true));
+            return cx.checkpoint().await.map(|()| true);
+        }
+
         let Some(known) = cx.state.tables().get(name).filter(|known| **known != Known::Sequence)
         else {
             if job.is_optional() || cx.shared().is_per_table {
@@ -70,10 +84,7 @@ impl Step<'_> {
 
         let is_read_whole = KeyOrdering::of(&definition) == KeyOrdering::None;
         let layout = Arc::new(tracker.catalog.layout(definition, Vec::new()).await?);
-        let outcome = match is_read_whole {
-            true => self.read_whole(&layout, &job).await,
-            false => self.read_chunk(&layout, job).await,
-        };
+        let outcome = self.read(&layout, job).await;
         self.source.log.window = None;
         match outcome {
             Ok(true) => {
@@ -88,9 +99,26 @@ impl Step<'_> {
         Ok(false)
     }
 
+    /// Offers the table to the sinks, or delivers its next rows. Returns false if they must be read
+    /// again.
+    async fn read(&mut self, layout: &Arc<Layout>, mut job: Job) -> Result<bool, ClientError> {
+        if job.cursor.direct.take().is_some() {
+            if self.offer(layout, &job).await? {
+                return Ok(true);
+            }
+            self.source.cx.jobs.change_job(self.name, |job| job.cursor.direct = None);
+        }
+
+        if KeyOrdering::of(&layout.definition) == KeyOrdering::None {
+            self.read_whole(layout, &job).await
+        } else {
+            self.read_chunk(layout, job).await
+        }
+    }
+
     /// Returns true if the table's last snapshot query failed on a lock, and the table is still
     /// locked.
-    async fn is_still_locked(&mut self) -> Result<bool> {
+    pub(super) async fn is_still_locked(&mut self) -> Result<bool> {
         let MySqlSource { schedule, tracker, .. } = &mut *self.source;
         if !schedule.take_locked(self.name) {
             return Ok(false);

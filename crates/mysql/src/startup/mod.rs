@@ -17,7 +17,7 @@ use crate::monitor::{Measurement, Monitor};
 use crate::offset::resume::{ServerLog, doubted, possible_restore};
 use crate::offset::{Offset, Start};
 use crate::preflight::{self, Occasion};
-use crate::snapshot::{Readers, Schedule};
+use crate::snapshot::{DirectCopies, Readers, Schedule};
 use crate::source::{Context, MySqlSource};
 use crate::tracking::{Captured, Era, Tracker, Vantage, has_doubts, queue_again};
 pub(crate) use added_tables::has_added_tables;
@@ -119,6 +119,7 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     recovery::recover(&mut cx, &mut schedule).await?;
     let vantage =
         Vantage { location: progress.at.clone(), start, is_current: progress.at >= log.end() };
+    let is_new_trail = cx.offset.is_first && cx.output.history.tables().next().is_none();
     tracker.open(&mut cx, &vantage).await?;
     if !is_resumed && skipped_to.is_none() {
         tracker.renew_ids(&mut cx, &vantage).await?;
@@ -130,6 +131,7 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
         cx.jobs.notify(None, "STARTED", &[]);
     }
 
+    let direct = DirectCopies::open(&mut cx, is_new_trail);
     queue_for_every_start(&mut cx);
     let monitor = Monitor::start(&cx, &log.server, measured, report);
     Ok(MySqlSource {
@@ -137,7 +139,8 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
         log: LogReader::new(dump, progress),
         tracker,
         schedule,
-        readers: Readers::new(settings.snapshot_threads),
+        readers: Readers::new(),
+        direct,
         monitor,
         purge: None,
         is_described: false,

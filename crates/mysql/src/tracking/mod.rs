@@ -4,10 +4,11 @@
 //! `statements` applies logged DDL, `maps` finds the columns of row events, and `listing` compares
 //! the stored tables with the dictionary. `known` and `plan` hold their decisions. `describe` and
 //! `stale` tell consumers about the results. `restore` recognizes the statements of a dump.
-//! `renames` keeps a listed table captured under a new name.
+//! `renames` keeps a listed table captured under a new name. `direct` watches a direct copy.
 
 mod cascades;
 mod describe;
+mod direct;
 mod foreign_keys;
 mod known;
 mod listing;
@@ -31,11 +32,14 @@ use crate::name::TableName;
 use crate::source::Context;
 pub(crate) use cascades::{awaits_parent, forget_cascades};
 pub(crate) use describe::{Era, next_point};
+pub(crate) use direct::DirectWatch;
 pub(crate) use known::Known;
 pub(crate) use listing::{Captured, Vantage};
 pub(crate) use maps::{Mapped, MappedRows};
 pub(crate) use stale::{end_jobs, has_doubts, note_merged, queue_again};
-pub(crate) use state::{Began, Cursor, Header, Intent, Job, Reach, restart, table_read};
+pub(crate) use state::{
+    Began, Cursor, DirectStage, Header, Intent, Job, Reach, restart, table_read, withdraw_offer,
+};
 
 /// Tracks the definitions and ids of the captured tables. This struct holds only the in-memory
 /// state, which is not kept across restarts.
@@ -60,6 +64,8 @@ pub(crate) struct Tracker {
     /// The table whose snapshot chunk is being read. Reset to `None` if DDL or an unlogged change
     /// affects that table, which invalidates the chunk.
     pub(crate) undisturbed: Option<TableName>,
+    /// The table of a direct copy, from its gap record until its last row is read.
+    pub(crate) direct: Option<DirectWatch>,
     /// Whether DDL was seen in a captured database. The monitor then runs its next preflight check
     /// early.
     pub(crate) has_seen_ddl: bool,
@@ -78,6 +84,7 @@ impl Tracker {
             temporary: BTreeSet::new(),
             notices: VecDeque::new(),
             undisturbed: None,
+            direct: None,
             has_seen_ddl: false,
         }
     }
@@ -105,5 +112,8 @@ impl Tracker {
 
     fn disturb(&mut self, name: &TableName) {
         self.undisturbed.take_if(|table| table == name);
+        if let Some(watch) = &mut self.direct {
+            watch.note_statement(name);
+        }
     }
 }

@@ -81,6 +81,18 @@ impl From<Began> for (String, Generation) {
     }
 }
 
+/// The stage of a first snapshot whose rows may bypass the trail.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum DirectStage {
+    /// The table is offered to the sinks when its turn comes.
+    Due,
+    /// The gap record that announces the offer may be in the trail.
+    Offered,
+    /// Changes of the table follow the gap record, so its copies may no longer be empty.
+    Changed,
+}
+
 /// A snapshot of one table.
 pub(crate) type Job = source::Job<Cursor>;
 
@@ -109,6 +121,17 @@ pub struct Cursor {
     /// Whether the snapshot has delivered all rows. Only the tombstones for deleted keys may remain
     /// to be written.
     pub(crate) is_read: bool,
+    /// `None` if the rows take the trail. A direct copy never stores a `frontier`, because it
+    /// cannot be resumed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) direct: Option<DirectStage>,
+}
+
+impl Cursor {
+    /// Returns true if the job's rows were promised to the sinks of a direct copy.
+    pub(crate) const fn is_offered(&self) -> bool {
+        matches!(self.direct, Some(DirectStage::Offered | DirectStage::Changed))
+    }
 }
 
 impl source::Cursor for Cursor {
@@ -123,8 +146,19 @@ pub(crate) fn restart(job: &mut Job) {
     let Cursor { is_repeat, is_returning, has_merged, .. } = job.cursor;
     let reach = if job.cursor.reach == Reach::Nothing { Reach::Nothing } else { Reach::All };
     let is_repeat = is_repeat || reach == Reach::All;
+    let direct = job.cursor.direct.filter(|stage| *stage == DirectStage::Due);
     job.rows = 0;
-    job.cursor = Cursor { is_repeat, is_returning, reach, has_merged, ..Cursor::default() };
+    job.cursor = Cursor { is_repeat, is_returning, reach, has_merged, direct, ..Cursor::default() };
+}
+
+/// Resets a job whose direct copy has failed. The table takes the trail, unless `may_repeat` is set
+/// and none of its changes was delivered.
+pub(crate) fn withdraw_offer(job: &mut Job, may_repeat: bool) {
+    if job.cursor.direct == Some(DirectStage::Offered) {
+        job.cursor.reach = Reach::Nothing;
+        job.cursor.direct = may_repeat.then_some(DirectStage::Due);
+    }
+    restart(job);
 }
 
 /// Summarizes a snapshot job: whether it is filtered, whether it repeats an earlier snapshot, and
@@ -180,5 +214,29 @@ mod tests {
             Reach::UpTo(_)
         ));
         assert_eq!(state.header().own.steps, 56);
+        assert!(jobs.waiting().all(|(_, job)| job.cursor.direct.is_none()));
+    }
+
+    #[test]
+    fn a_stored_direct_copy_starts_over_and_is_repeated_only_without_changes() {
+        for (stage, may_repeat, reach, direct) in [
+            ("offered", true, Reach::Nothing, Some(DirectStage::Due)),
+            ("offered", false, Reach::Nothing, None),
+            ("changed", true, Reach::All, None),
+        ] {
+            let began = Began { point: "p".to_owned(), generation: Generation::mint() };
+            let stored = serde_json::json!({
+                "is_first": true, "rows": 7, "is_repeat": false, "began": began,
+                "reach": {"up_to": ["7"]}, "is_read": false, "direct": stage,
+            });
+            let mut job: Job = serde_json::from_value(stored).unwrap();
+            assert!(job.cursor.is_offered());
+
+            withdraw_offer(&mut job, may_repeat);
+
+            assert_eq!(job.cursor.reach, reach, "{stage}");
+            assert_eq!(job.cursor.direct, direct, "{stage}");
+            assert!(job.rows == 0 && job.cursor.began.is_none());
+        }
     }
 }
