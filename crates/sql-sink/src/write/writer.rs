@@ -21,6 +21,9 @@ use crate::types::Engine;
 /// The minimum time between two searches for target tables that were dropped and recreated.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The time after a direct copy for which definitions are not copied, because another may follow.
+const PAUSE_AFTER_OFFER: Duration = Duration::from_secs(5);
+
 /// The maximum number of attempts at a target transaction that fails with a deadlock. After the
 /// last attempt, the task restarts with a backoff.
 const ATTEMPTS: u32 = 3;
@@ -36,6 +39,8 @@ pub(crate) struct Writer {
     has_snapshot_end: bool,
     /// The direct copy that the next commit confirms.
     loaded: Option<Loaded>,
+    /// The last time at which the writer worked on a direct copy.
+    offered_at: Option<Instant>,
     /// The consented drops that the target has rejected, with their warnings.
     rejected_drops: Vec<(HeldDrop, String)>,
     status: watch::Sender<Status>,
@@ -57,6 +62,7 @@ impl Writer {
             checked: None,
             has_snapshot_end: false,
             loaded: None,
+            offered_at: None,
             rejected_drops: Vec::new(),
             status,
             reporter,
@@ -100,6 +106,15 @@ impl Writer {
     }
 
     async fn follow_schema(&mut self, batch: &[Entry]) -> Result<()> {
+        // A source gives up its offer if the sink builds the indexes of earlier tables meanwhile.
+        let is_migration =
+            |it: &Entry| it.change.as_ref().is_some_and(|own| own.action == Action::Alter);
+        if self.offered_at.is_some_and(|at| at.elapsed() < PAUSE_AFTER_OFFER)
+            && !batch.iter().any(is_migration)
+        {
+            return Ok(());
+        }
+
         self.applier.follower.departed = self.reporter.departed_tables();
         self.applier.follow_schema(batch).await?;
         let warning = self.applier.follower.warning();
@@ -303,9 +318,11 @@ impl Destination for Writer {
         }
         let is_open = round.is_open() || self.checkpoints.len() > 1;
         if let Some(offer) = self.applier.take_offer(&mut batch[0], is_open).await? {
+            self.offered_at = Some(Instant::now());
             self.prepare_tables(&mut batch[..1], round).await?;
             let copy = self.applier.copy_directly(&mut batch[0], offer, &self.reporter);
             self.loaded = Box::pin(copy).await?;
+            self.offered_at = Some(Instant::now());
         }
         Ok(1)
     }

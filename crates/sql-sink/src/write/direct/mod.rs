@@ -9,12 +9,16 @@
 mod cells;
 mod load;
 mod plan;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use highwater_connector::TopicPartition;
 use highwater_destination::Reporter;
 use highwater_destination::internal::{Receipt, Sequel, TableOffer, TakenOffer, offer_id};
+use jiff::Timestamp;
 
 use self::load::{Failure, TableLoad};
 use self::plan::{Transfer, is_plain_copy, needs_one_session};
@@ -103,9 +107,7 @@ impl Applier {
         match self.load_table(load, sessions).await {
             Ok(counts) => {
                 entry.change = None;
-                let begin = CopyEvent::SnapshotBegin { has_table: true };
-                self.target.note(&binding.shape, begin).await?;
-                self.target.note(&binding.shape, CopyEvent::SnapshotEnd).await?;
+                self.note_loaded(&binding, &entry.record.from).await?;
                 Ok(Some(Loaded { counts, receipt }))
             }
             Err(Failure::Rejected(reason)) => {
@@ -115,6 +117,21 @@ impl Applier {
         }
     }
 
+    /// Records what the marks of a snapshot would have told the sink.
+    async fn note_loaded(&mut self, binding: &Binding, partition: &TopicPartition) -> Result<()> {
+        self.target.note(&binding.shape, CopyEvent::SnapshotBegin { has_table: true }).await?;
+        self.target.note(&binding.shape, CopyEvent::SnapshotEnd).await?;
+
+        // The changes that were logged until now can be older than the rows, and so may take a unique
+        // value that a row already has. No row waits, or the offer would have been declined.
+        if let Some(waiting) = &mut self.waiting {
+            let now_us = Timestamp::now().as_microsecond();
+            self.target.store_waiting_rows::<()>(partition, now_us, &[]).await?;
+            waiting.is_outdated = true;
+        }
+        Ok(())
+    }
+
     /// Removes the change of an entry whose rows were not copied. If the table's changes may arrive
     /// before its rows, the copy is reported as incomplete until a snapshot ends.
     async fn forgo_offer(&mut self, entry: &mut Entry, sequel: Sequel) -> Result<()> {
@@ -122,7 +139,10 @@ impl Applier {
             && sequel == Sequel::Missed
         {
             self.target.note(&change.shape, CopyEvent::MissedChange).await?;
-            self.target.note(&change.shape, CopyEvent::Skipped).await?;
+            // Until the rows arrive, the table is like one whose snapshot runs: it gets no constraints,
+            // and an update need not find its row.
+            let has_table = self.tables.has(&change.shape.table);
+            self.target.note(&change.shape, CopyEvent::SnapshotBegin { has_table }).await?;
         }
         Ok(())
     }
