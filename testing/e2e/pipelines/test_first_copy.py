@@ -61,6 +61,13 @@ class FirstCopy(ShopTest):
         offsets = self.server.rest("GET", "/connectors/shop-sink/offsets")["offsets"]
         return offsets[0]["offset"]["kafka_offset"]
 
+    def source_config(self):
+        return self.server.rest("GET", "/connectors/shop/config")
+
+    def state_of_events(self, sink):
+        [feed] = self.server.rest("GET", f"/highwater/v1/connectors/{sink}/target")["feeds"]
+        return next(table["state"] for table in feed["tables"] if table["table"] == "public.events")
+
     def add_sink(self, settings):
         sink = {"connector.class": "SqlSink", "topics": "shop", "connection.url": self.url("other")}
         self.server.rest("PUT", "/connectors/later/config", sink | {"connection.password": PASSWORD} | settings)
@@ -100,7 +107,7 @@ class FirstCopy(ShopTest):
         hook = {"url": self.receiver.origin, "mode": "copy"}
         self.write({"replica": self.login("copy"), "hook": hook}, tables=["orders"])
         self.apply()
-        self.assertNotIn("snapshot.read.order", self.server.rest("GET", "/connectors/shop/config"))
+        self.assertNotIn("snapshot.read.order", self.source_config())
 
     def test_a_table_that_the_destination_leaves_out_is_read_only_when_it_is_wanted(self):
         self.sql("CREATE TABLE before AS SELECT n AS id, pad FROM events LIMIT 2000")
@@ -201,7 +208,7 @@ class FirstCopy(ShopTest):
         self.apply()
         self.sql("UPDATE events SET pad = 'changed' WHERE n < 100")
         self.assertIn("replica: equal", self.highwater("pipeline", "verify"))
-        for table in "events", "kinds", "parts_1", "parts_2":
+        for table in "events", "kinds", "masked", "parts_1", "parts_2":
             self.assertIn(f"copied public.{table} directly", self.log())
         self.assertNotIn("SECRET", self.sql("SELECT * FROM kinds LIMIT 1", "copy"))
         self.assertEqual(self.sql("SELECT DISTINCT pad FROM masked", "copy"), "***")
@@ -212,7 +219,68 @@ class FirstCopy(ShopTest):
         self.expect_equal(database="other")
         self.expect_equal("kinds", columns="n, mood, list, pad, span")
 
-    def test_a_table_with_rows_or_other_types_takes_the_trail(self):
+    def test_a_reset_sink_gets_the_rows_although_another_reader_has_had_a_baseline(self):
+        self.sql("DELETE FROM events WHERE n > 2000")
+        self.replicate("--copy", "direct", "--until-caught-up")
+        self.add_sink({})
+        self.expect_equal(database="other")
+
+        self.highwater("connector", "stop", "shop-sink")
+        self.server.rest("DELETE", "/connectors/shop-sink/offsets")
+        self.sql("TRUNCATE events", "copy")
+        self.highwater("connector", "resume", "shop-sink")
+        self.expect_equal()
+
+    def test_only_a_file_of_plain_copies_lists_its_sinks(self):
+        self.sql("TRUNCATE events")
+        lake = {"url": f"iceberg:{self.folder}/lake"}
+        for others, expected in [
+            ({"lake": lake}, "shop-lake,shop-replica"),
+            ({"other": self.login("other") | {"settings": {"write.mode": "history"}}}, None),
+            ({"feed": {"stream": {}}}, None),
+        ]:
+            self.write({"replica": self.login("copy")} | others)
+            self.apply()
+            self.assertEqual(self.source_config().get("snapshot.direct.sink"), expected, others)
+            self.highwater("pipeline", "delete", "shop", "--yes")
+            self.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public", "copy")
+
+    def test_edits_during_a_direct_copy_leave_the_source_alone(self):
+        self.sql("DELETE FROM events WHERE n > 2000")
+        self.sql(f"{EVENTS}; ALTER TABLE events ADD CHECK (pass(n = 1000))", "copy")
+        replica = {"replica": self.login("copy")}
+        self.write(replica | {"other": self.login("other")})
+        self.apply()
+        self.at_gate("copy")
+        config = self.source_config()
+        self.assertIn("No changes", self.apply())
+        self.assertNotIn("snapshot.direct", self.export_has_empty_plan())
+
+        self.sql("DROP DATABASE IF EXISTS third WITH (FORCE); CREATE DATABASE third", "postgres")
+        self.open_gate("copy")
+        self.write(replica | {"third": self.login("third")})
+        self.apply("--yes")
+        self.assertEqual(self.source_config(), config)
+        self.expect_equal()
+        self.expect_equal(database="third")
+        self.assertIn("third: equal", self.highwater("pipeline", "verify"))
+        self.assertEqual(self.log().count("copied public.events directly"), 1, self.log())
+        self.assertNotIn("snapshot.direct", self.export_has_empty_plan())
+
+    def test_a_table_is_not_shown_as_copied_where_the_sink_has_missed_it(self):
+        self.sql("DELETE FROM events WHERE n > 2000")
+        self.sql(f"{EVENTS}; ALTER TABLE events ADD CHECK (pass(n = 1000))", "copy")
+        self.write({"replica": self.login("copy"), "other": self.login("other")})
+        self.apply()
+        wait_until("the sink is left behind", lambda: "has missed the direct" in self.log(), 180, 0.5, self.log)
+        wait_until("the other sink follows", lambda: self.state_of_events("shop-other") == "following", 120, 0.5)
+        self.assertIn(self.state_of_events("shop-replica"), ["waiting", "copying"])
+
+        self.open_gate("copy")
+        self.assertIn("replica: equal", self.highwater("pipeline", "verify"))
+        wait_until("the sink follows", lambda: self.state_of_events("shop-replica") == "following", 120, 0.5)
+
+    def test_a_table_with_rows_takes_the_trail_and_other_types_are_converted(self):
         self.sql("CREATE TABLE prices AS SELECT n AS id, n * 0.125 AS price, pad FROM events WHERE n < 3000")
         self.sql("ALTER TABLE prices ADD PRIMARY KEY (id); DELETE FROM events WHERE n > 3000")
         self.sql(f"{EVENTS}; INSERT INTO events VALUES (gen_random_uuid(), 0, 'foreign')", "copy")
@@ -220,6 +288,6 @@ class FirstCopy(ShopTest):
         self.assertIn("--overwrite", self.replicate("--copy", "direct", "--detach", code=3))
         self.replicate("--copy", "direct", "--overwrite", "--until-caught-up")
         self.assertIn("events takes the trail, because the target table already has rows", self.log())
-        self.assertIn("prices takes the trail, because the sink converts column price", self.log())
+        self.assertIn("copied public.prices directly", self.log())
         self.expect_equal()
         self.expect_equal("prices")

@@ -68,6 +68,8 @@ class Repair(ReplicateTest):
         source, target = self.pair("postgres", "mysql")
         self.start(source, target)
         target.run(DAMAGE)
+        printed = self.shell("highwater pipeline verify --recheck 0s", 1)
+        self.assertRegex(printed, rf"run highwater pipeline repair {self.name}, .*highwater snapshot")
         self.assertRegex(self.shell("highwater pipeline repair", 3), r"(?s)remove 1 row.*--yes")
         self.assertIn("extra", target.run(ROWS))
         self.assertIn("equal", self.shell(f"highwater pipeline repair {self.name} --yes"))
