@@ -30,7 +30,7 @@ const SINK_OBSTACLES: [(&str, &[&str]); 11] = [
 
 /// Returns true if a source of this engine can copy directly to this kind of target.
 pub(crate) fn is_possible(source: Option<Engine>, target: &dyn TargetKind) -> bool {
-    source == Some(Engine::Postgres) && TARGET_KINDS.contains(&target.name())
+    source.is_some() && TARGET_KINDS.contains(&target.name())
 }
 
 /// Returns the key among a sink's `settings` that keeps it from taking a direct copy.
