@@ -13,8 +13,7 @@ use serde_json::Value;
 
 use super::Hindrance;
 use super::ledger::Gap;
-
-const SKIPS_ROWS: &str = "the settings skip existing rows";
+use crate::verify::advice::{SKIPS_ROWS, obstacle_in_settings, skips};
 
 /// Fails if the settings make the copy differ on purpose, or if tables are being read.
 pub(super) fn admit(pipeline: &Pipeline, captured: &SourceTables) -> Result<(), Hindrance> {
@@ -49,34 +48,6 @@ pub(crate) fn obstacle(pipeline: &Pipeline, captured: &SourceTables) -> Option<&
     obstacle_in_settings(pipeline)
         .or((!captured.reads_data).then_some(SKIPS_ROWS))
         .or((!captured.takes_requests).then_some("the source reads no changes"))
-}
-
-/// Does what [`obstacle`] does, apart from the source's snapshot mode.
-pub(crate) fn obstacle_in_settings(pipeline: &Pipeline) -> Option<&'static str> {
-    let Pipeline { source, sink, .. } = pipeline;
-    let is_set = |connector: &Connector, key| !connector.setting(key).is_empty();
-    let is_other = |key, value| is_set(sink, key) && sink.setting(key) != value;
-    let begins_at_end = sink.setting("begin") == "now"
-        || sink.setting("consumer.override.auto.offset.reset") == "latest"
-            && sink.setting("begin") != "snapshot";
-    let reads_some = ["snapshot.select.statement.overrides", "snapshot.include.collection.list"]
-        .into_iter()
-        .any(|key| is_set(source, key));
-    let mut keys = source.config.as_object().into_iter().flat_map(|config| config.keys());
-    let reads_some = reads_some || keys.any(|key| key.starts_with("cdc.snapshot.select.override."));
-    let obstacles = [
-        (is_set(source, "transforms") || is_set(sink, "transforms"), "transforms change the rows"),
-        (skips(source, "c") || skips(source, "u"), "the source skips inserts or updates"),
-        (is_set(source, "cdc.users.exclude"), "the source skips the changes of some users"),
-        (is_other("insert.mode", "upsert"), "the sink's insert.mode is not upsert"),
-        (is_other("primary.key.mode", "record_key"), "the sink chooses its own keys"),
-        (begins_at_end || reads_some, SKIPS_ROWS),
-    ];
-    obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
-}
-
-fn skips(source: &Connector, operation: &str) -> bool {
-    source.list("skipped.operations").any(|skipped| skipped.eq_ignore_ascii_case(operation))
 }
 
 /// Returns true if the settings leave rows in the target that the source no longer has.

@@ -6,6 +6,8 @@ use highwater_control::selection::{qualified, selected};
 use highwater_control::text::shell_word;
 use highwater_verify::{DifferenceKind, Listed, TableReport};
 
+pub(crate) const SKIPS_ROWS: &str = "the settings skip existing rows";
+
 /// Advice on repairing tables that differ.
 pub(crate) struct Advice {
     pub(crate) text: String,
@@ -98,6 +100,35 @@ pub(crate) fn obstacle(
     } else {
         return None;
     })
+}
+
+/// Returns the reason why the settings, apart from the snapshot mode, make the copy differ on purpose.
+pub(crate) fn obstacle_in_settings(pipeline: &Pipeline) -> Option<&'static str> {
+    let Pipeline { source, sink, .. } = pipeline;
+    let is_set = |connector: &Connector, key| !connector.setting(key).is_empty();
+    let is_other = |key, value| is_set(sink, key) && sink.setting(key) != value;
+    let begins_at_end = sink.setting("begin") == "now"
+        || sink.setting("consumer.override.auto.offset.reset") == "latest"
+            && sink.setting("begin") != "snapshot";
+    let reads_some = ["snapshot.select.statement.overrides", "snapshot.include.collection.list"]
+        .into_iter()
+        .any(|key| is_set(source, key));
+    let mut keys = source.config.as_object().into_iter().flat_map(|config| config.keys());
+    let reads_some = reads_some || keys.any(|key| key.starts_with("cdc.snapshot.select.override."));
+    let obstacles = [
+        (is_set(source, "transforms") || is_set(sink, "transforms"), "transforms change the rows"),
+        (skips(source, "c") || skips(source, "u"), "the source skips inserts or updates"),
+        (is_set(source, "cdc.users.exclude"), "the source skips the changes of some users"),
+        (is_other("insert.mode", "upsert"), "the sink's insert.mode is not upsert"),
+        (is_other("primary.key.mode", "record_key"), "the sink chooses its own keys"),
+        (begins_at_end || reads_some, SKIPS_ROWS),
+    ];
+    obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+}
+
+/// Returns true if the source leaves out the changes with this operation.
+pub(crate) fn skips(source: &Connector, operation: &str) -> bool {
+    source.list("skipped.operations").any(|skipped| skipped.eq_ignore_ascii_case(operation))
 }
 
 /// Returns general advice for the user on repairing the tables that differ. Used when the pipeline

@@ -29,11 +29,10 @@ use highwater_verify::{
 };
 use serde_json::json;
 
-use super::advice::{Advice, advice};
+use super::advice::{Advice, advice, obstacle_in_settings};
 use super::rows::{RowLogin, prefixed_lists};
 use super::verdict::{self, CUT_OVER, DIFFERENT};
 use super::{ignore_hidden_columns, report};
-use crate::audit::scope;
 use crate::waiting::wait_for_pipeline;
 
 /// Maximum time for which a comparison waits until the pipeline has caught up.
@@ -211,7 +210,7 @@ impl StoredPipeline {
         pipeline.source.config =
             with_present_names(api, &self.source, &pipeline.source.config).await?;
         let can_repair =
-            self.repair_condition.is_some() && scope::obstacle_in_settings(&pipeline).is_none();
+            self.repair_condition.is_some() && obstacle_in_settings(&pipeline).is_none();
         Ok((result(&comparison, &pipeline, &all, can_repair), Findings { comparison, all }))
     }
 
