@@ -23,6 +23,7 @@ pub(super) fn join_key_changes(batch: &mut [Entry]) {
         let Some(id) = &create.key_change else { continue };
         let Some(Change { shape, action, is_partial: true }) = &mut create.change else { continue };
         let Action::Update { before: before @ None, inserts, .. } = action else { continue };
+
         match take_old_key(earlier, id, shape) {
             Some(key) => *before = Some(key),
             None => create.problem = inserts.then(|| Box::new(value_lost())),
@@ -42,6 +43,7 @@ pub(super) fn join_whole_rows(batch: &mut [Entry]) {
             continue;
         };
         let Some(Change { shape, action, .. }) = &mut create.change else { continue };
+
         if let Action::Upsert(after) = action
             && binding.can_move_rows()
             && let Some(key) = take_old_key(earlier, id, shape)
@@ -61,7 +63,11 @@ pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
     let mut written = HashSet::new();
     for Entry { hw, item: Item { change, is_replaced, .. }, .. } in batch.iter_mut().rev() {
         let Some(Change { shape, action, .. }) = &*change else { continue };
-        let Some(row) = action.row().filter(|_| shape.is_from_sql_server()) else { continue };
+        let Some(row) = action.row() else { continue };
+        if !shape.is_from_sql_server() {
+            continue;
+        }
+
         let key: Vec<_> = shape.key.iter().map(|at| &row[*at]).collect();
         let identity = (&shape.table, hw.as_ref().map(|hw| &hw.position), key);
         match action {
@@ -76,13 +82,17 @@ pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
 fn take_old_key(earlier: &mut [Entry], id: &str, shape: &Shape) -> Option<Row> {
     let is_part = |it: &&mut Entry| it.key_change.as_deref() == Some(id);
     let is_same = |old: &mut Change| old.shape.table == shape.table && old.shape.key == shape.key;
+
     // A tombstone and a boundary can lie in between.
     let mut near = earlier.iter_mut().rev().take(3).filter(|it| it.change.is_some());
     let delete = near.next().filter(is_part).filter(|it| it.problem.is_none())?;
     let old = delete.change.take_if(is_same)?;
     let row = old.action.row()?;
+
     let mut key = vec![Cell::Missing; shape.columns.len()];
-    shape.key.iter().for_each(|at| key[*at] = row[*at].clone());
+    for &at in &shape.key {
+        key[at] = row[at].clone();
+    }
     Some(key)
 }
 

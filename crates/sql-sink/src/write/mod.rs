@@ -1,36 +1,44 @@
 //! The destination, which writes records to the target. This module depends on all other
 //! top-level modules of the crate.
 //!
-//! `store` claims the checkpoints.
-//! `reader` decodes records while `writer` applies the previous batch. `tables` finds or
-//! creates each record's target table. `evolution`, `copies` and `merging` use a source table's ids
-//! to track it through schema changes. `removal` guards the rows that no source change deletes.
-//! `live_tables` protects the tables that were cut over, and `adopted` those that the sink took over.
+//! `store` claims the checkpoints. `reader` decodes records while `writer` applies the previous
+//! batch. `apply` takes a batch through these parts, each of which receives the `WriteSession`:
+//!
+//! | Part | Module | State |
+//! |---|---|---|
+//! | `TargetTables` | `tables` | the mappings, and the cached definitions, snapshots and cut-overs |
+//! | `SchemaEditor` | `migration` | the running schema change, and the source's catalog |
+//! | `RowWriter` | `rows` | the counts of the open transaction, and the bulk loads |
+//! | `WaitingRows` | `waiting` | the rows that violate a unique index for now |
+//! | `BadRecords` | `rejection` | the definitions to remove after a rejected record |
+//! | `HeldDrops` | `adopted` | the drops that had consent and failed |
+//!
+//! `cascade` replays unlogged foreign key actions, and `snapshots` applies a snapshot's marks.
+//! `removal` guards the rows that no source change deletes.
 //!
 //! Any failure stops the writer. The next writer starts from the checkpoints.
 
 mod adopted;
 mod apply;
-mod bulk_load;
 mod cascade;
-mod copies;
-mod created;
-mod defaults;
+mod conversion;
 mod direct;
-mod evolution;
+mod grouping;
 mod key_change;
-mod live_tables;
 mod lookahead;
-mod merging;
+mod migration;
 mod missed;
-mod near_matches;
-mod net;
 mod reader;
+mod rejection;
 mod removal;
 mod rows;
+mod session;
+mod snapshots;
 mod status;
 mod store;
 mod tables;
+#[cfg(test)]
+mod test_support;
 mod waiting;
 mod writer;
 
@@ -40,7 +48,7 @@ use highwater_cdc::decode::TABLE_HEADER;
 use highwater_cdc::repair;
 pub(crate) use store::SqlStore;
 
-use crate::error::SinkError;
+use crate::error::{SinkError, code};
 use crate::record::{Action, Change, Shape};
 use crate::sql::Binding;
 use crate::types::Conversions;
@@ -84,6 +92,28 @@ impl Item {
     fn action(&self) -> Option<(&Binding, &Action)> {
         Some((self.binding.as_deref()?, &self.change.as_ref()?.action))
     }
+}
+
+/// An error, with the index in its batch of the entry that caused it.
+pub(crate) struct EntryFailure {
+    at: usize,
+    error: SinkError,
+}
+
+impl EntryFailure {
+    /// Returns a function that attributes an error to the entry at index `at`.
+    fn at(at: usize) -> impl Fn(SinkError) -> Self {
+        move |error| Self { at, error }
+    }
+}
+
+/// Converts a bad-record error to a table error, so that `errors.tolerance` cannot skip it. Used
+/// for failures that no single record caused.
+fn untolerated(mut error: SinkError) -> SinkError {
+    if error.code == code::RECORD {
+        error.code = code::TABLE;
+    }
+    error
 }
 
 /// Returns true if the record is a snapshot row, or signals the beginning or end of a snapshot.

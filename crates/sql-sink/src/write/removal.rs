@@ -1,5 +1,5 @@
-//! Removes the rows that a snapshot did not deliver, and the rows of emptied tables. Each removal
-//! first passes the guard of `highwater_destination`.
+//! Removes the rows that no source change deletes one by one. Each removal first passes the guard of
+//! `highwater_destination`.
 
 use std::sync::Arc;
 
@@ -8,181 +8,161 @@ use highwater_destination::internal::{
     KeptRows, Removal, ReplacingRead, review, review_truncation,
 };
 
-use super::Entry;
-use super::apply::{Applier, untolerated};
-use crate::error::{Result, code, stop};
+use super::session::WriteSession;
+use super::untolerated;
+use crate::error::{Cause, Result, SinkError, code, stop};
 use crate::record::{Shape, source_table};
 use crate::settings::WriteMode;
-use crate::sql::{Binding, SnapshotKeys, Table, removal_count};
+use crate::sql::{Binding, Dialect as _, Statement, Table, removal_count};
 use crate::target::Cleanup;
+use crate::types::Engine;
 
-/// Returns the table of a snapshot's row, if that table has no key.
-pub(super) fn keyless_read(entry: &Entry) -> Option<&Binding> {
-    let binding = entry.binding.as_deref().filter(|binding| binding.shape.key.is_empty())?;
-    let is_read = entry.hw.as_ref().is_some_and(|hw| hw.lane.is_none());
-    let has_row = entry.change.as_ref().is_some_and(|change| change.action.row().is_some());
-    (is_read && has_row).then_some(binding)
+/// Returns a binding through which rows of `table` can be counted and removed, but not written.
+pub(super) fn bare_binding(engine: Engine, shape: &Shape, table: &Table) -> Result<Binding> {
+    let shape = shape.bare().modified(|bare| bare.table = table.name.clone());
+    Binding::new(engine, &shape, &Arc::new(table.clone()))
 }
 
-impl Applier {
-    /// Returns true if `entry` is a row of a snapshot that [`Self::replace_keyless`] has declined.
-    pub(super) async fn is_declined(&mut self, entry: &Entry) -> Result<bool> {
-        let Some(binding) = keyless_read(entry) else { return Ok(false) };
-        Ok(self.target.copy_state(&binding.shape.copy_name().table).await?.declines_snapshot)
+/// Returns true if the source's truncate or drop may empty a target table. Otherwise reports the rows
+/// that stay.
+pub(super) async fn may_truncate(session: &mut WriteSession, binding: &Binding) -> Result<bool> {
+    if session.target.other_writers(&binding.shape).await?.is_empty() {
+        return Ok(true);
     }
 
-    /// Deletes the rows that the snapshot which ends at `mark` did not deliver, unless they must stay.
-    /// `has_kept_rows` is true if an earlier snapshot has left such rows.
-    pub(super) async fn sweep(
-        &mut self,
-        mark: &Entry,
-        binding: &Binding,
-        keys: &SnapshotKeys,
-        has_kept_rows: bool,
-    ) -> Result<()> {
-        if self.target.query(&keys.any()).await?.is_empty() {
-            return Ok(());
-        }
+    let removal = measure(session, binding, None, "TRUE").await?;
+    let Some(kept) = review_truncation(&*session.context, &removal).await else { return Ok(true) };
+    if removal.rows > 0 {
+        report_kept(session, &binding.shape, kept).await?;
+    }
+    Ok(false)
+}
 
-        let is_soft = self.settings.write_mode == WriteMode::SoftDelete;
-        let scope = self.scope(binding).await?;
-        let mut removal = self.measure(binding, scope.as_deref(), &keys.is_unseen()).await?;
-        removal.has_known_extra_rows = has_kept_rows;
-        let read = ReplacingRead::of_mark(&mark.record);
-        if let Some(kept) = review(&*self.context, &read, &removal).await? {
-            return self.keep(&binding.shape, kept).await;
-        }
+/// Returns true if another pipeline writes the target table of `shape`.
+pub(super) async fn is_written_by_another(
+    session: &mut WriteSession,
+    shape: &Shape,
+) -> Result<bool> {
+    let other_writers = session.target.other_writers(shape).await?;
+    let removal = Removal { other_writers, ..Removal::default() };
+    Ok(review_truncation(&*session.context, &removal).await.is_some())
+}
 
-        let statements = [keys.sweep(self.settings.engine(), is_soft).into()];
-        let cleanup = Cleanup { tables: &[binding], statements: &statements, empties: false };
-        self.counts.swept +=
-            self.target.clean_up(&self.settings, &cleanup).await.map_err(untolerated)?;
-        Ok(())
+/// Fails if a migration needs an empty table, but the table's rows must stay.
+pub(super) async fn check_emptying(
+    session: &mut WriteSession,
+    shape: &Shape,
+    table: &Table,
+) -> Result<()> {
+    let binding = bare_binding(session.engine(), shape, table)?;
+    let Some((trail, source)) = &binding.shape.source else { return Ok(()) };
+
+    let state = session.target.copy_state(&binding.shape.copy_name().table).await?;
+    let mut removal = measure(session, &binding, None, "TRUE").await?;
+    removal.has_known_extra_rows = state.kept.is_some();
+
+    let read = ReplacingRead::after_migration(trail, &source_table(source).to_string());
+    let Some(kept) = review(&*session.context, &read, &removal).await? else { return Ok(()) };
+
+    let what = format!(
+        "a migration needs table {} to be emptied and read again, but {}",
+        binding.table.name,
+        kept.reason()
+    );
+    let remedy = format!(
+        "save the rows that the source does not have, run DELETE FROM {} in the target, and then {RESTART}",
+        binding.name
+    );
+    Err(stop(code::TABLE, what, remedy))
+}
+
+/// Counts the rows within `scope`, and those of them that meet the SQL condition `is_removed`.
+pub(super) async fn measure(
+    session: &mut WriteSession,
+    binding: &Binding,
+    scope: Option<&str>,
+    is_removed: &str,
+) -> Result<Removal> {
+    let is_soft = session.settings.write_mode == WriteMode::SoftDelete;
+    let sql = removal_count(&binding.rows, scope, is_removed, is_soft);
+
+    let counts = session.target.query(&sql).await.map_err(untolerated)?.concat();
+    let counts: Vec<u64> = counts.iter().filter_map(|count| count.parse().ok()).collect();
+    let [table_rows, rows] = counts[..] else {
+        let what = format!("the rows of table {} could not be counted", binding.table.name);
+        return Err(stop(code::TABLE, what, RESTART.to_string()));
+    };
+
+    let mut removal = Removal { rows, table_rows, ..Removal::default() };
+    if rows > 0 {
+        removal.other_writers = session.target.other_writers(&binding.shape).await?;
+    }
+    Ok(removal)
+}
+
+/// Logs and records the rows that the guard has kept.
+pub(super) async fn report_kept(
+    session: &mut WriteSession,
+    shape: &Shape,
+    kept: KeptRows,
+) -> Result<()> {
+    tracing::warn!("{}", kept.report(&shape.table.to_string()));
+    session.target.note_kept(shape.copy_name(), kept).await
+}
+
+/// Removes all rows of each table, or those that satisfy its condition in `scopes`. Returns the
+/// number of removed rows.
+pub(super) async fn clear_where(
+    session: &mut WriteSession,
+    tables: &[&Binding],
+    scopes: &[Option<String>],
+) -> Result<u64> {
+    if tables.is_empty() {
+        return Ok(0);
     }
 
-    /// Empties a table without a key for the snapshot that begins at `mark`, whose rows would
-    /// otherwise be added to the old ones. If the old rows must stay, the snapshot is declined.
-    pub(super) async fn replace_keyless(&mut self, mark: &Entry, binding: &Binding) -> Result<()> {
-        let scope = self.scope(binding).await?;
-        let name = binding.shape.copy_name();
-        let mut removal = self.measure(binding, scope.as_deref(), "TRUE").await?;
-        removal.has_known_extra_rows = self.target.copy_state(&name.table).await?.kept.is_some();
+    let names: Vec<_> = tables.iter().map(|binding| binding.rows.as_str()).collect();
+    let is_soft = session.settings.write_mode == WriteMode::SoftDelete;
+    let statements = session.engine().clear(&names, scopes, is_soft);
+    let statements: Vec<_> = statements.into_iter().map(Statement::from).collect();
 
-        let read = ReplacingRead::of_mark(&mark.record);
-        if let Some(kept) = review(&*self.context, &read, &removal).await? {
-            self.keep(&binding.shape, kept).await?;
-            return self.target.decline_snapshot(name).await;
-        }
+    let empties = scopes.iter().all(Option::is_none);
+    let cleanup = Cleanup { tables, statements: &statements, empties };
+    session.target.clean_up(&session.settings, &cleanup).await.map_err(untolerated)
+}
 
-        self.begin_load(binding);
-        if removal.rows > 0 {
-            self.clear_where(&[binding], &[scope]).await?;
-        }
-        Ok(())
+/// Removes all rows of a table for a schema change.
+pub(super) async fn empty_table(
+    session: &mut WriteSession,
+    shape: &Shape,
+    table: &Table,
+) -> Result<()> {
+    let binding = bare_binding(session.engine(), shape, table)?;
+
+    // The remedy is prepared first, because PostgreSQL answers no query after the error.
+    let columns = table.keys.concat();
+    let mut removals = Vec::new();
+    if table.is_linked && !columns.is_empty() {
+        removals = session.target.foreign_key_removals(&table.name, &columns, false).await?;
     }
 
-    /// Empties a table for the rebuild that begins at `mark`, if a mask may give all its rows new keys.
-    /// Each new row would otherwise wait for the old one that has its other unique values.
-    pub(super) async fn remove_rekeyed_rows(
-        &mut self,
-        mark: &Entry,
-        binding: &Binding,
-    ) -> Result<()> {
-        let shape = &binding.shape;
-        let mapping = shape.identity.as_ref().and_then(|it| self.mappings.get(&it.table_id));
-        let would_wait = mapping.is_some_and(|mapping| mapping.has_masked_key)
-            && binding.table.unique_count > usize::from(binding.has_unique_key);
+    match clear_where(session, &[&binding], &[None]).await {
+        Ok(_) => Ok(()),
+        // With the checks off, the keys would still prevent a change of the table's columns.
+        Err(error) if error.cause == Cause::ForeignKey => Err(with_key_removals(error, &removals)),
+        Err(error) => Err(error),
+    }
+}
 
-        // An enforced foreign key may still need the rows that keep their keys.
-        let is_needed = binding.table.is_linked && self.settings.checks_foreign_keys;
-        let table = source_table(&shape.copy_name().source.unwrap_or_default()).to_string();
-        if !would_wait || is_needed || !self.rebuilds.begins_at(&table, mark.record.offset) {
-            return Ok(());
-        }
-
-        let scope = self.scope(binding).await?;
-        let removal = self.measure(binding, scope.as_deref(), "TRUE").await?;
-        let read = ReplacingRead::of_mark(&mark.record);
-        if removal.rows > 0 && review(&*self.context, &read, &removal).await?.is_none() {
-            self.clear_where(&[binding], &[scope]).await?;
-        }
-        Ok(())
+/// Returns `error` with a remedy that tells the operator to run `removals`, the statements that drop
+/// foreign keys. Returns it unchanged if `removals` is empty.
+pub(super) fn with_key_removals(error: SinkError, removals: &[String]) -> SinkError {
+    if removals.is_empty() {
+        return error;
     }
 
-    /// Returns true if the source's truncate or drop may empty a target table. Otherwise reports the
-    /// rows that stay.
-    pub(super) async fn may_truncate(&mut self, binding: &Binding) -> Result<bool> {
-        if self.target.other_writers(&binding.shape).await?.is_empty() {
-            return Ok(true);
-        }
-
-        let removal = self.measure(binding, None, "TRUE").await?;
-        let Some(kept) = review_truncation(&*self.context, &removal).await else { return Ok(true) };
-        if removal.rows > 0 {
-            self.keep(&binding.shape, kept).await?;
-        }
-        Ok(false)
-    }
-
-    /// Returns a binding through which rows of `table` can be counted and removed, but not written.
-    pub(super) fn bare_binding(&self, shape: &Shape, table: &Table) -> Result<Binding> {
-        let shape = shape.bare().modified(|bare| bare.table = table.name.clone());
-        Binding::new(self.settings.engine(), &shape, &Arc::new(table.clone()))
-    }
-
-    /// Returns true if another pipeline writes the target table of `shape`.
-    pub(super) async fn is_written_by_another(&mut self, shape: &Shape) -> Result<bool> {
-        let other_writers = self.target.other_writers(shape).await?;
-        let removal = Removal { other_writers, ..Removal::default() };
-        Ok(review_truncation(&*self.context, &removal).await.is_some())
-    }
-
-    /// Fails if a migration needs an empty table, but the table's rows must stay.
-    pub(super) async fn check_emptying(&mut self, binding: &Binding) -> Result<()> {
-        let Some((trail, table)) = &binding.shape.source else { return Ok(()) };
-        let state = self.target.copy_state(&binding.shape.copy_name().table).await?;
-        let mut removal = self.measure(binding, None, "TRUE").await?;
-        removal.has_known_extra_rows = state.kept.is_some();
-
-        let read = ReplacingRead::after_migration(trail, &source_table(table).to_string());
-        let Some(kept) = review(&*self.context, &read, &removal).await? else { return Ok(()) };
-        let what = format!(
-            "a migration needs table {} to be emptied and read again, but {}",
-            binding.table.name,
-            kept.reason()
-        );
-        let remedy = format!(
-            "save the rows that the source does not have, run DELETE FROM {} in the target, and then {RESTART}",
-            binding.name
-        );
-        Err(stop(code::TABLE, what, remedy))
-    }
-
-    /// Counts the rows within `scope`, and those of them that meet the SQL condition `is_removed`.
-    async fn measure(
-        &mut self,
-        binding: &Binding,
-        scope: Option<&str>,
-        is_removed: &str,
-    ) -> Result<Removal> {
-        let is_soft = self.settings.write_mode == WriteMode::SoftDelete;
-        let sql = removal_count(&binding.rows, scope, is_removed, is_soft);
-        let counts = self.target.query(&sql).await.map_err(untolerated)?.concat();
-        let counts: Vec<u64> = counts.iter().filter_map(|count| count.parse().ok()).collect();
-        let [table_rows, rows] = counts[..] else {
-            let what = format!("the rows of table {} could not be counted", binding.table.name);
-            return Err(stop(code::TABLE, what, RESTART.to_string()));
-        };
-
-        let mut removal = Removal { rows, table_rows, ..Removal::default() };
-        if rows > 0 {
-            removal.other_writers = self.target.other_writers(&binding.shape).await?;
-        }
-        Ok(removal)
-    }
-
-    async fn keep(&mut self, shape: &Shape, kept: KeptRows) -> Result<()> {
-        tracing::warn!("{}", kept.report(&shape.table.to_string()));
-        self.target.note_kept(shape.copy_name(), kept).await
-    }
+    let removals = removals.join("; ");
+    error.with_remedy(format!(
+        "drop the foreign keys that prevent it: {removals}, then run {RESTART}"
+    ))
 }

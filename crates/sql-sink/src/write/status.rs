@@ -12,7 +12,7 @@ use crate::types::Conversions;
 /// Counters for the connector's status, such as the rows written and the changes that the source
 /// skipped.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Counts {
+pub(crate) struct Counts {
     pub(super) rows: u64,
     /// The number of rows that were inserted with missing column values, because an update record
     /// lacked those values.
@@ -42,7 +42,7 @@ impl std::ops::AddAssign for Counts {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Status {
+pub(super) struct WriterStatus {
     pub(super) counts: Counts,
     pub(super) defects: Defects,
     /// The number of rows that await a retry after a unique index violation, and the table of one
@@ -72,7 +72,7 @@ fn kept_rows_warning(table: &str, kept: &KeptRows) -> String {
     format!("{}; {remedy}", kept.report(table))
 }
 
-impl Status {
+impl WriterStatus {
     fn kept_rows(&self) -> impl Iterator<Item = (&str, &KeptRows)> {
         self.defects.iter().filter_map(|(table, state)| Some((&**table, state.kept.as_ref()?)))
     }
@@ -102,6 +102,7 @@ impl Status {
             Defect::Unfilled => "may have wrong or missing values since a schema change",
             Defect::MissedChanges => "has changes that could not be applied completely",
         };
+
         let others = match self.defects.len() - 1 {
             0 => String::new(),
             count => format!(" ({count} more tables are incomplete)"),
@@ -133,18 +134,50 @@ impl Status {
             ("rows_without_foreign_key_checks", unchecked),
             ("rows_waiting", self.waiting_rows.as_ref().map_or(0, |(count, _)| *count)),
         ];
-        let rare = rare.into_iter().chain(conversions.facts());
-        let all = rare.filter(|(_, count)| *count > 0);
-        let warnings = self.warnings();
-        let warning = (!warnings.is_empty()).then(|| ("warnings", warnings.join("\n")));
+        let counted = rare.into_iter().chain(conversions.facts()).filter(|(_, count)| *count > 0);
+        let mut facts: Vec<Fact> = counted.map(|(name, count)| (name, count.to_string())).collect();
+
+        if let Some((_, table)) = &self.waiting_rows {
+            facts.push(("table_waiting", table.clone()));
+        }
+
+        let incomplete: Vec<_> = self.defects.keys().map(String::as_str).collect();
+        if !incomplete.is_empty() {
+            facts.push(("copies_incomplete", incomplete.join(", ")));
+        }
+
         let dropped = self.defects.iter().filter(|(_, it)| it.defect == Some(Defect::Dropped));
-        let names: Vec<_> = dropped.map(|(table, _)| table.as_str()).collect();
-        let recreated = (!names.is_empty()).then(|| ("tables_recreated", names.join(", ")));
-        let names: Vec<_> = self.defects.keys().map(String::as_str).collect();
-        let copies = (!names.is_empty()).then(|| ("copies_incomplete", names.join(", ")));
-        let waiting = self.waiting_rows.as_ref().map(|(_, table)| ("table_waiting", table.clone()));
-        let texts = [waiting, copies, recreated, warning].into_iter().flatten();
-        let texts = texts.chain(kept_rows_facts(self.kept_rows()));
-        all.map(|(name, count)| (name, count.to_string())).chain(texts).collect()
+        let recreated: Vec<_> = dropped.map(|(table, _)| table.as_str()).collect();
+        if !recreated.is_empty() {
+            facts.push(("tables_recreated", recreated.join(", ")));
+        }
+
+        let warnings = self.warnings();
+        if !warnings.is_empty() {
+            facts.push(("warnings", warnings.join("\n")));
+        }
+
+        facts.extend(kept_rows_facts(self.kept_rows()));
+        facts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_names_the_worst_defect_and_the_facts_name_all() {
+        let mut status = WriterStatus::default();
+        assert!(status.facts().is_empty());
+
+        for (table, defect) in [("a", Defect::MissedChanges), ("b", Defect::Dropped)] {
+            status.defects.entry(table.to_owned()).or_default().defect = Some(defect);
+        }
+
+        let facts = status.facts();
+        assert_eq!(facts[0], ("copies_incomplete", "a, b".to_owned()));
+        assert_eq!(facts[1], ("tables_recreated", "b".to_owned()));
+        assert!(facts[2].1.starts_with("table b was dropped in the target"), "{facts:?}");
     }
 }

@@ -12,7 +12,8 @@ use tokio::sync::watch;
 
 use super::apply::Applier;
 use super::reader::SqlReader;
-use super::status::Status;
+use super::session::WriteSession;
+use super::status::WriterStatus;
 use super::writer::Writer;
 use crate::error::ERRORS;
 use crate::schema::Trail;
@@ -20,13 +21,13 @@ use crate::settings::{Secrets, Settings};
 use crate::target::{Checkpoints, Target};
 
 /// The result of [`Applied::identify_topic`], kept so that a recreated topic is logged once.
-struct Identified {
+struct IdentifiedTopic {
     stored: Applied,
     applied: Applied,
     is_recreated: bool,
 }
 
-impl Identified {
+impl IdentifiedTopic {
     async fn new(
         stored: Applied,
         context: &dyn SinkContext,
@@ -48,7 +49,7 @@ pub(crate) struct SqlStore {
     /// The first connection, until a writer takes it.
     target: Option<Target>,
     /// Each writer continues the counters of the previous one.
-    status: watch::Sender<Status>,
+    status: watch::Sender<WriterStatus>,
 }
 
 impl SqlStore {
@@ -85,6 +86,7 @@ impl Store for SqlStore {
         Arc::make_mut(&mut self.settings).secrets = Secrets(Some(Arc::clone(context)));
         let target = Target::connect(&self.settings).await?;
         Arc::make_mut(&mut self.settings).name_format.keeps_schema = !target.has_url_schema;
+
         self.target = Some(target);
         Ok(SqlReader::new(Arc::clone(&self.settings), Arc::clone(context)))
     }
@@ -99,11 +101,14 @@ impl Store for SqlStore {
             Some(target) => target,
             None => Target::connect(&self.settings).await?,
         };
+
         // A claim ends the owner's session, so a replaced server must find out before its first one.
         let mut previews = Vec::new();
         for partition in partitions {
             previews.push(match target.peek(partition).await? {
-                Some(stored) => Some(Identified::new(stored.applied, &**context, partition).await?),
+                Some(stored) => {
+                    Some(IdentifiedTopic::new(stored.applied, &**context, partition).await?)
+                }
                 None => None,
             });
         }
@@ -120,8 +125,9 @@ impl Store for SqlStore {
             let mut checkpoint = target.claim(partition).await?;
             let identified = match preview.filter(|it| it.is_for(&checkpoint.applied)) {
                 Some(identified) => identified,
-                None => Identified::new(checkpoint.applied, &**context, partition).await?,
+                None => IdentifiedTopic::new(checkpoint.applied, &**context, partition).await?,
             };
+
             checkpoint.applied = identified.applied;
             if identified.is_recreated {
                 target.void_snapshots().await?;
@@ -140,16 +146,17 @@ impl Store for SqlStore {
         }
 
         let applied = checkpoints.iter().map(|(at, it)| (at.clone(), it.applied.clone())).collect();
-        let mut applier = Applier::new(
-            Arc::clone(&self.settings),
-            Arc::clone(context),
-            rebuilds_of(&reporter),
+        let mut applier = Applier::new(WriteSession {
             target,
-        );
-        applier.follower.trail = partitions
+            settings: Arc::clone(&self.settings),
+            context: Arc::clone(context),
+            rebuilds: rebuilds_of(&reporter),
+        });
+        applier.editor.follower.trail = partitions
             .first()
             .map(|first| Trail { context: Arc::clone(context), topic: first.topic.to_string() });
         let writer = Writer::new(applier, checkpoints, self.status.clone(), reporter);
+
         let mut claim = Claim::new(writer, applied);
         claim.recreated = recreated;
         claim.end_offset = end_offset;
@@ -170,7 +177,8 @@ mod tests {
     #[test]
     fn a_topic_is_identified_again_only_after_another_commit() {
         let at = |offset| Applied { next_offset: Some(offset), ..Applied::default() };
-        let preview = Identified { stored: at(5), applied: Applied::default(), is_recreated: true };
+        let preview =
+            IdentifiedTopic { stored: at(5), applied: Applied::default(), is_recreated: true };
         assert!(preview.is_for(&at(5)));
         assert!(!preview.is_for(&at(6)));
     }

@@ -3,18 +3,22 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use highwater_connector::ConnectorError;
+use highwater_connector::{ConnectorError, TopicPartition};
 use highwater_destination::{Destination, Reporter, Round, Traffic, Written};
 use tokio::sync::watch;
 
-use super::apply::{Applier, untolerated};
+use super::adopted::{
+    HeldDrops, advance_sequences, bind_adopted, hold_before_mark, may_remove_adopted,
+};
+use super::apply::Applier;
 use super::direct::{Loaded, is_offer};
-use super::status::{Counts, Status};
-use super::waiting::Waiting;
-use super::{Entry, Item};
+use super::migration::bind_batch;
+use super::status::{Counts, WriterStatus};
+use super::tables::ReplacementSearch;
+use super::waiting::{WaitingRows, reject_abandoned_rows};
+use super::{Entry, EntryFailure, Item, untolerated};
 use crate::error::{Result, code, retry};
-use crate::evolve::HeldDrop;
-use crate::record::Action;
+use crate::record::{Action, Shape};
 use crate::target::{Checkpoints, Violation};
 use crate::types::Engine;
 
@@ -35,15 +39,15 @@ pub(crate) struct Writer {
     checkpoints: Checkpoints,
     /// The time of the last check for target tables that were dropped and recreated.
     checked: Option<Instant>,
+    replacements: ReplacementSearch,
     /// Whether the last batch had the end of a snapshot in the task's only partition.
     has_snapshot_end: bool,
     /// The direct copy that the next commit confirms.
     loaded: Option<Loaded>,
     /// The last time at which the writer worked on a direct copy.
     offered_at: Option<Instant>,
-    /// The consented drops that the target has rejected, with their warnings.
-    rejected_drops: Vec<(HeldDrop, String)>,
-    status: watch::Sender<Status>,
+    held_drops: HeldDrops,
+    status: watch::Sender<WriterStatus>,
     reporter: Reporter,
 }
 
@@ -51,25 +55,28 @@ impl Writer {
     pub(super) fn new(
         mut applier: Applier,
         checkpoints: Checkpoints,
-        status: watch::Sender<Status>,
+        status: watch::Sender<WriterStatus>,
         reporter: Reporter,
     ) -> Self {
-        let is_alone = checkpoints.len() == 1 && applier.settings.defers_unique_checks;
-        applier.waiting = checkpoints.keys().next().filter(|_| is_alone).cloned().map(Waiting::new);
+        if checkpoints.len() == 1 && applier.session.settings.defers_unique_checks {
+            applier.rows.waiting = checkpoints.keys().next().cloned().map(WaitingRows::new);
+        }
+
         Self {
             applier,
             checkpoints,
             checked: None,
+            replacements: ReplacementSearch::default(),
             has_snapshot_end: false,
             loaded: None,
             offered_at: None,
-            rejected_drops: Vec::new(),
+            held_drops: HeldDrops::default(),
             status,
             reporter,
         }
     }
 
-    fn report(&self, change: impl FnOnce(&mut Status)) {
+    fn report(&self, change: impl FnOnce(&mut WriterStatus)) {
         self.status.send_modify(|status| {
             change(status);
             self.reporter.publish(status.counts.rows, status.facts());
@@ -81,17 +88,19 @@ impl Writer {
     async fn check_while_idle(&mut self, round: &mut Round) -> Result<()> {
         if let Some((partition, checkpoint)) = self.checkpoints.first_key_value() {
             // An error about the table means that it was dropped, which a new run repairs.
-            self.applier.tables.may_be_outdated = true;
-            self.applier.target.confirm(partition, checkpoint).await?;
+            self.applier.tables.cache.may_be_outdated = true;
+            self.applier.session.target.confirm(partition, checkpoint).await?;
         }
         self.follow_schema(&[]).await?;
+
         // An operator may have dropped the index for which rows wait.
         if self.status.borrow().waiting_rows.is_some() {
-            self.applier.notice_narrowing().await?;
+            self.notice_narrowing().await?;
             round.note_change();
             self.write(&mut Vec::new(), round).await?;
             round.commit(self).await?;
         }
+
         self.check_copies().await?;
         self.report_defects().await
     }
@@ -99,8 +108,8 @@ impl Writer {
     /// Reads the list of target tables that differ from their source, and publishes it in the
     /// status. Another task or an operator may have changed the list in the target.
     async fn report_defects(&mut self) -> Result<()> {
-        self.applier.target.has_new_defects = false;
-        let defects = self.applier.target.defects().await?;
+        self.applier.session.target.has_new_defects = false;
+        let defects = self.applier.session.target.defects().await?;
         self.report(|status| status.defects = defects);
         Ok(())
     }
@@ -115,18 +124,25 @@ impl Writer {
             return Ok(());
         }
 
-        self.applier.follower.departed = self.reporter.departed_tables();
-        self.applier.follow_schema(batch).await?;
-        let warning = self.applier.follower.warning();
+        let Applier { session, tables, editor, .. } = &mut self.applier;
+        editor.follower.departed = self.reporter.departed_tables();
+        editor.follow_catalog(session, tables, batch).await?;
+
+        let warning = editor.follower.warning();
         if self.status.borrow().schema_warning != warning {
             self.report(|status| status.schema_warning = warning);
         }
         Ok(())
     }
 
+    async fn notice_narrowing(&mut self) -> Result<()> {
+        let Applier { session, tables, editor, .. } = &mut self.applier;
+        editor.notice_narrowing(session, tables).await
+    }
+
     /// Publishes the newly committed counts, and the rows that still wait.
     fn report_rows(&self, committed: Counts) {
-        let rows = self.applier.waiting.as_ref().and_then(Waiting::summary);
+        let rows = self.applier.rows.waiting.as_ref().and_then(WaitingRows::summary);
         self.report(|status| {
             status.counts += committed;
             status.waiting_rows = rows;
@@ -140,13 +156,19 @@ impl Writer {
             return Ok(());
         }
         self.checked = Some(Instant::now());
-        self.applier.check_copies().await?;
+
+        self.replacements.check_next(&mut self.applier.session, &mut self.applier.tables).await?;
         self.report_held_drops().await?;
-        if self.applier.target.has_new_defects { self.report_defects().await } else { Ok(()) }
+        if self.applier.session.target.has_new_defects {
+            self.report_defects().await?;
+        }
+        Ok(())
     }
 
     async fn report_held_drops(&mut self) -> Result<()> {
-        let warnings = Box::pin(self.applier.review_held_drops(&self.rejected_drops)).await?;
+        let Applier { session, tables, .. } = &mut self.applier;
+        let warnings = Box::pin(self.held_drops.review(session, tables)).await?;
+
         if self.status.borrow().held_drops != warnings {
             self.report(|status| status.held_drops = warnings);
         }
@@ -164,42 +186,58 @@ impl Writer {
         batch: &mut [Entry],
         round: &mut Round,
     ) -> Result<usize, ConnectorError> {
-        Box::pin(self.applier.bind_adopted(batch, round.is_open())).await?;
+        let Applier { session, tables, .. } = &mut self.applier;
+        Box::pin(bind_adopted(session, tables, batch, round.is_open())).await?;
         if !round.is_open() {
             self.follow_schema(batch).await?;
-            self.applier.notice_narrowing().await?;
+            self.notice_narrowing().await?;
         }
 
         let mut end = batch.len();
-        while let Some(at) = self.applier.bind_all(batch, round.is_open()).await? {
+        while let Some(at) = self.bind_tables(batch, round.is_open()).await? {
             let (earlier, [entry, ..]) = batch.split_at_mut(at) else { break };
             let Some(change) = &entry.change else { break };
-            let is_related = |other: &Entry| {
-                other.change.as_ref().is_some_and(|own| own.shape.is_related(&change.shape))
-            };
-            let boundary = earlier.iter().rposition(|other| other.is_boundary);
-            if boundary.is_some() || earlier.iter().any(is_related) {
-                end = boundary.map_or(at, |boundary| boundary + 1);
+            if let Some(count) = entries_due_before(earlier, &change.shape) {
+                end = count;
                 break;
             }
-            if round.is_open() && self.applier.settings.engine() == Engine::MySql {
-                round.commit(self).await?;
-            }
-            // A task that has lost its partition must not alter tables.
-            if let Some(checkpoint) = self.checkpoints.get(&entry.record.from) {
-                self.applier.target.confirm(&entry.record.from, checkpoint).await?;
-            }
+
+            self.prepare_for_ddl(&entry.record.from, round).await?;
             self.applier.evolve(change, round.is_open()).await.map_err(untolerated)?;
             entry.is_evolved = true;
-            if self.applier.settings.adopts_tables {
+            if self.applier.session.settings.adopts_tables {
                 self.report_held_drops().await?;
             }
         }
 
-        if !self.applier.settings.adopts_tables {
+        if !self.applier.session.settings.adopts_tables {
             return Ok(end);
         }
         Box::pin(self.hold_adopted_rows(&mut batch[..end], round)).await
+    }
+
+    /// Binds the entries of `batch`, up to the first that needs a schema change. Returns its index.
+    async fn bind_tables(&mut self, batch: &mut [Entry], is_open: bool) -> Result<Option<usize>> {
+        let Applier { session, tables, editor, .. } = &mut self.applier;
+        bind_batch(session, tables, editor, batch, is_open).await
+    }
+
+    /// Makes it safe to alter a table for a record of `partition`.
+    async fn prepare_for_ddl(
+        &mut self,
+        partition: &TopicPartition,
+        round: &mut Round,
+    ) -> Result<(), ConnectorError> {
+        // MySQL's DDL would commit the open transaction without its checkpoint.
+        if round.is_open() && self.applier.session.engine() == Engine::MySql {
+            round.commit(self).await?;
+        }
+
+        // A task that has lost its partition must not alter tables.
+        if let Some(checkpoint) = self.checkpoints.get(partition) {
+            self.applier.session.target.confirm(partition, checkpoint).await?;
+        }
+        Ok(())
     }
 
     /// Ends a batch before a mark that may remove adopted rows. Such a mark is a batch of its own,
@@ -209,20 +247,20 @@ impl Writer {
         batch: &mut [Entry],
         round: &mut Round,
     ) -> Result<usize, ConnectorError> {
-        let position = batch.iter().position(|entry| self.applier.may_remove_adopted(entry));
+        let settings = &self.applier.session.settings;
+        let mappings = &self.applier.tables.mappings;
+        let position = batch.iter().position(|entry| may_remove_adopted(settings, mappings, entry));
         if position != Some(0) {
             return Ok(position.unwrap_or(batch.len()));
         }
 
         let mark = &mut batch[0];
-        if round.is_open() && self.applier.settings.engine() == Engine::MySql {
-            round.commit(self).await?;
-        }
-        if let Some(checkpoint) = self.checkpoints.get(&mark.record.from) {
-            self.applier.target.confirm(&mark.record.from, checkpoint).await?;
-        }
+        self.prepare_for_ddl(&mark.record.from, round).await?;
 
-        self.applier.hold_before_mark(mark, round.is_open()).await.map_err(untolerated)?;
+        let Applier { session, tables, editor, .. } = &mut self.applier;
+        let is_open = round.is_open();
+        hold_before_mark(session, tables, editor, mark, is_open).await.map_err(untolerated)?;
+
         self.report_held_drops().await?;
         Ok(1)
     }
@@ -240,14 +278,16 @@ impl Writer {
         immediate: &[Violation],
         is_open: bool,
     ) -> Result<Option<Violation>> {
-        let settings = &self.applier.settings;
-        let may_wait = self.applier.waiting.is_some();
+        let settings = &self.applier.session.settings;
+        let may_wait = self.applier.rows.waiting.is_some();
         let is_checked = settings.engine() == Engine::Postgres && settings.checks_foreign_keys;
         let is_whole = !is_open && batch.last().is_none_or(|entry| entry.is_boundary);
         if !(is_checked && is_whole && (may_wait || settings.suspends_foreign_keys)) {
             return Ok(None);
         }
-        let Err(error) = self.applier.target.execute("SET CONSTRAINTS ALL IMMEDIATE").await else {
+
+        let Err(error) = self.applier.session.target.execute("SET CONSTRAINTS ALL IMMEDIATE").await
+        else {
             return Ok(None);
         };
         let Some(kind) = Violation::of(&error).filter(|kind| !immediate.contains(kind)) else {
@@ -255,14 +295,26 @@ impl Writer {
         };
 
         // The second transaction only tests the privilege to suspend foreign keys.
-        self.applier.target.execute("ROLLBACK; BEGIN").await?;
+        self.applier.session.target.execute("ROLLBACK; BEGIN").await?;
         let can_pass = match kind {
             Violation::Unique => may_wait,
-            Violation::ForeignKey => self.applier.suspend_foreign_keys().await?,
+            Violation::ForeignKey => self.applier.session.suspend_foreign_keys().await?,
         };
-        self.applier.target.execute("ROLLBACK").await?;
+        self.applier.session.target.execute("ROLLBACK").await?;
         if can_pass { Ok(Some(kind)) } else { Err(untolerated(error)) }
     }
+}
+
+/// Returns the number of `earlier` entries that must be written before a schema change to `shape`, or
+/// `None` if the change can run first.
+fn entries_due_before(earlier: &[Entry], shape: &Shape) -> Option<usize> {
+    if let Some(boundary) = earlier.iter().rposition(|entry| entry.is_boundary) {
+        return Some(boundary + 1);
+    }
+
+    let is_related =
+        |entry: &Entry| entry.change.as_ref().is_some_and(|own| own.shape.is_related(shape));
+    earlier.iter().any(is_related).then_some(earlier.len())
 }
 
 #[async_trait]
@@ -285,23 +337,29 @@ impl Destination for Writer {
 
     async fn recover(&mut self) -> Result<(), ConnectorError> {
         // Only a task with one partition takes direct copies.
-        if self.applier.settings.engine() == Engine::Postgres && self.checkpoints.len() == 1 {
-            self.applier.target.restore_key().await?;
+        if self.applier.session.engine() == Engine::Postgres && self.checkpoints.len() == 1 {
+            self.applier.session.target.restore_key().await?;
         }
-        if !self.applier.settings.sweeps {
-            self.applier.target.accept_kept_rows().await?;
+        if !self.applier.session.settings.sweeps {
+            self.applier.session.target.accept_kept_rows().await?;
         }
 
         self.check_copies().await?;
-        self.rejected_drops = Box::pin(self.applier.run_consented_drops()).await?;
+        let Applier { session, tables, editor, .. } = &mut self.applier;
+        Box::pin(self.held_drops.run_consented(session, tables, editor)).await?;
         self.report_held_drops().await?;
-
         self.report_defects().await?;
-        for partition in self.checkpoints.keys() {
-            self.applier.reject_abandoned_rows(partition).await?;
+
+        let target = &mut self.applier.session.target;
+        if let Some(waiting) = &mut self.applier.rows.waiting {
+            waiting.load_if_outdated(target).await?;
+        } else {
+            for partition in self.checkpoints.keys() {
+                reject_abandoned_rows(target, partition).await?;
+            }
         }
-        self.applier.load_waiting().await?;
-        self.applier.notice_narrowing().await?;
+
+        self.notice_narrowing().await?;
         self.report_rows(Counts::default());
         Ok(())
     }
@@ -341,10 +399,10 @@ impl Destination for Writer {
             }
 
             for kind in &immediate {
-                self.applier.target.check_immediately(*kind).await?;
+                self.applier.session.target.check_immediately(*kind).await?;
             }
 
-            let Err((at, error)) = self.applier.apply(batch).await else {
+            let Err(EntryFailure { at, error }) = self.applier.apply(batch).await else {
                 // Only an immediate check shows which row must wait, or be written without checks.
                 let Some(kind) =
                     self.deferred_violation(batch, &immediate, round.is_open()).await?
@@ -359,12 +417,13 @@ impl Destination for Writer {
                 return Err(error.into());
             }
 
-            self.applier.target.execute("ROLLBACK").await?;
+            self.applier.session.target.execute("ROLLBACK").await?;
             if error.code == code::INTERRUPTED && attempt < ATTEMPTS {
                 tracing::warn!(%error, attempt, "retrying a transaction in the target");
                 attempt += 1;
                 continue;
             }
+
             // The transactions before the one that stops the task still commit.
             let Some(end) = batch[..at].iter().rposition(|entry| entry.is_boundary) else {
                 return Err(error.into());
@@ -373,7 +432,7 @@ impl Destination for Writer {
             stopped = Some(error.into());
         }
 
-        self.applier.advance_sequences(batch).await.map_err(untolerated)?;
+        advance_sequences(&mut self.applier.session, batch).await.map_err(untolerated)?;
 
         let is_end = |entry: &Entry| matches!(entry.action(), Some((_, Action::SnapshotEnd)));
         self.has_snapshot_end =
@@ -383,7 +442,7 @@ impl Destination for Writer {
 
     async fn commit(&mut self, round: &Round) -> Result<(), ConnectorError> {
         for (table, json) in round.omissions() {
-            self.applier.target.store_omission(&table, json.as_deref()).await?;
+            self.applier.session.target.store_omission(&table, json.as_deref()).await?;
         }
 
         let changed = round.changed();
@@ -401,16 +460,17 @@ impl Destination for Writer {
             loaded.receipt.confirm();
         }
 
-        highwater_cdc::direct::note_progress(&self.applier.settings.connector);
-        if self.applier.target.has_new_defects {
+        highwater_cdc::direct::note_progress(&self.applier.session.settings.connector);
+        if self.applier.session.target.has_new_defects {
             self.report_defects().await?;
         }
 
         self.report_rows(counts);
-        self.checkpoints
-            .iter_mut()
-            .filter(|(at, _)| changed.contains(at))
-            .for_each(|it| it.1.commits += 1);
+        for (partition, checkpoint) in &mut self.checkpoints {
+            if changed.contains(partition) {
+                checkpoint.commits += 1;
+            }
+        }
         Ok(())
     }
 
@@ -418,7 +478,7 @@ impl Destination for Writer {
         // A command that waits for the first copy of a trail reads the consumer group's offset. With
         // other topics, an early flush would shorten the wait for the second half of a key change.
         if self.has_snapshot_end {
-            self.applier.context.request_commit();
+            self.applier.session.context.request_commit();
         }
         Ok(())
     }
@@ -433,11 +493,33 @@ impl Destination for Writer {
     }
 
     async fn fail(&mut self, error: ConnectorError) -> ConnectorError {
-        let mut error = self.applier.remove_obstacles(error.into()).await;
+        let Applier { session, editor, bad_records, .. } = &mut self.applier;
+        let mut error =
+            bad_records.remove_obstacles(session, &mut editor.follower, error.into()).await;
+
         // Someone may have changed a table since it was described. A new run describes it again.
-        if error.code == code::TABLE && self.applier.tables.may_be_outdated {
+        if error.code == code::TABLE && self.applier.tables.cache.may_be_outdated {
             error = retry(code::INTERRUPTED, &error.what);
         }
         error.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::write::test_support::{binding, upsert};
+
+    #[test]
+    fn a_schema_change_waits_for_earlier_transactions_and_for_its_own_table() {
+        let users = binding("users");
+        let mut earlier = [upsert(&users, ["1", "1"]), upsert(&users, ["2", "2"])];
+        let orders = binding("orders");
+
+        assert_eq!(entries_due_before(&earlier, &orders.shape), None);
+        assert_eq!(entries_due_before(&earlier, &users.shape), Some(2));
+
+        earlier[0].is_boundary = true;
+        assert_eq!(entries_due_before(&earlier, &orders.shape), Some(1));
     }
 }

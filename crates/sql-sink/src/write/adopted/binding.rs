@@ -13,8 +13,43 @@ use crate::record::{Action, Partition, SOURCE_PARTITION, Shape};
 use crate::sql::{Dialect as _, ValueList};
 use crate::target::is_own_table;
 use crate::write::Entry;
-use crate::write::apply::Applier;
-use crate::write::tables::check_names;
+use crate::write::migration::link_existing_table;
+use crate::write::session::WriteSession;
+use crate::write::tables::{MappingStore, TargetTables, check_names};
+
+/// Binds all tables in one transaction, unless the sink has a mapping already.
+pub(crate) async fn bind_adopted(
+    session: &mut WriteSession,
+    tables: &mut TargetTables,
+    batch: &[Entry],
+    is_open: bool,
+) -> Result<()> {
+    if !session.settings.adopts_tables || !tables.mappings.is_empty() {
+        return Ok(());
+    }
+
+    let Some((first, generation)) = batch.iter().find_map(trail_shape) else { return Ok(()) };
+    let Some((trail, _)) = &first.source else { return Ok(()) };
+
+    let descriptions = session.context.table_descriptions(&schema_topic(trail)).await?;
+    let mut shapes = first.first_versions(&session.settings, &generation, &descriptions)?;
+    let engine = session.engine();
+    shapes.retain(|shape| !is_own_table(&shape.table.table) && check_names(engine, shape).is_ok());
+
+    if !is_open {
+        session.target.execute("BEGIN").await?;
+    }
+    for (sequence, shape) in (1..).zip(&shapes) {
+        match shape.identity.as_ref().and_then(|identity| identity.root.as_ref()) {
+            Some(root) => bind_partition(session, tables, shape, root, sequence).await?,
+            None => bind_table(session, tables, shape).await?,
+        }
+    }
+    if !is_open {
+        session.target.execute("COMMIT").await?;
+    }
+    Ok(())
+}
 
 /// Returns the shape and the generation of a record that comes from a trail.
 fn trail_shape(entry: &Entry) -> Option<(&Shape, String)> {
@@ -27,92 +62,69 @@ fn trail_shape(entry: &Entry) -> Option<(&Shape, String)> {
     is_trail.then_some((&*change.shape, entry.hw.as_ref()?.generation.to_string()))
 }
 
-impl Applier {
-    /// Binds all tables in one transaction, unless the sink has a mapping already.
-    pub(in crate::write) async fn bind_adopted(
-        &mut self,
-        batch: &[Entry],
-        is_open: bool,
-    ) -> Result<()> {
-        if !self.settings.adopts_tables || !self.mappings.is_empty() {
-            return Ok(());
-        }
-
-        let Some((first, generation)) = batch.iter().find_map(trail_shape) else { return Ok(()) };
-        let Some((trail, _)) = &first.source else { return Ok(()) };
-
-        let descriptions = self.context.table_descriptions(&schema_topic(trail)).await?;
-        let mut shapes = first.first_versions(&self.settings, &generation, &descriptions)?;
-        shapes.retain(|shape| {
-            !is_own_table(&shape.table.table) && check_names(self.settings.engine(), shape).is_ok()
-        });
-
-        if !is_open {
-            self.target.execute("BEGIN").await?;
-        }
-        for (sequence, shape) in (1..).zip(&shapes) {
-            match shape.identity.as_ref().and_then(|identity| identity.root.as_ref()) {
-                Some(root) => self.bind_partition(shape, root, sequence).await?,
-                None => self.bind_table(shape).await?,
-            }
-        }
-        if !is_open {
-            self.target.execute("COMMIT").await?;
-        }
-        Ok(())
+async fn bind_table(
+    session: &mut WriteSession,
+    tables: &mut TargetTables,
+    shape: &Shape,
+) -> Result<()> {
+    let Some(identity) = &shape.identity else { return Ok(()) };
+    if tables.mappings.contains(&identity.table_id) {
+        return Ok(());
     }
 
-    async fn bind_table(&mut self, shape: &Arc<Shape>) -> Result<()> {
-        let Some(identity) = &shape.identity else { return Ok(()) };
-        if self.mappings.contains_key(&identity.table_id) {
-            return Ok(());
-        }
-        let Some(mut mapping) = self.adopt(&identity.table_id, shape, None).await? else {
-            return Ok(());
-        };
+    let linked = link_existing_table(session, tables, &identity.table_id, shape, None).await?;
+    let Some(mut mapping) = linked else { return Ok(()) };
+    mapping.mark_adopted();
 
-        mapping.mark_adopted();
+    // No snapshot follows that would fill a column which only the source has.
+    let ids = shape.columns.iter().filter_map(|column| column.id.clone());
+    let missing = ids.filter(|id| id != SOURCE_PARTITION && mapping.column(id).is_none());
+    mapping.unfilled = missing.collect();
 
-        // No snapshot follows that would fill a column which only the source has.
-        let ids = shape.columns.iter().filter_map(|column| column.id.clone());
-        let missing = ids.filter(|id| id != SOURCE_PARTITION && mapping.column(id).is_none());
-        mapping.unfilled = missing.collect();
+    tables.mappings.store(session, &mapping).await?;
+    session.register(shape).await
+}
 
-        self.store(&mapping).await?;
-        self.register(shape).await
-    }
+async fn bind_partition(
+    session: &mut WriteSession,
+    tables: &mut TargetTables,
+    shape: &Shape,
+    root: &Arc<Shape>,
+    sequence: u64,
+) -> Result<()> {
+    let Some(partition) = root.partition() else { return Ok(()) };
+    let table = tables.cache.describe(&mut session.target, &root.table).await?;
+    let Some(table) = table else { return Ok(()) };
+    bind_table(session, tables, &root.keyed_for(&table.keys)).await?;
 
-    async fn bind_partition(
-        &mut self,
-        shape: &Shape,
-        root: &Arc<Shape>,
-        sequence: u64,
-    ) -> Result<()> {
-        let Some(partition) = root.partition() else { return Ok(()) };
-        let Some(table) = self.cached_table(&root.table).await? else { return Ok(()) };
-        self.bind_table(&root.keyed_for(&table.keys)).await?;
+    let mut mapping = Mapping::new(&partition.id, shape);
+    mapping.member = Some(Member { partition: partition.clone(), sequence });
+    mapping.mark_adopted();
+    tables.mappings.store(session, &mapping).await?;
 
-        let mut mapping = Mapping::new(&partition.id, shape);
-        mapping.member = Some(Member { partition: partition.clone(), sequence });
-        mapping.mark_adopted();
-        self.store(&mapping).await?;
-        self.list_values(partition).await
-    }
+    list_values(session, &mut tables.mappings, partition).await
+}
 
-    /// Lists the keys of a partition whose bounds the sink cannot evaluate, as its snapshot would have.
-    async fn list_values(&mut self, partition: &Partition) -> Result<()> {
-        let Some(list) = ValueList::of(&self.settings.connector, partition) else { return Ok(()) };
-        let Some(mut root) = self.mappings.get(&partition.root).cloned() else { return Ok(()) };
+/// Lists the keys of a partition whose bounds the sink cannot evaluate, as its snapshot would have.
+async fn list_values(
+    session: &mut WriteSession,
+    mappings: &mut MappingStore,
+    partition: &Partition,
+) -> Result<()> {
+    let Some(list) = ValueList::of(&session.settings.connector, partition) else { return Ok(()) };
+    let Some(mut root) = mappings.get(&partition.root).cloned() else { return Ok(()) };
 
-        let engine = self.settings.engine();
-        let value = |id: &String| Some(format!("t.{}", engine.quoted(&root.column(id)?.name)));
-        let values: Option<Vec<_>> = list.columns.iter().map(value).collect();
-        let Some((values, table)) = values.zip(self.target.describe(&partition.name).await?) else {
-            root.has_own_rows = true;
-            return self.store(&root).await;
-        };
+    let engine = session.engine();
+    let value = |id: &String| Some(format!("t.{}", engine.quoted(&root.column(id)?.name)));
+    let values: Option<Vec<_>> = list.columns.iter().map(value).collect();
+    let table = session.target.describe(&partition.name).await?;
+    let Some((values, table)) = values.zip(table) else {
+        // The list stays incomplete, so it must not be used to find the partition's rows.
+        root.has_own_rows = true;
+        return mappings.store(session, &root).await;
+    };
 
-        let rows = format!("{} t", engine.qualified(&table.name));
-        self.target.execute(list.addition(engine, &values).join(&rows)).await.map(drop)
-    }
+    let rows = format!("{} t", engine.qualified(&table.name));
+    session.target.execute(list.addition(engine, &values).join(&rows)).await?;
+    Ok(())
 }

@@ -8,7 +8,7 @@ use crate::record::Cell;
 use crate::sql::{Binding, literal};
 use crate::types::{Engine, SqlType};
 use crate::write::Entry;
-use crate::write::apply::Applier;
+use crate::write::session::WriteSession;
 
 /// Follows a list `written` of tables, columns and their lowest and highest values. A value near the
 /// end of a sequence or a type is an application's own choice, and would exhaust the sequence.
@@ -62,18 +62,35 @@ fn written_ranges(batch: &[Entry]) -> Vec<String> {
     ranges.into_iter().map(row).collect()
 }
 
-impl Applier {
-    /// Advances the sequences of a written `batch`, before it commits.
-    pub(in crate::write) async fn advance_sequences(&mut self, batch: &[Entry]) -> Result<()> {
-        if !self.settings.adopts_tables || self.settings.engine() != Engine::Postgres {
-            return Ok(());
-        }
+/// Advances the sequences of a written `batch`, before it commits.
+pub(crate) async fn advance_sequences(session: &mut WriteSession, batch: &[Entry]) -> Result<()> {
+    if !session.settings.adopts_tables || session.engine() != Engine::Postgres {
+        return Ok(());
+    }
 
-        let rows = written_ranges(batch).join(", ");
-        if rows.is_empty() {
-            return Ok(());
-        }
-        let sql = format!("WITH written(relation, name, low, high) AS (VALUES {rows}) {ADVANCE}");
-        self.target.query(&sql).await.map(drop)
+    let rows = written_ranges(batch).join(", ");
+    if rows.is_empty() {
+        return Ok(());
+    }
+
+    let sql = format!("WITH written(relation, name, low, high) AS (VALUES {rows}) {ADVANCE}");
+    session.target.query(&sql).await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::write::test_support::{bind, identity, shape, table, upsert};
+
+    #[test]
+    fn only_columns_with_a_default_get_the_range_of_their_values() {
+        let mut table = table("orders");
+        table.columns[0].has_default = true;
+        let orders = bind(&shape("orders", identity("1")), table);
+        let batch = ["7", "-2", "?", "5"].map(|id| upsert(&orders, [id, "100"]));
+
+        let expected = format!("({}, {}, -2, 7)", literal(&orders.name), literal("id"));
+        assert_eq!(written_ranges(&batch), [expected]);
     }
 }

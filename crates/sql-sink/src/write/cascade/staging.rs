@@ -6,7 +6,9 @@ use std::sync::Arc;
 use foldhash::HashSet;
 use highwater_connector::{CascadeColumn, Retry};
 
-use super::{Child, are_alike, changed_parent, is_parent, referenced};
+use super::children::{ChildTable, changed_parent, find_child, is_parent};
+use super::effects::referenced_values;
+use super::write_with_actions;
 use crate::error::Result;
 use crate::record::{ForeignKey, ParentChange, TableName};
 use crate::settings::Settings;
@@ -15,9 +17,10 @@ use crate::sql::{
     TableColumns, stages,
 };
 use crate::write::Entry;
-use crate::write::apply::Applier;
-use crate::write::rows::Order;
-use crate::write::waiting::Waiting;
+use crate::write::grouping::have_same_actions;
+use crate::write::rows::{ChangeOrder, RowWriter};
+use crate::write::session::WriteSession;
+use crate::write::tables::TargetTables;
 
 /// The smallest number of groups in the source's order that is worth the search for ancestors.
 const MIN_GROUPS: usize = 6;
@@ -30,7 +33,7 @@ const MAX_FOUND_ROWS: usize = 20 * MAX_KEYS;
 
 /// The tables and foreign keys that the actions of a batch concern.
 #[derive(Default)]
-struct Family {
+struct KeyFamily {
     tables: HashSet<TableName>,
     links: Vec<Link>,
     /// For each group of similar parent changes, the index in `links` of each of its foreign keys.
@@ -49,7 +52,7 @@ fn is_similar(first: &ParentChange, second: &ParentChange) -> bool {
 
 fn columns_of(
     settings: &Settings,
-    child: &Child,
+    child: &ChildTable,
     wanted: &[CascadeColumn],
 ) -> Option<TableColumns> {
     let columns = child.columns(settings, wanted)?.into_iter().cloned().collect();
@@ -62,7 +65,7 @@ fn link_of(
     settings: &Settings,
     entry: &Entry,
     key: &ForeignKey,
-    copies: &[(&ForeignKey, Option<Child>)],
+    copies: &[(&ForeignKey, Option<ChildTable>)],
 ) -> Option<Link> {
     let (_, child) = copies.iter().find(|(other, _)| std::ptr::eq(*other, key))?;
     let child = child.as_ref().filter(|child| !child.is_shared)?;
@@ -85,7 +88,7 @@ fn link_of(
     is_whole.then_some(Link { child, parent, on_delete, on_update })
 }
 
-impl Family {
+impl KeyFamily {
     fn add_link(&mut self, link: Link) -> usize {
         let known = self.links.iter().position(|other| *other == link);
         known.unwrap_or_else(|| {
@@ -104,91 +107,20 @@ impl Family {
         let old = |key: &usize| {
             let link = self.link_indexes[group][*key]?;
             let columns = &change.cascades.keys[*key].source.parent_columns;
-            Some((link, referenced(settings, entry.binding.as_deref()?, &change.old, columns)?))
+            let binding = entry.binding.as_deref()?;
+            Some((link, referenced_values(settings, binding, &change.old, columns)?))
         };
         let old_values: Vec<_> = change.acting.iter().filter_map(old).collect();
 
         self.has_gaps |= old_values.len() < change.acting.len();
         ParentEffect { group, is_update: change.new.is_some(), old_values }
     }
-}
-
-impl Applier {
-    /// Writes consecutive row changes in stages, and marks their entries. If the target rejects a
-    /// stage, its entries and those of the later stages stay unmarked.
-    pub(in crate::write) async fn write_stages(&mut self, batch: &mut [Entry]) -> Result<()> {
-        if !self.may_reduce()
-            || batch.chunk_by(are_alike).count() < MIN_GROUPS
-            || self.waiting.as_ref().is_some_and(Waiting::has_rows)
-        {
-            return Ok(());
-        }
-
-        let planned = self.plan_stages(batch).await?;
-        for stage in planned {
-            let entries: Vec<_> = stage.iter().map(|at| &batch[*at]).collect();
-            match self.write_with_actions(&entries, Order::Ahead).await {
-                Err(error) if error.retry == Retry::Never => break,
-                written => written?,
-            }
-
-            for at in stage {
-                self.note_spellings(&batch[at..=at]);
-                batch[at].is_written = true;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the stages as indexes into `batch`. Returns none if the source's order must be kept.
-    async fn plan_stages(&mut self, batch: &[Entry]) -> Result<Vec<Vec<usize>>> {
-        let settings = Arc::clone(&self.settings);
-        let mut family = Family::default();
-        let mut groups = Vec::<&ParentChange>::new();
-        let mut changes = Vec::new();
-        let mut positions = Vec::new();
-        for (at, entry) in batch.iter().enumerate() {
-            let parent_change = entry.parent_change.as_deref();
-            let (binding, action) = match entry.action() {
-                Some(found) if parent_change.is_none_or(|change| change.is_trail) => found,
-                None if parent_change.is_none() => continue,
-                _ => return Ok(Vec::new()),
-            };
-            if entry.is_written || action.row().is_none() {
-                continue;
-            }
-
-            let mut parent = None;
-            if let Some(change) = parent_change {
-                let known = groups.iter().position(|first| is_similar(first, change));
-                let group = known.unwrap_or(groups.len());
-                if known.is_none() {
-                    groups.push(change);
-                    family.tables.insert(binding.table.name.clone());
-                    self.add_keys(&mut family, entry, change).await?;
-                }
-                parent = Some(family.effect(&settings, entry, change, group));
-            }
-            changes.push(RowChange { binding, action, parent });
-            positions.push(at);
-        }
-
-        if family.has_triggers || changes.iter().any(RowChange::has_unknown_effects) {
-            return Ok(Vec::new());
-        }
-
-        let footprints = self.read_footprints(&family, &changes).await?;
-        let mut planned = stages(&changes, &family.tables, footprints.as_deref());
-        for index in planned.iter_mut().flatten() {
-            *index = positions[*index];
-        }
-        Ok(planned)
-    }
 
     /// Adds the foreign keys that a change of the table of `entry` can reach.
     async fn add_keys(
         &mut self,
-        family: &mut Family,
+        session: &mut WriteSession,
+        tables: &mut TargetTables,
         entry: &Entry,
         change: &ParentChange,
     ) -> Result<()> {
@@ -196,17 +128,17 @@ impl Applier {
         for key in &change.cascades.keys {
             // The search for a table without a mapping would register it before any action does.
             let mut copy = None;
-            if self.mappings.contains_key(&key.mapping_id) {
-                copy = self.child(key, true).await?;
+            if tables.mappings.contains(&key.mapping_id) {
+                copy = find_child(session, tables, key, true).await?;
             }
 
             match &copy {
                 Some(child) => {
-                    family.tables.insert(child.table.name.clone());
-                    family.has_triggers |= child.table.reordering.coupling == Coupling::Triggers;
+                    self.tables.insert(child.table.name.clone());
+                    self.has_triggers |= child.table.reordering.coupling == Coupling::Triggers;
                 }
                 None => {
-                    family.tables.insert(key.child.copy_name().table);
+                    self.tables.insert(key.child.copy_name().table);
                 }
             }
             copies.push((key, copy));
@@ -214,26 +146,26 @@ impl Applier {
 
         let mut indexes = Vec::new();
         for key in &change.cascades.keys {
-            let link = link_of(&self.settings, entry, key, &copies);
-            family.has_gaps |= link.is_none();
-            indexes.push(link.map(|link| family.add_link(link)));
+            let link = link_of(&session.settings, entry, key, &copies);
+            self.has_gaps |= link.is_none();
+            indexes.push(link.map(|link| self.add_link(link)));
         }
-        family.link_indexes.push(indexes);
+        self.link_indexes.push(indexes);
         Ok(())
     }
 
     /// Reads the ancestors of the changed rows. Returns `None` if they cannot be determined.
     async fn read_footprints(
-        &mut self,
-        family: &Family,
+        &self,
+        session: &mut WriteSession,
         changes: &[RowChange<'_>],
     ) -> Result<Option<Vec<Footprint>>> {
-        if family.has_gaps {
+        if self.has_gaps {
             return Ok(None);
         }
-        let Some(mut ancestry) = Ancestry::new(&family.links, changes) else { return Ok(None) };
+        let Some(mut ancestry) = Ancestry::new(&self.links, changes) else { return Ok(None) };
 
-        let engine = self.settings.engine();
+        let engine = session.engine();
         for _ in 0..MAX_LEVELS {
             let lookups = ancestry.take_lookups();
             if lookups.is_empty() {
@@ -242,13 +174,14 @@ impl Applier {
 
             for lookup in &lookups {
                 let TableColumns { table, columns } = &lookup.by;
-                let referring = &family.links[lookup.link].child.columns;
+                let referring = &self.links[lookup.link].child.columns;
                 let wanted: Vec<_> = columns.iter().chain(referring).collect();
                 let rows =
                     ChildRows { engine, table, columns: columns.iter().collect(), is_soft: false };
+
                 for values in lookup.values.chunks(MAX_KEYS) {
                     let sql = rows.select(values, &wanted, MAX_FOUND_ROWS);
-                    let found = self.target.query(&sql).await?;
+                    let found = session.target.query(&sql).await?;
                     let is_decided = found.len() < MAX_FOUND_ROWS
                         && found.into_iter().all(|row| ancestry.add_stored(lookup, row).is_some());
                     if !is_decided {
@@ -259,4 +192,85 @@ impl Applier {
         }
         Ok(None)
     }
+}
+
+/// Writes consecutive row changes in stages, and marks their entries. If the target rejects a
+/// stage, its entries and those of the later stages stay unmarked.
+pub(crate) async fn write_stages(
+    session: &mut WriteSession,
+    tables: &mut TargetTables,
+    rows: &mut RowWriter,
+    batch: &mut [Entry],
+) -> Result<()> {
+    if !rows.may_reduce(&session.settings)
+        || batch.chunk_by(have_same_actions).count() < MIN_GROUPS
+        || rows.has_waiting_rows()
+    {
+        return Ok(());
+    }
+
+    let planned = plan_stages(session, tables, batch).await?;
+    for stage in planned {
+        let entries: Vec<_> = stage.iter().map(|at| &batch[*at]).collect();
+        match write_with_actions(session, tables, rows, &entries, ChangeOrder::Ahead).await {
+            Err(error) if error.retry == Retry::Never => break,
+            written => written?,
+        }
+
+        for at in stage {
+            tables.spellings.observe(&batch[at..=at]);
+            batch[at].is_written = true;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the stages as indexes into `batch`. Returns none if the source's order must be kept.
+async fn plan_stages(
+    session: &mut WriteSession,
+    tables: &mut TargetTables,
+    batch: &[Entry],
+) -> Result<Vec<Vec<usize>>> {
+    let settings = Arc::clone(&session.settings);
+    let mut family = KeyFamily::default();
+    let mut groups = Vec::<&ParentChange>::new();
+    let mut changes = Vec::new();
+    let mut positions = Vec::new();
+
+    for (at, entry) in batch.iter().enumerate() {
+        let parent_change = entry.parent_change.as_deref();
+        let (binding, action) = match entry.action() {
+            Some(found) if parent_change.is_none_or(|change| change.is_trail) => found,
+            None if parent_change.is_none() => continue,
+            _ => return Ok(Vec::new()),
+        };
+        if entry.is_written || action.row().is_none() {
+            continue;
+        }
+
+        let mut parent = None;
+        if let Some(change) = parent_change {
+            let known = groups.iter().position(|first| is_similar(first, change));
+            let group = known.unwrap_or(groups.len());
+            if known.is_none() {
+                groups.push(change);
+                family.tables.insert(binding.table.name.clone());
+                family.add_keys(session, tables, entry, change).await?;
+            }
+            parent = Some(family.effect(&settings, entry, change, group));
+        }
+        changes.push(RowChange { binding, action, parent });
+        positions.push(at);
+    }
+
+    if family.has_triggers || changes.iter().any(RowChange::has_unknown_effects) {
+        return Ok(Vec::new());
+    }
+
+    let footprints = family.read_footprints(session, &changes).await?;
+    let mut planned = stages(&changes, &family.tables, footprints.as_deref());
+    for index in planned.iter_mut().flatten() {
+        *index = positions[*index];
+    }
+    Ok(planned)
 }

@@ -25,7 +25,6 @@ use self::plan::{Transfer, is_plain_copy, needs_one_session};
 use super::Entry;
 use super::apply::Applier;
 use super::status::Counts;
-use super::waiting::Waiting;
 use crate::error::Result;
 use crate::record::{Action, Cell};
 use crate::sql::Binding;
@@ -54,14 +53,14 @@ impl Applier {
         is_open: bool,
     ) -> Result<Option<TableOffer>> {
         let is_between_transactions = entry.is_boundary && !is_open;
-        let sequel = match TakenOffer::of(entry, &self.settings.connector) {
+        let sequel = match TakenOffer::of(entry, &self.session.settings.connector) {
             TakenOffer::Unwanted => {
                 entry.change = None;
                 return Ok(None);
             }
             TakenOffer::Closed(sequel) => sequel,
             TakenOffer::Open(offer) => match &mut entry.change {
-                Some(_) if !is_plain_copy(&self.settings) => {
+                Some(_) if !is_plain_copy(&self.session.settings) => {
                     offer.decline("the sink does not keep an exact copy of it".to_owned())
                 }
                 Some(change) if is_between_transactions => {
@@ -93,7 +92,7 @@ impl Applier {
             }
         };
 
-        let is_alone = needs_one_session(&binding, &transfer) || self.target.is_pooled();
+        let is_alone = needs_one_session(&binding, &transfer) || self.session.target.is_pooled();
         let sessions = if is_alone { 1 } else { offer.connections() };
         let (rows, receipt) = match &transfer {
             Transfer::CopyData { columns, is_binary, .. } => {
@@ -102,7 +101,7 @@ impl Applier {
             Transfer::Cells(_) => offer.accept_cells(),
         };
 
-        let fence = self.target.fence(&entry.record.from);
+        let fence = self.session.target.fence(&entry.record.from);
         let load = TableLoad { binding: &binding, transfer, rows, fence: &fence, reporter };
         match self.load_table(load, sessions).await {
             Ok(counts) => {
@@ -119,14 +118,17 @@ impl Applier {
 
     /// Records what the marks of a snapshot would have told the sink.
     async fn note_loaded(&mut self, binding: &Binding, partition: &TopicPartition) -> Result<()> {
-        self.target.note(&binding.shape, CopyEvent::SnapshotBegin { has_table: true }).await?;
-        self.target.note(&binding.shape, CopyEvent::SnapshotEnd).await?;
+        self.session
+            .target
+            .note(&binding.shape, CopyEvent::SnapshotBegin { has_table: true })
+            .await?;
+        self.session.target.note(&binding.shape, CopyEvent::SnapshotEnd).await?;
 
         // The changes that were logged until now can be older than the rows, and so may take a unique
         // value that a row already has. No row waits, or the offer would have been declined.
-        if let Some(waiting) = &mut self.waiting {
+        if let Some(waiting) = &mut self.rows.waiting {
             let now_us = Timestamp::now().as_microsecond();
-            self.target.store_waiting_rows::<()>(partition, now_us, &[]).await?;
+            self.session.target.store_waiting_rows::<()>(partition, now_us, &[]).await?;
             waiting.is_outdated = true;
         }
         Ok(())
@@ -138,11 +140,11 @@ impl Applier {
         if let Some(change) = entry.change.take()
             && sequel == Sequel::Missed
         {
-            self.target.note(&change.shape, CopyEvent::MissedChange).await?;
+            self.session.target.note(&change.shape, CopyEvent::MissedChange).await?;
             // Until the rows arrive, the table is like one whose snapshot runs: it gets no constraints,
             // and an update need not find its row.
-            let has_table = self.tables.has(&change.shape.table);
-            self.target.note(&change.shape, CopyEvent::SnapshotBegin { has_table }).await?;
+            let has_table = self.tables.cache.has(&change.shape.table);
+            self.session.target.note(&change.shape, CopyEvent::SnapshotBegin { has_table }).await?;
         }
         Ok(())
     }
@@ -155,23 +157,23 @@ impl Applier {
         topic: &str,
     ) -> Result<Result<Transfer, String>> {
         // A waiting row may belong to the table, which then only seems empty.
-        if self.waiting.as_ref().is_some_and(Waiting::has_rows) {
+        if self.rows.has_waiting_rows() {
             return Ok(Err("rows wait in the target for a unique value".to_owned()));
         }
 
         let copy_columns = offer.copy_columns().unwrap_or_default();
         let names = offer.cell_names();
-        let transfer = match Transfer::choose(&self.settings, binding, topic, &copy_columns, names)
-        {
-            Ok(transfer) => transfer,
-            declined => return Ok(declined),
-        };
+        let transfer =
+            match Transfer::choose(&self.session.settings, binding, topic, &copy_columns, names) {
+                Ok(transfer) => transfer,
+                declined => return Ok(declined),
+            };
 
-        let scope = self.scope(binding).await?;
+        let scope = self.tables.mappings.scope(&mut self.session, binding).await?;
         if scope.as_deref() == Some("FALSE") {
             return Ok(Err("its rows cannot be told from those of other partitions".to_owned()));
         }
-        let obstacle = self.target.copy_obstacle(binding, scope.as_deref()).await?;
+        let obstacle = self.session.target.copy_obstacle(binding, scope.as_deref()).await?;
         Ok(obstacle.map_or(Ok(transfer), |reason| Err(reason.to_owned())))
     }
 
@@ -183,17 +185,18 @@ impl Applier {
     ) -> Result<Counts, Failure> {
         self.drop_own_key(load.binding, load.fence).await.map_err(Failure::Fatal)?;
 
-        let connections = join_all((1..sessions).map(|_| Target::connect(&self.settings))).await;
+        let connections =
+            join_all((1..sessions).map(|_| Target::connect(&self.session.settings))).await;
         let mut helpers: Vec<_> = connections.into_iter().flatten().collect();
-        let sessions = std::iter::once(&mut self.target).chain(&mut helpers).collect();
-        let loaded = load.run(sessions, &self.settings, &self.follower).await;
+        let sessions = std::iter::once(&mut self.session.target).chain(&mut helpers).collect();
+        let loaded = load.run(sessions, &self.session.settings, &self.editor.follower).await;
         // Closing their connections rolls the helpers back.
         drop(helpers);
         if matches!(loaded, Err(Failure::Fatal(_))) {
             return loaded;
         }
 
-        self.forget_descriptions();
+        self.tables.forget_all();
         let restoration = self.end_load(loaded.is_err()).await.map_err(Failure::Fatal)?;
         match restoration {
             KeyRestoration::Complete => loaded,
@@ -206,16 +209,17 @@ impl Applier {
     /// Drops the primary key of a PostgreSQL table that Highwater has created.
     async fn drop_own_key(&mut self, binding: &Binding, fence: &Fence) -> Result<()> {
         // InnoDB stores the rows in the primary key, and would copy them to build it.
-        if self.settings.engine() != Engine::Postgres || binding.shape.partition().is_some() {
+        if self.session.settings.engine() != Engine::Postgres || binding.shape.partition().is_some()
+        {
             return Ok(());
         }
 
         let is_own = binding.shape.identity.as_ref().is_some_and(|identity| {
-            self.mappings.get(&identity.table_id).is_some_and(|mapping| mapping.is_created)
+            self.tables.mappings.get(&identity.table_id).is_some_and(|mapping| mapping.is_created)
         });
-        if is_own || self.target.has_created(binding).await? {
-            self.target.hold(fence).await?;
-            self.target.drop_key(binding).await?;
+        if is_own || self.session.target.has_created(binding).await? {
+            self.session.target.hold(fence).await?;
+            self.session.target.drop_key(binding).await?;
         }
         Ok(())
     }
@@ -223,15 +227,15 @@ impl Applier {
     /// Returns the sink's session and the table to their usual state.
     async fn end_load(&mut self, has_failed: bool) -> Result<KeyRestoration> {
         if has_failed {
-            self.target.execute("ROLLBACK").await?;
+            self.session.target.execute("ROLLBACK").await?;
         }
 
-        if self.settings.engine() == Engine::Postgres {
-            return self.target.restore_key().await;
+        if self.session.settings.engine() == Engine::Postgres {
+            return self.session.target.restore_key().await;
         }
         // MySQL's variables outlast a transaction.
-        if self.settings.suspends_foreign_keys {
-            self.target.resume_foreign_keys().await?;
+        if self.session.settings.suspends_foreign_keys {
+            self.session.target.resume_foreign_keys().await?;
         }
         Ok(KeyRestoration::Complete)
     }
