@@ -133,7 +133,7 @@ impl FetchPositions {
         records: usize,
         bytes: usize,
     ) -> Vec<(TopicPartition, ReadRecord)> {
-        let mut given = Vec::new();
+        let mut given = Vec::with_capacity(records.min(self.records));
         let mut left = bytes;
         for (partition, place) in &mut self.held {
             while let Some(next) = place.waiting.front().map(size) {

@@ -208,6 +208,10 @@ fn take(
 
     let all = batch.records(DECOMPRESSED_MAX)?;
     let size = all.body_size();
+    // The header's count is not checked yet, so the body's size limits it.
+    let count = usize::try_from(header.record_count).unwrap_or(0);
+    records.reserve(count.min(size / size_of::<ReadRecord>()));
+
     for record in all {
         let record = record?;
         if record.offset >= offset {

@@ -20,7 +20,7 @@ pub(crate) struct SinkBatch {
 
 impl SinkBatch {
     pub(crate) fn of(raw: VecDeque<LogRecord>) -> Self {
-        Self { raw, ..Self::default() }
+        Self { records: Vec::with_capacity(raw.len()), raw, ..Self::default() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

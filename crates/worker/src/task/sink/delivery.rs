@@ -29,16 +29,20 @@ impl RunningSink {
     pub(crate) fn receive(&mut self, records: Vec<(TopicPartition, ReadRecord)>) {
         if !records.is_empty() {
             self.has_read = true;
-            let records = records.into_iter().map(log_record).filter_map(|mut record| {
+            let mut admitted = Vec::with_capacity(records.len());
+            for mut record in records.into_iter().map(log_record) {
                 // A webhook that keeps a copy gets its tables again when its rules change.
                 if self.takes_repairs || self.webhook_mode == Some(WebhookMode::Copy) {
                     repair::receive(&mut record, &self.context.connector);
                 }
-                self.admits(&record).then_some(record).inspect(|it| self.check_default(it))
-            });
-            let records: Vec<_> = records.collect();
-            self.note_moves(&records);
-            self.batch = SinkBatch::of(records.into());
+                if self.admits(&record) {
+                    self.check_default(&record);
+                    admitted.push(record);
+                }
+            }
+
+            self.note_moves(&admitted);
+            self.batch = SinkBatch::of(admitted.into());
         }
         self.pass();
     }
