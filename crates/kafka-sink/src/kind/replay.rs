@@ -31,7 +31,7 @@ struct SchemaPayload {
     payload: AfterImage,
 }
 
-/// What the replays of a topic have found besides its rows.
+/// The problems that the replays of a topic have found.
 #[derive(Default)]
 pub(super) struct ReplayFindings {
     /// Rows of another sink. They are left out, because a repair would remove them (rule R15).
