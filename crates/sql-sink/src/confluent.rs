@@ -85,6 +85,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
         /// Whether a NULL is replaced with the field's default value. Only false is supported.
         "replace.null.with.default": Choice(&["false"]), Some("false"), Low;
     });
+
     let reason =
         "Ignored: it concerns the retries, the logging or the Java types of Confluent's sink.";
     let ignored = |name| ConfigKey::new(name, KeyType::String, Some(""), Low, reason);
@@ -117,13 +118,15 @@ pub(crate) fn settings(definition: &ConfigDef, given: &Config) -> Result<Setting
     if format.is_empty() || format.replace("${topic}", "").contains("${") {
         return Err(Problem::new(format_key, "must be a table name, which may contain ${topic}"));
     }
+
     let config = NAME_FORMATS.into_iter().fold(config, |config, key| config.with(key, ""));
     let mut settings = Settings::with_key_names(&config, true, confluents_name)?;
     settings.creates_tables |= config.flag("auto.create");
     settings.adds_columns |= config.flag("auto.evolve");
+
     let url = DatabaseUrl::parse(config.text("connection.url"));
-    let database =
-        url.ok().filter(|_| settings.engine() == Engine::Postgres).map(|url| url.database);
+    let is_postgres = settings.engine() == Engine::Postgres;
+    let database = if is_postgres { url.ok().map(|url| url.database) } else { None };
     settings.confluent = Some(TableNames { format, database });
     Ok(settings)
 }
@@ -154,6 +157,7 @@ impl TableNames {
                  topic with RegexRouter"
             )
         };
+
         let (schema, table) = match parts[..] {
             _ if parts.contains(&"") => return Err(invalid()),
             [table] => (None, table),

@@ -89,6 +89,7 @@ pub(crate) fn debezium() -> ConfigDef {
         /// The former name of use.time.zone.
         "database.time_zone": Choice(UTC), Some("UTC"), Low;
     });
+
     let accepted = |name| ConfigKey::new(name, String, Some(""), Low, "Has no effect.");
     all.extend(WITHOUT_EFFECT.map(accepted));
     all.extend(crate::confluent::leftovers());

@@ -85,6 +85,7 @@ impl SchemaCopy {
             url.parameters.extend(password.map(|text| ("password".to_owned(), text.to_owned())));
             Address::of(&ConnectionSettings::for_server(&url)?)
         };
+
         let invalid =
             |why: String| Problem::new("schema.source.url", format!("cannot be used: {why}"));
         let source = match level {
@@ -226,6 +227,7 @@ impl Settings {
             placeholder: config.text("unavailable.value.placeholder").to_owned(),
             batch_size: usize::try_from(config.int("batch.size")).unwrap_or(1),
         };
+
         // A snapshot must not delete the rows that these settings keep on purpose.
         settings.sweeps &= settings.deletes
             && settings.insert_mode != InsertMode::Insert

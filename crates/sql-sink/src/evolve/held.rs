@@ -72,7 +72,7 @@ impl Mapping {
 
     pub(crate) fn held_drops(&self) -> Vec<HeldDrop> {
         if self.is_dropped {
-            return Vec::from_iter(self.is_held.then(|| self.held_drop(None, "")));
+            return if self.is_held { vec![self.held_drop(None, "")] } else { Vec::new() };
         }
 
         let mut drops = Vec::new();

@@ -131,6 +131,23 @@ pub(super) enum ColumnState {
     Obsolete,
 }
 
+/// A way to recognize a mapped column in the target's catalog.
+#[derive(Clone, Copy)]
+enum ColumnEvidence {
+    /// PostgreSQL's column number, or else a rename of the source that the table reflects.
+    Identity,
+    StoredName,
+    PlaceholderName,
+    NewName,
+    /// MySQL has no column numbers, but a renamed column keeps its position.
+    Position,
+}
+
+impl ColumnEvidence {
+    const STRONGEST_FIRST: [Self; 5] =
+        [Self::Identity, Self::StoredName, Self::PlaceholderName, Self::NewName, Self::Position];
+}
+
 /// Returns the placeholder name `NAME__old_HASH`. A table or column is renamed to it to free its
 /// name for another table or column.
 ///
@@ -184,7 +201,8 @@ impl Mapping {
     /// table's column ids.
     pub(crate) fn inherit(&mut self, previous: &Self) {
         let foreign = |id: &str| format!("~{}", id.trim_start_matches('~'));
-        (self.marker, self.columns) = (previous.marker.clone(), previous.columns.clone());
+        self.marker = previous.marker.clone();
+        self.columns = previous.columns.clone();
         self.is_created = previous.is_created;
         self.is_adopted = previous.is_adopted;
         self.key = previous.key.iter().map(|id| foreign(id)).collect();
@@ -216,9 +234,12 @@ impl Mapping {
     /// column. Only columns that change records currently contain are searched.
     pub(crate) fn column_named(&self, name: &str) -> Option<(&str, &str)> {
         self.columns.iter().find_map(|column| {
-            let source =
-                column.holds.as_ref().filter(|source| source.state == ColumnState::Delivered)?;
-            (source.name == name).then_some((source.id.as_str(), column.name.as_str()))
+            let source = column.holds.as_ref()?;
+            if source.state == ColumnState::Delivered && source.name == name {
+                Some((source.id.as_str(), column.name.as_str()))
+            } else {
+                None
+            }
         })
     }
 
@@ -252,8 +273,8 @@ impl Mapping {
                 match column.id.as_deref().map(|id| self.column(id)) {
                     Some(Some(mapped)) => column.name.clone_from(&mapped.name),
                     Some(None) if skips_unknown => {
-                        (column.name, column.column_type) =
-                            (String::new(), SqlType::Unknown.into());
+                        column.name = String::new();
+                        column.column_type = SqlType::Unknown.into();
                     }
                     _ => {}
                 }
@@ -281,36 +302,42 @@ impl Mapping {
         let old = std::mem::take(&mut self.columns);
         let is_known = |name: &str| old.iter().any(|column| column.name == name);
         let has_numbers = engine == Engine::Postgres && self.recognizes(table) == Some(true);
+
         let listed = |column: &Column| MappedColumn {
             name: column.name.clone(),
             number: column.number,
             declared: column.declared.clone(),
             holds: None,
         };
+
         self.columns = table.columns.iter().map(listed).collect();
         self.marker = Some(table.marker.clone());
         let named = |name: &str| table.column(engine, name);
         let numbered = |own: &MappedColumn| table.columns.iter().find(|it| it.number == own.number);
         let mut unplaced: Vec<_> = old.iter().filter(|column| column.holds.is_some()).collect();
-        // The strongest evidence is tried first, for all columns.
-        for evidence in 0..5 {
+
+        // A weaker kind of evidence is tried only after a stronger one has placed all that it can.
+        for evidence in ColumnEvidence::STRONGEST_FIRST {
             unplaced.retain(|own| {
                 let Some(source) = &own.holds else { return false };
                 let found = match evidence {
-                    0 if has_numbers => numbered(own),
-                    0 => new_name(own, shape)
-                        .filter(|_| is_renamed_already(engine, own, &old, shape, table))
-                        .and_then(named),
-                    1 => named(&own.name),
-                    2 => named(&set_aside(&source.name, &source.id)),
-                    3 => new_name(own, shape).and_then(named),
-                    // MySQL has no column numbers, but a renamed column keeps its position.
-                    _ => numbered(own).filter(|column| {
+                    ColumnEvidence::Identity if has_numbers => numbered(own),
+                    ColumnEvidence::Identity => match new_name(own, shape) {
+                        Some(name) if is_renamed_already(engine, own, &old, shape, table) => {
+                            named(name)
+                        }
+                        _ => None,
+                    },
+                    ColumnEvidence::StoredName => named(&own.name),
+                    ColumnEvidence::PlaceholderName => named(&set_aside(&source.name, &source.id)),
+                    ColumnEvidence::NewName => new_name(own, shape).and_then(named),
+                    ColumnEvidence::Position => numbered(own).filter(|column| {
                         engine == Engine::MySql
                             && !is_known(&column.name)
                             && column.declared == own.declared
                     }),
                 };
+
                 let is_free = |column: &&mut MappedColumn| {
                     column.holds.is_none() && found.is_some_and(|found| found.name == column.name)
                 };
@@ -323,6 +350,7 @@ impl Mapping {
         let mut lost: Vec<_> = unplaced.into_iter().filter_map(MappedColumn::id).collect();
         // Without numbers, columns in another order may have been moved or may have swapped names.
         let held = || old.iter().filter_map(MappedColumn::id);
+
         // A rehearsal gives a MySQL table the order of its source.
         let in_source_order = shape.columns.iter().filter_map(|it| self.column(it.id.as_deref()?));
         let is_arranged = engine == Engine::MySql
@@ -343,7 +371,7 @@ impl Mapping {
 pub(super) fn new_name<'a>(column: &MappedColumn, shape: &'a Shape) -> Option<&'a str> {
     let source = column.holds.as_ref()?;
     let ShapeColumn { name, .. } = shape.column_by_id(&source.id)?;
-    (*name != source.name || column.is_set_aside()).then_some(name)
+    if *name != source.name || column.is_set_aside() { Some(name) } else { None }
 }
 
 /// Returns true if the target table already reflects the source's rename of `column`.
@@ -358,6 +386,8 @@ fn is_renamed_already(
     table: &Table,
 ) -> bool {
     let renames: Vec<_> = all.iter().filter_map(|own| Some((own, new_name(own, shape)?))).collect();
+
+    // Collects the renames that share a name with this one, directly or through others.
     let mut names = vec![column.name.as_str()];
     let mut chain = Vec::new();
     while let Some((own, to)) = renames.iter().find(|rename| {
@@ -372,6 +402,7 @@ fn is_renamed_already(
     let found: Option<Vec<&Column>> =
         chain.iter().map(|(_, to)| table.column(engine, to)).collect();
     let Some(found) = found else { return false };
+
     let is_passed_on = |name: &str| chain.iter().any(|(own, _)| own.name == name);
     if chain.iter().all(|(_, to)| is_passed_on(to)) {
         // After a swap every name still exists, so only the order of the columns can show it.

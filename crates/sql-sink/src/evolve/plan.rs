@@ -37,6 +37,7 @@ impl Planner<'_> {
         if self.settings.evolution != Evolution::Follow {
             return Ok(self.copy_values(mapping)?.or_else(|| self.relax(mapping)));
         }
+
         if let Some(step) = self.drop_key(mapping).or_else(|| self.drop_column(mapping)) {
             return Ok(Some(step));
         }
@@ -52,6 +53,7 @@ impl Planner<'_> {
                 self.table,
             )
         };
+
         Ok(self
             .retype(mapping)
             .or_else(|| extension(mapping).map(Step::Extend))
@@ -70,7 +72,7 @@ impl Planner<'_> {
                 source.state = ColumnState::Obsolete;
             }
         }
-        self.drop_column(mapping).filter(|_| self.settings.evolution == Evolution::Follow)
+        if self.settings.evolution == Evolution::Follow { self.drop_column(mapping) } else { None }
     }
 
     fn actual(&self, name: &str) -> Option<&Column> {
@@ -116,8 +118,10 @@ impl Planner<'_> {
     pub(crate) fn match_columns(&self, mapping: &mut Mapping) -> Option<Step> {
         let Identity { dropped, excluded, is_trail, .. } = self.identity;
         mapping.excluded.clone_from(excluded);
+
         let is_first = mapping.columns.iter().all(|column| column.holds.is_none());
         let mut step = None;
+
         for (at, wanted) in self.unmapped(mapping) {
             let Some(index) = self.occupant(&wanted.name) else {
                 mapping.cleared.push(wanted.name.clone());
@@ -142,7 +146,9 @@ impl Planner<'_> {
                         && !excluded.contains(&old.id) =>
                 {
                     let in_key = mapping.key.iter_mut().filter(|id| **id == old.id);
-                    in_key.for_each(|id| id.clone_from(&source.id));
+                    for id in in_key {
+                        id.clone_from(&source.id);
+                    }
                     source.declared.clone_from(&old.declared);
                     source.is_adopted = old.is_adopted;
                     let first_id = old.former_id.clone().unwrap_or_else(|| old.id.clone());
@@ -150,6 +156,7 @@ impl Planner<'_> {
                 }
                 Some(_) => continue,
             }
+
             mapping.cleared.retain(|name| *name != column.name);
             column.holds = Some(source);
         }
@@ -196,8 +203,11 @@ impl Planner<'_> {
                 .is_some_and(|id| mapping.key.iter().any(|key| key == id))
         };
         let is_old = primary.len() == mapping.key.len() && primary.iter().all(is_key_column);
-        (is_old && self.shape.is_complete && mapping.key != self.shape.key_ids())
-            .then_some(Step::DropKey)
+        if is_old && self.shape.is_complete && mapping.key != self.shape.key_ids() {
+            Some(Step::DropKey)
+        } else {
+            None
+        }
     }
 
     fn drop_column(&self, mapping: &Mapping) -> Option<Step> {
@@ -208,9 +218,13 @@ impl Planner<'_> {
                     source.state == ColumnState::Obsolete && !source.is_adopted
                 })
         };
+
         // MySQL cannot drop a table's only column, so the drop waits for the new columns.
-        let may_drop = self.settings.is_exact_copy() && mapping.columns.len() > 1;
-        let column = mapping.columns.iter().find(is_dropped).filter(|_| may_drop)?;
+        if !self.settings.is_exact_copy() || mapping.columns.len() <= 1 {
+            return None;
+        }
+
+        let column = mapping.columns.iter().find(is_dropped)?;
         Some(Step::Drop { name: column.name.clone() })
     }
 
@@ -298,6 +312,7 @@ impl Planner<'_> {
                 before.columns.iter().position(|old| old.id == self.shape.columns[at].id)?;
             Some(declared_type(engine, before, index))
         });
+
         let is_next_change =
             self.is_ddl && kind_of(before.as_deref().unwrap_or(applied)) == column.kind;
         // MySQL cannot put long text into a key.
@@ -322,8 +337,11 @@ impl Planner<'_> {
                 && !(column.is_nullable || column.has_default || self.is_primary(&column.name))
         };
         let column = mapping.columns.iter().find(blocks)?;
-        (self.settings.evolution > Evolution::None)
-            .then(|| Step::Relax { name: column.name.clone() })
+        if self.settings.evolution > Evolution::None {
+            Some(Step::Relax { name: column.name.clone() })
+        } else {
+            None
+        }
     }
 
     fn add_key(&self, mapping: &mut Mapping) -> Option<Step> {
@@ -348,6 +366,7 @@ impl Planner<'_> {
             mapping.key.clear();
             return None;
         }
+
         mapping.key = key;
         None
     }
@@ -365,14 +384,17 @@ impl Planner<'_> {
                     source.state == ColumnState::Obsolete && !source.is_adopted
                 })
         };
+
         // An update would fire the table's triggers.
         let may_update = |name: &str| !self.table.is_linked && !self.is_primary(name);
         let mut refused = None;
+
         for column in &mapping.columns {
             let Some(to) = new_name(column, self.shape) else { continue };
             let from = column.name.clone();
             let occupant = self.occupant(to).map(|at| &mapping.columns[at]);
             let at = self.shape.columns.iter().position(|own| own.name == to).unwrap_or_default();
+
             let may_copy = may_update(&from) && may_update(to) && !self.shape.key.contains(&at);
             let declared = column.holds.as_ref().map(|source| &source.declared);
             match occupant {

@@ -38,13 +38,21 @@ impl Scopes<'_> {
     pub(crate) fn superseded_by(&self, member: &Member) -> Option<String> {
         let rivals = self.rivals(member);
         let earlier: Vec<_> = rivals.iter().filter_map(|other| self.claim(other)).collect();
-        let claim = self.claim(member).filter(|_| !earlier.is_empty())?;
+        if earlier.is_empty() {
+            return None;
+        }
+
+        let claim = self.claim(member)?;
         Some(format!("{claim} AND ({})", earlier.join(" OR ")))
     }
 
     /// Returns the other partitions whose bounds may overlap those of `member`.
     fn rivals(&self, member: &Member) -> Vec<&Member> {
         let has_bounds = |member: &Member| member.partition.membership == Membership::Bounds;
+        if !has_bounds(member) {
+            return Vec::new();
+        }
+
         let is_rival = |other: &&Member| {
             let is_disjoint =
                 |level: &Level| other.partition.levels.iter().any(|own| are_disjoint(level, own));
@@ -52,7 +60,7 @@ impl Scopes<'_> {
                 && has_bounds(other)
                 && !member.partition.levels.iter().any(is_disjoint)
         };
-        self.members.iter().copied().filter(is_rival).filter(|_| has_bounds(member)).collect()
+        self.members.iter().copied().filter(is_rival).collect()
     }
 
     fn claim(&self, member: &Member) -> Option<String> {
@@ -116,6 +124,7 @@ impl Scopes<'_> {
                         None => {}
                     }
                 }
+
                 terms.sort();
                 terms.dedup();
                 Some(format!("(({}) IS NOT TRUE)", terms.join(" OR ")))
@@ -144,6 +153,7 @@ impl Scopes<'_> {
                 Err(_) => return None,
             },
         };
+
         let name = self.name(column);
         let operator = if is_lower { '>' } else { '<' };
         let rest = self.compared(columns, limits, is_lower)?;
@@ -167,9 +177,10 @@ impl Scopes<'_> {
 
     fn value(&self, column: &Column, text: &str) -> Result<String, Unfit> {
         let is_boolean = column.kind.is_numeric() && matches!(text, "t" | "f" | "true" | "false");
-        let (mut text, source) = match is_boolean {
-            true => (text.starts_with('t').to_string().into(), SqlType::Boolean),
-            false => (text.into(), column.kind),
+        let (mut text, source) = if is_boolean {
+            (text.starts_with('t').to_string().into(), SqlType::Boolean)
+        } else {
+            (text.into(), column.kind)
         };
         fit(&mut text, (source, column.kind), self.engine, false)?;
         Ok(typed_literal(self.engine, column, &text))
@@ -190,6 +201,7 @@ fn are_disjoint(a: &Level, b: &Level) -> bool {
         }
         _ => false,
     };
+
     a.parent == b.parent
         && match (&a.bound, &b.bound) {
             (Bound::Range { from, to }, Bound::Range { from: other_from, to: other_to }) => {

@@ -113,7 +113,8 @@ impl Step {
             (Self::Retype { declared, .. }, Some(source)) => source.declared.clone_from(declared),
             (Self::Copy { to, .. }, Some(source)) => {
                 let moved = source.clone();
-                (source.id, source.state) = (format!("~{name}"), ColumnState::Obsolete);
+                source.id = format!("~{name}");
+                source.state = ColumnState::Obsolete;
                 if let Some(target) = columns.iter_mut().find(|column| column.name == *to) {
                     target.holds = Some(moved);
                 }

@@ -101,6 +101,7 @@ impl Sides {
                 && !name.table.starts_with("highwater_")
                 && (!is_mysql || name.schema == target.name)
         });
+
         let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
         scope.copies = lineages.map(|name| (name.clone(), names.of(name))).collect();
         scope.shared_schemas = foreign.map(|name| name.schema).collect();
@@ -158,12 +159,15 @@ pub(super) async fn record_privileges(
     };
 
     let document = holdings_of(&pipeline.sink.name);
-    let earlier = document.read::<Vec<Holding>>(&mut sides.target).await?.filter(|_| !is_new);
+    let stored = document.read::<Vec<Holding>>(&mut sides.target).await?;
+    let earlier = if is_new { None } else { stored };
     let mut warnings = Vec::new();
     for mut loss in present.losses(earlier.as_deref().unwrap_or_default()) {
         if accepts(&loss.revocation()) || !(loss.is_total || accepts(&loss.freeze())) {
             warnings.push(loss.warning());
-            loss.holdings.iter_mut().for_each(|holding| holding.is_revoked = true);
+            for holding in &mut loss.holdings {
+                holding.is_revoked = true;
+            }
         }
         present.holdings.extend(loss.holdings);
     }

@@ -84,6 +84,9 @@ pub(super) fn no_cycle(
             && (config["database.dbname"] == *database
                 || databases.split(',').any(|it| it == name_pattern(database)))
     };
+
+    // Follows the pipelines from the target, breadth first, to every database that its changes
+    // reach.
     let mut reached = vec![target.place().map(str::to_owned)];
     let mut next = 0;
     while let Some(place) = reached.get(next).cloned() {
@@ -127,11 +130,17 @@ pub(super) async fn target(
     let own = names.unqualified(OFFSETS);
     let existing: BTreeSet<TableName> =
         target.tables().await?.into_iter().map(|table| table.name).collect();
+
     // The source table whose name the target table has.
-    let owner = |table: &Listed| match setup.follows && !existing.contains(&names.of(&table.name)) {
-        true => root_of(table, &all).clone(),
-        false => table.name.clone(),
+    let owner = |table: &Listed| {
+        if setup.follows && !existing.contains(&names.of(&table.name)) {
+            root_of(table, &all).clone()
+        } else {
+            table.name.clone()
+        }
     };
+
+    // No two tables may share a copy, and none may take the name of the sink's own table.
     let mut copies = BTreeMap::from([(own.clone(), None)]);
     let owners: BTreeSet<TableName> = tables.iter().map(owner).collect();
     for table in &owners {
@@ -161,6 +170,8 @@ pub(super) async fn target(
 
     let wanted = copies.keys().map(|copy| (copy, existing.contains(copy)));
     let mut found = Vec::from_iter(missing_privileges(target, wanted, setup).await?);
+
+    // The copies that the sink has already written may have rows.
     let written =
         setup.earlier.map(|config| selected(config, &all)).transpose()?.unwrap_or_default();
     let written = setup.earlier_narrowing.tables(written);
@@ -198,7 +209,11 @@ pub(super) async fn target(
 
     let mut checked = conclude(target, setup, &features, found).await?;
     checked.sink_settings.extend(suspension);
-    if let Some(sink) = setup.new_sink.filter(|_| setup.may_overwrite && !setup.is_reversal) {
+
+    if let Some(sink) = setup.new_sink
+        && setup.may_overwrite
+        && !setup.is_reversal
+    {
         let owners = all.iter().filter(|table| owners.contains(&table.name));
         let pairs: Vec<_> =
             owners.map(|table| Pair { table, copy: names.of(&table.name) }).collect();
@@ -223,6 +238,7 @@ fn check_new_name(
         let what = format!("the sink may not rename tables, so {old} cannot become {new}");
         return Err(rejected(&what, "keep the earlier name, or set schema.evolution to follow"));
     }
+
     if existing.contains(new) {
         let what = format!("{old} cannot become {new}, because the target has such a table");
         return Err(rejected(&what, "choose another name, or drop that table"));
@@ -240,6 +256,7 @@ async fn joining_suspension(
 ) -> Result<Option<(&'static str, &'static str)>, CommandError> {
     let Some(sink) = setup.growing_sink else { return Ok(None) };
     let features = Features::read(target, &joining.iter().copied().collect()).await?;
+
     let setting = features.suspension(target, sink, found).await?;
     Ok(setting.filter(|(key, _)| *key == obstacles::CHECKS_KEY))
 }
@@ -257,6 +274,7 @@ pub(super) async fn conclude(
         sink_settings.extend(obstacles::NEW_SINK);
         sink_settings.extend(features.suspension(target, sink, &mut found).await?);
     }
+
     obstacles::report(&found).map(|()| Checked { sink_settings, ..Checked::default() })
 }
 
@@ -274,7 +292,11 @@ pub(super) async fn filled_tables(
     for (table, has_rows) in tables.into_iter().zip(find_rows(target, &queries).await) {
         match has_rows {
             Err(error) if !can_read && error.cause == Cause::Denied => {}
-            has_rows => filled.extend(has_rows?.then(|| table.to_string())),
+            has_rows => {
+                if has_rows? {
+                    filled.push(table.to_string());
+                }
+            }
         }
     }
 
@@ -325,6 +347,7 @@ pub(super) async fn missing_privileges(
         ),
         Engine::MySql => ("SELECT @@GLOBAL.read_only NOT IN ('0', 'OFF')", MYSQL_USER),
     };
+
     // A reversal has tried whether its user is exempt from MySQL's read_only.
     let is_exempt = setup.is_reversal && target.engine == Engine::MySql;
     if !is_exempt && target.value(is_read_only).await? == "1" {
@@ -337,6 +360,7 @@ pub(super) async fn missing_privileges(
     let user = target.value(user).await?;
     let mut grants = BTreeSet::new();
     let mut tables: Vec<_> = tables.collect();
+
     if target.engine == Engine::Postgres {
         // One missing table stands for its schema, and the writable tables are found together.
         let mut schemas = BTreeSet::new();
@@ -355,7 +379,11 @@ pub(super) async fn missing_privileges(
         grants.extend(lacking.map(|what| format!("GRANT {what} TO {user}")));
     }
 
-    Ok((!grants.is_empty()).then(|| Obstacle {
+    if grants.is_empty() {
+        return Ok(None);
+    }
+
+    Ok(Some(Obstacle {
         exit: Exit::Denied,
         what: format!("user {user} cannot create or write the tables of the target"),
         advice: Remedy::default(),
@@ -385,6 +413,7 @@ async fn postgres_lacks(
         "SELECT has_schema_privilege(oid, 'USAGE') AND {needs} FROM pg_namespace WHERE nspname = {}",
         engine.literal(schema)
     );
+
     let (sql, grant) = match target.value(&sql).await?.as_str() {
         "f" => return Ok(Some(format!("USAGE, CREATE ON SCHEMA {}", engine.quoted(schema)))),
         "t" if !exists => return Ok(None),
@@ -396,7 +425,7 @@ async fn postgres_lacks(
             format!("CREATE ON DATABASE {}", engine.quoted(&target.name)),
         ),
     };
-    Ok((target.value(&sql).await? != "t").then_some(grant))
+    if target.value(&sql).await? == "t" { Ok(None) } else { Ok(Some(grant)) }
 }
 
 /// Returns the MySQL privileges to grant if the user cannot write or create a target table, in
@@ -414,7 +443,10 @@ async fn mysql_lacks(
     let name = table.quoted(target.engine);
     let mut statements =
         vec![format!("INSERT INTO {name} () VALUES ()"), format!("DELETE FROM {name}")];
-    statements.extend((!exists).then(|| format!("CREATE TABLE {name} (id INT)")));
+    if !exists {
+        statements.push(format!("CREATE TABLE {name} (id INT)"));
+    }
+
     for statement in statements {
         let prepared =
             target.rows(&format!("PREPARE probe FROM {}", engine.literal(&statement))).await;

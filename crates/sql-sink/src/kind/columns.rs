@@ -119,6 +119,7 @@ pub(super) async fn check(
         Engine::Postgres => target.value("SELECT current_schema()").await?,
         Engine::MySql => target.name.clone(),
     };
+
     let mut check = ColumnCheck {
         settings: &settings,
         topic: &draft.trail,
@@ -132,6 +133,7 @@ pub(super) async fn check(
         let Some(copy) = check.copy_name(&received.database, table, &default_schema) else {
             continue;
         };
+
         if let Some(other) = sources.insert(copy.clone(), name)
             && settings.deletes_rows()
             && !(copied.contains(name) && copied.contains(other))
@@ -143,6 +145,7 @@ pub(super) async fn check(
             check.table(table, &copy, existing.get(&copy).map_or(&[], Vec::as_slice));
         }
     }
+
     check.report(operator)
 }
 
@@ -156,6 +159,7 @@ pub(super) fn warn_of_types(
 ) -> Result<(), CommandError> {
     let Some(settings) = checkable_settings(draft, sink) else { return Ok(()) };
     let narrowing = Narrowing::new(sink, &[])?;
+
     let mut check = ColumnCheck {
         settings: &settings,
         topic: &draft.trail,
@@ -175,6 +179,7 @@ pub(super) fn warn_of_types(
             check.column_type(&label, &column.declared, key_columns, None);
         }
     }
+
     check.report(operator)
 }
 
@@ -203,7 +208,8 @@ fn shaped_name<'a>(settings: &'a Settings, table: &TableName, column: &'a str) -
 
     let is_own = |name: &String| name.eq_ignore_ascii_case(column);
     let name = rules.rename.iter().find(|(old, _)| is_own(old)).map_or(column, |(_, new)| new);
-    rules.columns.as_ref().is_none_or(|list| list.iter().any(is_own)).then_some(name)
+    let is_listed = rules.columns.as_ref().is_none_or(|list| list.iter().any(is_own));
+    if is_listed { Some(name) } else { None }
 }
 
 impl ColumnCheck<'_> {
@@ -301,6 +307,7 @@ impl ColumnCheck<'_> {
                 remedy.advice(operator)
             )));
         }
+
         if self.certain.is_empty() {
             return Ok(());
         }

@@ -79,10 +79,12 @@ pub(super) fn configure_comparison(sink: &Connector, options: &mut CopyOptions) 
     options.base.table_format = options.base.table_format.take().or(table_format(&sink.config));
     options.rules = Rules::read(|key| sink.config[key].as_str());
     let is_mysql = sink_settings(&sink.config).is_some_and(|it| it.engine == Engine::MySql);
+
     // MySQL keeps the case of a table's name even without quotes.
-    options.folds_names = match is_mysql {
-        true => is_set(&sink.config, "table.name.lowercase", "true"),
-        false => is_set(&sink.config, "quote.identifiers", "false"),
+    options.folds_names = if is_mysql {
+        is_set(&sink.config, "table.name.lowercase", "true")
+    } else {
+        is_set(&sink.config, "quote.identifiers", "false")
     };
     options.truncates_times = is_set(&sink.config, "time.truncate.enabled", "true");
     let prefix = format!("{}:", plain(&sink.config["topics"]));

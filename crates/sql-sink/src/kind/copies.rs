@@ -28,6 +28,7 @@ use super::config::table_format;
 use super::evolution;
 use super::overwrite::refuse_resumption;
 use super::replaced::{Content, any_row, contents, delivers_all_rows, find_rows, is_set_aside};
+use super::stored_copies::StoredCopies;
 use crate::target::OMISSION;
 
 /// The table in which the sink lists the tables that it has written.
@@ -180,6 +181,7 @@ impl<'a> Copies<'a> {
         };
         let stale = tables.iter().filter(|table| table.is_stale());
         let stale: Vec<_> = stale.map(|table| shell_word(&table.table)).collect();
+
         // A snapshot does not supply the missing changes to a sink that only appends rows.
         let appends = [("write.mode", "history"), ("insert.mode", "insert")]
             .iter()
@@ -261,14 +263,13 @@ impl<'a> Copies<'a> {
         let names = narrowing.rename(names);
         let written =
             own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
-        // A row without a source table has a copy's state or mapping as JSON.
-        let states = written.iter().filter(|row| row.first().is_some_and(String::is_empty));
-        let states: Vec<Value> =
-            states.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect();
+
+        let states = StoredCopies::of(&written);
         let ignores_case =
             target.engine == Engine::MySql || settings["quote.identifiers"] == "false";
         let folded = |name: &str| if ignores_case { name.to_lowercase() } else { name.to_owned() };
         let qualified = |name: &TableName| qualified_name(&name.schema, &name.table);
+
         let mut existing = BTreeMap::new();
         for name in target.tables().await?.into_iter().map(|it| it.name) {
             if name == names.unqualified(&name.table) {
@@ -284,6 +285,7 @@ impl<'a> Copies<'a> {
             Engine::Postgres => format!("{}.", name_part(&source.name)),
             Engine::MySql => String::new(),
         };
+
         let full_name = |name: &TableName| format!("{database}{}", qualified(name));
         let copies_of = |name: &TableName| {
             let full = full_name(name);
@@ -292,16 +294,19 @@ impl<'a> Copies<'a> {
                 .filter(move |row| row.first() == Some(&full))
                 .filter_map(|row| row.last())
         };
+
         let copy_of = |name: &TableName| {
             copies_of(name).find(|copy| !is_set_aside(copy) || is_set_aside(&name.table)).cloned()
         };
         let all = source.tables().await?;
+
         // A table can be empty for a moment, so an empty copy is refilled once and is never an error.
         let checks_rows = is_predictable
             && has_snapshot_rows(config)
             && delivers_all_rows(config)
             && !narrowing.selection().shape().spec().has_filters()
             && !self.has_refilled;
+
         let mut expected = Vec::new();
         let mut copies = Vec::new();
         let mut originals = Vec::new();
@@ -312,26 +317,37 @@ impl<'a> Copies<'a> {
             }
 
             // A partition without a table of its own in the target is part of its root's copy.
-            let name = match evolution::follows(settings) && copy_of(&listed.name).is_none() {
-                true => root_of(listed, &all),
-                false => &listed.name,
+            let name = if evolution::follows(settings) && copy_of(&listed.name).is_none() {
+                root_of(listed, &all)
+            } else {
+                &listed.name
             };
+
             let full = full_name(name);
             let written = copy_of(name);
             let is_created = is_predictable && !name.table.starts_with("highwater_");
-            let copy = written.clone().or_else(|| is_created.then(|| qualified(&names.of(name))));
+            let copy = match &written {
+                None if is_created => Some(qualified(&names.of(name))),
+                written => written.clone(),
+            };
             let found = copy.map(|copy| existing.get(&folded(&copy)));
-            let state = states.iter().find(|state| state["source"] == *full);
+
+            let state = states.state(|source| source == full);
+
             // A partition has a state of its own, even if it shares its root's copy.
-            let own = states.iter().find(|state| state["source"] == *full_name(&listed.name));
-            let defect = state.into_iter().chain(own).find_map(|state| state["defect"].as_str());
-            let defect = defect.map(str::to_owned);
-            let is_written = copies_of(name).next().is_some()
-                || state.is_some_and(|it| it["is_written"] == true);
-            if let Some(copy) = found.flatten().filter(|_| is_written && defect.is_none()) {
-                copies.push((copy, marker_of(&states, &full, copy)));
+            let own_name = full_name(&listed.name);
+            let own = states.state(|source| source == own_name);
+            let defect = state.into_iter().chain(own).find_map(|state| state.defect.clone());
+            let is_written =
+                copies_of(name).next().is_some() || state.is_some_and(|it| it.is_written);
+            if let Some(copy) = found.flatten()
+                && is_written
+                && defect.is_none()
+            {
+                copies.push((copy, states.marker(&full, copy)));
                 originals.push((expected.len(), any_row(source.engine, &listed.name, true)));
             }
+
             let presence = if found == Some(None) { Presence::Missing } else { Presence::Present };
             expected.push(Expected { table, presence, is_written, defect });
         }
@@ -356,9 +372,11 @@ impl TargetCheck for Copies<'_> {
         let sink = names.sink;
         let mut target = self.target.connect(api.operator(), STATEMENT_TIMEOUT).await?;
         refuse_resumption(&mut target, self.target, sink).await?;
+
         let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
         stored.retain(|row| row.first().is_some_and(|topic| reads_only(self.sink_config, topic)));
         let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
+
         let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
         let is_lost = checkpoint.is_none() && offset.is_some_and(|it| it > 0);
         if checkpoint < offset.filter(|it| *it > 0) && !(is_lost && may_refill) {
@@ -389,6 +407,7 @@ impl TargetCheck for Copies<'_> {
             Some(source) => self.expected(api, names, source, &mut target).await?,
             None => written_tables(api, names, &mut target).await?,
         };
+
         let narrowing = Narrowing::load(api, names.source, self.sink_config).await?;
         tables.retain(|expected| narrowing.selects(&expected.table));
         let omissions: Vec<_> = own.into_iter().filter_map(omission).collect();
@@ -436,7 +455,7 @@ async fn lost_copies(
 /// Returns the JSON in a row of `highwater_tables`, if the row records what a selection has left out.
 fn omission(row: Vec<String>) -> Option<String> {
     let [name, source, json] = row.try_into().ok()?;
-    (name.starts_with(OMISSION) && source.is_empty()).then_some(json)
+    if name.starts_with(OMISSION) && source.is_empty() { Some(json) } else { None }
 }
 
 /// Lists the tables that the target database should have, without querying the source database.
@@ -449,9 +468,8 @@ async fn written_tables(
     target: &mut Database,
 ) -> Result<Vec<Expected>, CommandError> {
     let rows = own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
-    let states = rows.iter().filter(|row| row.first().is_some_and(String::is_empty));
-    let states: Vec<Value> =
-        states.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect();
+    let states = StoredCopies::of(&rows);
+
     let existing = target.tables().await?;
     let default_schema = match target.engine {
         Engine::Postgres => target.value("SELECT current_schema()").await?,
@@ -464,6 +482,7 @@ async fn written_tables(
             (is_exact, name.schema == default_schema, *copy == name_part(&name.table))
         })
     };
+
     let mut expected = Vec::new();
     let mut copies = Vec::new();
     let mut places = Vec::new();
@@ -476,18 +495,18 @@ async fn written_tables(
             }
             _ => None,
         });
+
         // A copy that exists only under a placeholder name counts as missing.
         let is_written = rows.iter().any(|row| row.first().is_some_and(|full| is_own(full)));
         let mut presence = Presence::Present;
         if let Some((full, Some(copy))) = written {
-            copies.push((copy, marker_of(&states, full, copy)));
+            copies.push((copy, states.marker(full, copy)));
             places.push(expected.len());
         } else if is_written {
             presence = Presence::Missing;
         }
 
-        let state = states.iter().find(|state| state["source"].as_str().is_some_and(is_own));
-        let defect = state.and_then(|state| state["defect"].as_str()).map(str::to_owned);
+        let defect = states.state(is_own).and_then(|state| state.defect.clone());
         expected.push(Expected { table, presence, is_written, defect });
     }
 
@@ -499,17 +518,6 @@ async fn written_tables(
         };
     }
     Ok(expected)
-}
-
-/// Returns the sink's identification of the target table `copy` of the table `source`, or null.
-/// `states` are the sink's JSON rows of `highwater_tables`.
-fn marker_of<'a>(states: &'a [Value], source: &str, copy: &TableName) -> &'a Value {
-    let is_mapping = |stored: &&Value| {
-        stored["origin"][1] == source
-            && stored["is_dropped"] == false
-            && stored["table"]["table"] == *copy.table
-    };
-    states.iter().find(is_mapping).map_or(&Value::Null, |mapping| &mapping["marker"])
 }
 
 /// Returns true if `stored` is the name of `table`, with or without its schema, ignoring case.
@@ -543,6 +551,7 @@ async fn own_rows(
     {
         return Ok(Vec::new());
     }
+
     let sql = format!("SELECT {columns} FROM {table} WHERE connector = {}", engine.literal(sink));
     match target.rows(&sql).await {
         Err(error) if error.cause == Cause::NotFound => Ok(Vec::new()),

@@ -98,6 +98,7 @@ pub(super) async fn compare(
             _ => Level::None,
         }),
     };
+
     let is_hidden = |name: &TableName, column: &str| {
         let schema = name.schema.clone().unwrap_or_default();
         options.ignores(&highwater_verify::TableName { schema, table: name.table.clone() }, column)

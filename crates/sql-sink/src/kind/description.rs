@@ -15,8 +15,9 @@ pub(super) fn database(shown: &Settings) -> Place {
     anonymous.extend(login.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let url = DatabaseUrl::parse(setting(shown, "connection.url"));
     let is_literal = url.is_ok_and(|url| !(url.host + &url.port + &url.database).contains("${"));
-    let Some(target) = target_settings(&anonymous).ok().filter(|_| is_literal) else {
-        return Place::new("Database", None);
+    let target = match target_settings(&anonymous) {
+        Ok(target) if is_literal => target,
+        _ => return Place::new("Database", None),
     };
 
     let system = match target.engine {
@@ -70,11 +71,14 @@ pub(super) fn copy_name(
         }
         (None, Engine::MySql) => vec![table.to_owned()],
     };
+
     let folds_mysql = setting(naming.shown, "table.name.lowercase").eq_ignore_ascii_case("true");
     if (target.engine == Engine::Postgres || folds_mysql)
         && setting(naming.shown, "quote.identifiers").eq_ignore_ascii_case("false")
     {
-        parts.iter_mut().for_each(|part| *part = part.to_lowercase());
+        for part in &mut parts {
+            *part = part.to_lowercase();
+        }
     }
     Some(parts)
 }
@@ -91,12 +95,14 @@ fn formatted<'a>(format: &str, value: impl Fn(&str) -> Option<&'a str>) -> Optio
             rest = tail;
             continue;
         }
+
         match letter {
             '.' => parts.push(std::mem::take(&mut part)),
             _ => part.push(letter),
         }
         rest = &rest[letter.len_utf8()..];
     }
+
     parts.push(part);
     Some(parts)
 }

@@ -25,12 +25,14 @@ impl Document<'_> {
         if !has_table(target, TABLES).await? {
             return Ok(None);
         }
+
         let sql = format!(
             "SELECT source_name FROM {TABLES} WHERE connector = {} AND target_table LIKE '={}.%' ORDER BY target_table",
             target.engine.literal(self.sink),
             self.name
         );
         let json = target.rows(&sql).await?.concat().concat();
+
         // The last parts of a longer, earlier version may follow the value.
         Ok(T::deserialize(&mut serde_json::Deserializer::from_str(&json)).ok())
     }

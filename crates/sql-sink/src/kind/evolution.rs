@@ -7,8 +7,9 @@ use highwater_control::connector::is_set;
 use highwater_control::error::CommandError;
 use highwater_control::kind::Draft;
 use highwater_control::server::Server;
-use highwater_control::text::{items, plain, segment};
+use highwater_control::text::{plain, segment};
 use http::Method;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::settings::ADOPTION;
@@ -65,11 +66,12 @@ impl Evolution {
         if configs.is_sink_new {
             support.sink = accepts_follow(api).await?;
         }
+
         if configs.is_source_new {
             let class = segment(&plain(&configs.source["connector.class"]));
-            let keys = api.get(&format!("/connector-plugins/{class}/config")).await?;
-            support.source = items(&keys).iter().any(|key| key["name"] == FOLLOW_IDS_KEY);
-            support.defaults = items(&keys).iter().any(|key| key["name"] == defaults::KEY);
+            let keys = setting_names(api, &class).await?;
+            support.source = keys.iter().any(|key| key == FOLLOW_IDS_KEY);
+            support.defaults = keys.iter().any(|key| key == defaults::KEY);
         }
         Self::decide(configs, support)
     }
@@ -79,17 +81,21 @@ impl Evolution {
         let sink_follows = sets_sink || follows(configs.sink);
         // A sink that knows only names needs the second read after a rename.
         let omits_second_read = is_set(configs.source, FOLLOW_IDS_KEY, "true");
-        let consumers_follow_ids = match configs.is_source_setting_given {
-            true if omits_second_read && !sink_follows => {
+        let consumers_follow_ids = if configs.is_source_setting_given {
+            if omits_second_read && !sink_follows {
                 let what = format!("{FOLLOW_IDS_KEY}=true needs a sink with {KEY}={FOLLOW}");
                 return Err(
                     CommandError::usage(what).remedy(format!("add --sink-set {KEY}={FOLLOW}"))
                 );
             }
-            true => None,
-            false if !sink_follows => omits_second_read.then_some(false),
+            None
+        } else if omits_second_read && !sink_follows {
+            Some(false)
+        } else if sink_follows && configs.is_source_new && support.source {
             // An existing source may have other consumers.
-            false => (configs.is_source_new && support.source).then_some(true),
+            Some(true)
+        } else {
+            None
         };
         let applies_defaults = configs.is_source_new && support.defaults && sink_follows;
         Ok(Self { sets_sink, consumers_follow_ids, applies_defaults })
@@ -110,16 +116,43 @@ pub(super) async fn adopts_tables(api: &dyn Server, draft: &Draft) -> Result<boo
         return Ok(false);
     }
 
-    let keys = api.get("/connector-plugins/SqlSink/config").await?;
-    Ok(draft.stored_sink.is_none() && items(&keys).iter().any(|key| key["name"] == ADOPTION))
+    let keys = setting_names(api, "SqlSink").await?;
+    Ok(draft.stored_sink.is_none() && keys.iter().any(|key| key == ADOPTION))
+}
+
+/// A setting in the server's description of a plugin, or in its validation of a configuration.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PluginSetting {
+    name: String,
+    errors: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SettingsVerdict {
+    configs: Vec<SettingVerdict>,
+}
+
+#[derive(Deserialize)]
+struct SettingVerdict {
+    value: Option<PluginSetting>,
+}
+
+async fn setting_names(api: &dyn Server, class: &str) -> Result<Vec<String>, CommandError> {
+    let answer = api.get(&format!("/connector-plugins/{class}/config")).await?;
+    let settings = Vec::<PluginSetting>::deserialize(answer).unwrap_or_default();
+    Ok(settings.into_iter().map(|setting| setting.name).collect())
 }
 
 async fn accepts_follow(api: &dyn Server) -> Result<bool, CommandError> {
     let config = json!({ "connector.class": "SqlSink", KEY: FOLLOW });
     let verdict =
         api.call(Method::PUT, "/connector-plugins/SqlSink/config/validate", Some(&config)).await?;
-    let mut values = items(&verdict["configs"]).iter().map(|key| &key["value"]);
-    Ok(values.any(|value| value["name"] == KEY && items(&value["errors"]).is_empty()))
+    let verdict = SettingsVerdict::deserialize(verdict).unwrap_or_default();
+
+    let mut settings = verdict.configs.into_iter().filter_map(|config| config.value);
+    Ok(settings.any(|setting| setting.name == KEY && setting.errors.is_empty()))
 }
 
 #[cfg(test)]

@@ -32,16 +32,23 @@ pub(super) async fn check(
         let lower =
             TableName { schema: copy.schema.to_lowercase(), table: copy.table.to_lowercase() };
         let Some(columns) = existing.get(&copy) else {
-            twins.extend(existing.contains_key(&lower).then(|| name.to_string()));
+            if existing.contains_key(&lower) {
+                twins.push(name.to_string());
+            }
             continue;
         };
+
         let is_folded =
             |own: &&String| !columns.contains(*own) && columns.contains(&own.to_lowercase());
         let folded = originals.get(name).into_iter().flatten().filter(is_folded);
         twins.extend(folded.map(|column| format!("{name}.{column}")));
     }
 
-    Ok((!twins.is_empty()).then(|| Obstacle {
+    if twins.is_empty() {
+        return Ok(None);
+    }
+
+    Ok(Some(Obstacle {
         exit: Exit::Refused,
         what: format!(
             "the target has these names in lower case, so they would get no values: {}",

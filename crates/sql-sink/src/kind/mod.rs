@@ -32,6 +32,7 @@ mod replication;
 mod rules;
 mod schema;
 mod stored;
+mod stored_copies;
 mod unlisted;
 mod verifier;
 

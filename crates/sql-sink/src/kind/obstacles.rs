@@ -48,15 +48,18 @@ pub(super) fn report(obstacles: &[Obstacle]) -> Result<(), CommandError> {
             |text, (number, obstacle)| format!("{text}\n  {number}. {}", shown(&obstacle.what)),
         ),
     };
+
     let advice = obstacles.iter().map(|obstacle| obstacle.advice.clone());
     let mut steps: Vec<_> = advice.filter(|advice| !advice.command.is_empty()).collect();
     let statements = obstacles.iter().flat_map(|obstacle| &obstacle.sql);
+
     let sql: Vec<_> = statements.map(|sql| format!("{};", shown(sql))).collect();
     if !sql.is_empty() {
         steps.push(
             remedy!["run this SQL in the target as an administrator, then ", RETRY].with_sql(sql),
         );
     }
+
     let remedy = steps.into_iter().reduce(|earlier, step| remedy![earlier, "; ", step]);
     Err(CommandError::unchanged(first.exit, REJECTED, what).remedy(remedy.unwrap_or_default()))
 }
@@ -128,6 +131,7 @@ impl Features {
             }
             Engine::MySql => mysql_features(target, tables).await?,
         };
+
         let feature = |row: Vec<String>| {
             let [kind, description, removal] = row.try_into().ok()?;
             Some(Feature { kind, description, removal })
@@ -194,6 +198,7 @@ impl Features {
                  again after the cut-over",
             ),
         });
+
         let hidden = self.obstacle(
             "hidden",
             "these tables may have triggers that would change the copy, because MySQL shows triggers only to a \
@@ -204,7 +209,9 @@ impl Features {
                 Some(_) => "",
             },
         );
+
         obstacles.extend(hidden.map(|hidden| Obstacle { exit: Exit::Denied, ..hidden }));
+
         let is_needed =
             given.is_some() || self.of("link").chain(self.of("firing")).next().is_some();
         let is_useful = is_needed || self.of("deferrable").next().is_some();
@@ -214,9 +221,10 @@ impl Features {
             obstacles.push(self.role_obstacle(target).await?);
         }
 
-        Ok(Some(match is_useful && may_suspend {
-            true => (CHECKS_KEY, "false"),
-            false => (SUSPEND_KEY, "true"),
+        Ok(Some(if is_useful && may_suspend {
+            (CHECKS_KEY, "false")
+        } else {
+            (SUSPEND_KEY, "true")
         }))
     }
 
@@ -225,18 +233,21 @@ impl Features {
         let mut what = format!(
             "user {user} may not set session_replication_role, which suspends foreign keys and triggers"
         );
-        what.extend(self.of("link").next().map(|_| format!(": {}", self.names("link"))));
+        if self.of("link").next().is_some() {
+            what += &format!(": {}", self.names("link"));
+        }
         let has_grant = "SELECT current_setting('server_version_num')::int >= 150000";
-        let (advice, sql) = match target.value(has_grant).await? == "t" {
-            true => ("", format!("GRANT SET ON PARAMETER session_replication_role TO {user}")),
-            false => (
+        let (advice, sql) = if target.value(has_grant).await? == "t" {
+            ("", format!("GRANT SET ON PARAMETER session_replication_role TO {user}"))
+        } else {
+            (
                 "before PostgreSQL 15, connect as a superuser, or make the role the default of a user that only \
                  the sink uses, because it affects all sessions of that user",
                 format!(
                     "ALTER ROLE {user} IN DATABASE {} SET session_replication_role = replica",
                     self.engine.quoted(&target.name)
                 ),
-            ),
+            )
         };
         Ok(Obstacle { exit: Exit::Denied, what, advice: advice.into(), sql: vec![sql] })
     }
@@ -273,6 +284,7 @@ async fn mysql_features(
     let folded = |name: &str| if folds_case { name.to_lowercase() } else { name.to_owned() };
     let grants = Grants::read(target, folds_case).await?;
     let user = target.value(MYSQL_USER).await?;
+
     for schema in tables.iter().map(|name| &name.schema).collect::<BTreeSet<_>>() {
         let own = tables.iter().filter(|name| name.schema == *schema);
         let own: BTreeSet<_> = own.map(|name| folded(&name.table)).collect();
@@ -297,6 +309,7 @@ async fn mysql_features(
                  WHERE table_schema = {name} AND referenced_table_name IS NOT NULL"
             ),
         ];
+
         for sql in queries {
             for row in target.rows(&sql).await? {
                 let Ok([kind, table, detail]) = <[String; 3]>::try_from(row) else { continue };

@@ -119,7 +119,9 @@ impl OverwriteGuard {
             let filled = filled(target, suspects.collect()).await?;
             let refusal = self.refusal(protection, &tables, &filled);
             if !protection.has_grant(SystemTime::now()) {
-                refusal.map_or(Ok(()), Err)?;
+                if let Some(refusal) = refusal {
+                    return Err(refusal);
+                }
             } else if refusal.is_some() || self.options.overwrite {
                 // A grant that this overwrite does not need must not remain for another one.
                 self.granted.insert(schema);

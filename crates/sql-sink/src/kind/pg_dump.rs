@@ -113,10 +113,10 @@ impl PgDump {
                         command.arg(format!("--dbname=require_auth={value}"));
                     }
                     if value.is_empty() {
-                        command.env_remove(name)
+                        command.env_remove(name);
                     } else {
-                        command.env(name, value)
-                    };
+                        command.env(name, value);
+                    }
                 }
 
                 let Ok(done) = command.env("LC_MESSAGES", "C").stdin(Stdio::null()).output() else {
@@ -136,6 +136,7 @@ impl PgDump {
             }
             Err(cause)
         });
+
         outcome.await?.map(|dump| self.roles.in_dump(dump)).map_err(|cause| {
             let what = format!("--schema full needs pg_dump, which failed: {cause}");
             CommandError::unchanged(Exit::Refused, "REPLICATE_SCHEMA_FAILED", printable(what.as_bytes())).remedy(format!(

@@ -5,6 +5,8 @@ use highwater_control::error::CommandError;
 use highwater_verify::{Database, Engine, Error, TableName};
 use serde_json::Value;
 
+use crate::sql::Marker;
+
 /// Returns true if a table name has the form `NAME__old_HASH`. The sink renames a target table to
 /// this form when another table needs its name.
 pub(super) fn is_set_aside(target_table: &str) -> bool {
@@ -52,16 +54,21 @@ pub(super) enum Content {
 /// PostgreSQL, or its comment in MySQL.
 pub(super) async fn contents(
     target: &mut Database,
-    copies: &[(&TableName, &Value)],
+    copies: &[(&TableName, Option<&Marker>)],
     checks_rows: bool,
 ) -> Result<Vec<Content>, CommandError> {
     let engine = target.engine;
     let queries: Vec<_> =
-        copies.iter().map(|(copy, marker)| replacement(engine, copy, marker)).collect();
+        copies.iter().map(|(copy, marker)| replacement(engine, copy, *marker)).collect();
     let replaced = find_rows(target, &queries).await;
-    let counted = copies.iter().filter(|_| checks_rows);
-    let queries: Vec<_> = counted.map(|(copy, _)| any_row(engine, copy, false)).collect();
-    let mut filled = find_rows(target, &queries).await.into_iter();
+
+    let mut filled = Vec::new();
+    if checks_rows {
+        let queries: Vec<_> = copies.iter().map(|(copy, _)| any_row(engine, copy, false)).collect();
+        filled = find_rows(target, &queries).await;
+    }
+
+    let mut filled = filled.into_iter();
     let content = |is_replaced: Result<bool, Error>| {
         Ok(match (is_replaced?, filled.next()) {
             (true, _) => Content::Replaced,
@@ -73,13 +80,13 @@ pub(super) async fn contents(
 }
 
 /// Returns a query that has a row if `copy` is not the table that `marker` identifies.
-fn replacement(engine: Engine, copy: &TableName, marker: &Value) -> String {
-    let [scope, table] = ["scope", "table"].map(|key| marker[key].as_str().unwrap_or_default());
-    if table.is_empty() {
+fn replacement(engine: Engine, copy: &TableName, marker: Option<&Marker>) -> String {
+    let Some(marker) = marker.filter(|marker| !marker.table.is_empty()) else {
         return "SELECT 1 FROM (SELECT 1) unknown_table WHERE 1 = 0".to_owned();
-    }
+    };
 
-    let [scope, table] = [scope, table].map(|text| engine.literal(text));
+    let scope = engine.literal(&marker.scope);
+    let table = engine.literal(&marker.table);
     match engine {
         // A restore changes all OIDs, including that of the sink's own table.
         Engine::Postgres => format!(

@@ -156,6 +156,7 @@ impl SqlTarget {
         if operator.is_local() || wanted == kept {
             return Ok(());
         }
+
         Err(rejected(
             &format!("the copy cannot move from schema {kept} to {wanted}"),
             "restore the url; or, to copy the tables again, give the destination another name",
@@ -211,10 +212,13 @@ impl SqlTarget {
             }
             access::record_privileges(endpoints, pipeline, &self.narrowing, is_new, |_| false).await
         };
+
         let warnings = Box::pin(recorded).await.unwrap_or_else(|error| {
             vec![format!("the source's state was not recorded for a cut-over: {}", error.what)]
         });
-        warnings.iter().for_each(|warning| operator.warn(&safe(warning)));
+        for warning in &warnings {
+            operator.warn(&safe(warning));
+        }
     }
 
     /// Gives a full copy the rows that users have added to the tables of extensions. A failure does
@@ -227,7 +231,11 @@ impl SqlTarget {
 
         let copy = extension_rows::copy([source, &self.endpoint], pipeline, &self.narrowing, false);
         match Box::pin(copy).await {
-            Ok(differences) => differences.iter().for_each(|it| operator.warn(&safe(it.text()))),
+            Ok(differences) => {
+                for difference in differences {
+                    operator.warn(&safe(difference.text()));
+                }
+            }
             Err(error) => {
                 operator.warn(&format!("the rows of extensions were not copied: {}", error.what))
             }
@@ -240,10 +248,12 @@ impl SqlTarget {
             let what = "--lower-case-names does not apply to PostgreSQL sources, or within MySQL";
             return Err(CommandError::usage(what).remedy("omit --lower-case-names"));
         }
+
         let mut settings = vec![(KEEPS_CASE, "false")];
         if self.endpoint.engine == Engine::MySql {
             settings.push(("table.name.lowercase", "true"));
         }
+
         let lacks_one = |stored: &Value| settings.iter().any(|(key, it)| !is_set(stored, key, it));
         if draft.stored_sink.as_ref().is_some_and(lacks_one) {
             let what = format!("connector {} already writes the source's names", draft.sink);
@@ -260,6 +270,7 @@ impl SqlTarget {
         if draft.options.schema.is_none() {
             operator.note("To copy those too, add --schema full.");
         }
+
         if self.endpoint.engine == Engine::Postgres && !is_set(sink, KEEPS_CASE, "false") {
             operator.note(
                 "Names keep their case, so PostgreSQL needs quotes around those with capitals. A new \
@@ -279,11 +290,12 @@ impl SqlTarget {
             ("connection.username", self.endpoint.part("user")),
             (SINK_PASSWORD, self.endpoint.part("password")),
         ];
+
         let keys = keys.into_iter().filter(|(_, value)| !value.is_empty());
         let mut config: Map<_, _> = stored.and_then(Value::as_object).cloned().unwrap_or_default();
         config.extend(keys.map(|(key, value)| (key.to_owned(), value.into())));
-        if let Some(format) =
-            self.endpoint.table_format(draft.source.as_ref()).filter(|_| stored.is_none())
+        if let Some(format) = self.endpoint.table_format(draft.source.as_ref())
+            && stored.is_none()
         {
             config.insert(TABLE_FORMATS[1].to_owned(), format.into());
         }
@@ -294,6 +306,7 @@ impl SqlTarget {
         if self.evolution.is_some_and(|evolution| evolution.sets_sink) {
             config.insert(evolution::KEY.to_owned(), evolution::FOLLOW.into());
         }
+
         if self.adopts_tables {
             config.insert(ADOPTION.to_owned(), "true".into());
         }
@@ -302,6 +315,7 @@ impl SqlTarget {
         }
 
         config.extend(draft.options.sink_settings.clone());
+
         let mut config = Value::from(config);
         let source = draft.source.as_ref();
         if (source.is_some() || draft.definitions.is_some()) && self.evolution.is_some() {
@@ -463,6 +477,7 @@ impl Target for SqlTarget {
             is_sink_new: draft.stored_sink.is_none(),
             is_source_setting_given: draft.source_given.contains_key(FOLLOW_IDS_KEY),
         };
+
         let chosen = self.evolution.insert(Evolution::choose(api, &configs).await?);
         let setting = |follows: bool| (FOLLOW_IDS_KEY.to_owned(), follows.to_string().into());
         let mut settings = Map::from_iter(chosen.consumers_follow_ids.map(setting));
@@ -488,6 +503,7 @@ impl Target for SqlTarget {
         {
             all.remove(forward);
         }
+
         if let Some(source) = &draft.source {
             checks::no_cycle(&connectors, source, &self.endpoint)?;
         }
@@ -496,6 +512,7 @@ impl Target for SqlTarget {
         let mut guard =
             OverwriteGuard::open(api, &mut target, &self.endpoint, &self.label(), draft).await?;
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;
+
         let mut source = draft.select_tables(api).await?;
         let copied = copied_tables(api, draft).await?;
         self.check_changes(api.operator(), draft, &sink, &copied)?;
@@ -507,9 +524,10 @@ impl Target for SqlTarget {
         let format = table_format(&sink);
         let has_same_names =
             draft.stored_sink.as_ref().is_some_and(|stored| table_format(stored) == format);
+        let is_growing = draft.stored_sink.is_some() && !api.operator().is_local();
         let setup = checks::Setup {
             config: &draft.source_config,
-            earlier: draft.stored_source.as_ref().filter(|_| has_same_names),
+            earlier: if has_same_names { draft.stored_source.as_ref() } else { None },
             earlier_narrowing: &earlier_narrowing,
             narrowing: &narrowing,
             sink: &draft.sink,
@@ -518,16 +536,17 @@ impl Target for SqlTarget {
             is_reversal: draft.options.reverses.is_some(),
             may_overwrite: draft.options.overwrite,
             folds_names: target.engine == Engine::Postgres && is_set(&sink, KEEPS_CASE, "false"),
-            new_sink: draft.stored_sink.is_none().then_some(&sink),
-            growing_sink: (draft.stored_sink.is_some() && !api.operator().is_local())
-                .then_some(&sink),
+            new_sink: if draft.stored_sink.is_none() { Some(&sink) } else { None },
+            growing_sink: if is_growing { Some(&sink) } else { None },
         };
+
         let selection = unlisted::Selection {
             tables: &draft.named_tables,
             is_unchanged: setup.earlier.is_some()
                 && !draft.has_other_tables
                 && [INCLUDED_TABLES, EXCLUDED_TABLES].iter().all(|key| stored[key] == sink[key]),
         };
+
         let checked = match &mut source {
             Some(source) => {
                 let tables = draft.tables.as_deref().unwrap_or_default();
@@ -566,6 +585,7 @@ impl Target for SqlTarget {
                 ),
             }
         }
+
         if draft.stored_sink.is_none() {
             self.offer_choices(api.operator(), draft, &draft.sink_config);
         }
@@ -586,6 +606,7 @@ impl Target for SqlTarget {
     ) -> Result<(), CommandError> {
         self.is_source_new = draft.stored_source.is_none();
         let is_examined = self.needed_settings.is_some();
+
         if draft.options.until_caught_up && !is_examined {
             match self.endpoint.connect(api.operator(), STATEMENT_TIMEOUT).await {
                 Ok(mut target) => {

@@ -68,12 +68,12 @@ fn conflict(source: &Value, sink: &Value, may_fold: bool) -> Option<&'static str
         ("primary.key.mode", "record_key"),
         ("primary.key.fields", ""),
     ];
-    let key = usual
-        .into_iter()
-        .skip(usize::from(may_fold))
-        .find(|(key, usual)| differs(key, usual))
-        .map(|(key, _)| key);
-    key.or_else(|| (has_transforms(source) || has_transforms(sink)).then_some("transforms"))
+    let compared = if may_fold { &usual[1..] } else { &usual[..] };
+    if let Some((key, _)) = compared.iter().find(|(key, usual)| differs(key, usual)) {
+        return Some(*key);
+    }
+
+    if has_transforms(source) || has_transforms(sink) { Some("transforms") } else { None }
 }
 
 /// The inputs from which the sink's schema-copying settings are chosen.
@@ -112,9 +112,11 @@ impl Request<'_> {
             }
             (None, _) => "",
         };
+
         if !level.is_empty() {
             sink[LEVEL] = level.into();
         }
+
         if sink[LEVEL] == "full" && self.may_bypass_links && sink["foreign.key.checks"].is_null() {
             sink["foreign.key.checks"] = "false".into();
         }
@@ -124,6 +126,7 @@ impl Request<'_> {
         if !reads_catalog || !sink[SOURCE_URL].is_null() {
             return Ok(());
         }
+
         let Some(source) = self.source else {
             sink[SOURCE] = "connector".into();
             return Ok(());
@@ -136,6 +139,7 @@ impl Request<'_> {
         let old = format!("@{host}:{port}/");
         let new = format!("@{own_host}:{own_port}/");
         sink[SOURCE_URL] = source.url(true).replacen(&old, &new, 1).into();
+
         let password = self
             .given
             .get(PASSWORD)
@@ -180,7 +184,9 @@ pub(super) fn shape_of(sink: &Value) -> ShapeSpec {
 /// Reports a note if a setting of a new pipeline prevents copying the source schema to the target
 /// database.
 pub(super) fn note_conflict(operator: &dyn Operator, source: &Value, sink: &Value) {
-    if let Some(key) = conflict(source, sink, false).filter(|_| !is_copied(sink)) {
+    if let Some(key) = conflict(source, sink, false)
+        && !is_copied(sink)
+    {
         operator.warn(&format!(
             "because of {key}, new tables get only their columns and primary key, and no indexes, defaults or constraints"
         ));
@@ -226,11 +232,13 @@ impl Schema {
         let login =
             [(SOURCE_URL, source.url(true)), (SOURCE_PASSWORD, source.part("password").to_owned())];
         schema.sink_config.extend(login.map(|(key, value)| (key.to_owned(), value)));
+
         let shape = shape_of(sink);
         let has_column_rules = alters_tables(&shape)
             || [config, sink].into_iter().any(|it| {
                 has_any_setting(it, &OMITTING_RULES) || has_any_setting(it, &ALTERING_RULES)
             });
+
         let is_set = |key: &str, value: &str| plain(&sink[key]).trim().eq_ignore_ascii_case(value);
         let is_exact = ["history", "soft_delete"].iter().all(|mode| !is_set("write.mode", mode))
             && ["delete.enabled", "snapshot.delete.enabled"]
@@ -242,13 +250,14 @@ impl Schema {
             && !has_column_rules
             && shape.is_empty()
             && table_format(sink).is_none();
+
         Some(Self {
             narrowing: narrowing.clone(),
             has_column_rules,
             has_database_as_schema: [source.engine, target.engine]
                 == [Engine::MySql, Engine::Postgres]
                 && table_format(sink).is_none(),
-            pg_dump: is_dumped.then(|| PgDump::of(source).with_roles_of(sink)),
+            pg_dump: if is_dumped { Some(PgDump::of(source).with_roles_of(sink)) } else { None },
             ..schema
         })
     }
@@ -265,21 +274,24 @@ impl Schema {
     }
 
     fn new(source: Origin, target: &Endpoint, [config, sink]: [&Value; 2]) -> Option<Self> {
-        let mut values: BTreeMap<_, _> = sink
-            .as_object()
-            .filter(|_| is_copied(sink))?
-            .iter()
-            .map(|(key, value)| (key.clone(), plain(value)))
-            .collect();
+        if !is_copied(sink) {
+            return None;
+        }
+
+        let settings = sink.as_object()?.iter();
+        let mut values: BTreeMap<_, _> =
+            settings.map(|(key, value)| (key.clone(), plain(value))).collect();
         let login = [
             (SINK_URL, target.url(false)),
             ("connection.username", target.part("user").to_owned()),
             (SINK_PASSWORD, target.part("password").to_owned()),
         ];
+
         values.extend(login.map(|(key, value)| (key.to_owned(), value)));
         let lacks_role = target.engine == Engine::Postgres
             && !plain(&sink["foreign.key.checks"]).trim().eq_ignore_ascii_case("false");
         let user = Engine::Postgres.quoted(target.part("user"));
+        let grant = format!("GRANT SET ON PARAMETER session_replication_role TO {user}");
         Some(Self {
             source,
             source_config: config.clone(),
@@ -288,8 +300,7 @@ impl Schema {
             has_column_rules: true,
             has_database_as_schema: false,
             pg_dump: None,
-            grant: lacks_role
-                .then(|| format!("GRANT SET ON PARAMETER session_replication_role TO {user}")),
+            grant: if lacks_role { Some(grant) } else { None },
         })
     }
 
@@ -300,12 +311,14 @@ impl Schema {
             Origin::Database(address) => return self.copier_of(address).await,
             Origin::Connector(reader) => reader,
         };
+
         let mut definitions =
             reader.read(operator, &self.source_config, Detail::Everything).await?;
         definitions.tables.retain(|table| self.narrowing.selects(&table.name.qualified()));
         definitions.others.retain(|other| {
             other.table.as_ref().is_none_or(|table| self.narrowing.selects(&table.qualified()))
         });
+
         let tables = definitions.tables.iter().map(|table| SourceTable {
             schema: table.name.schema.clone(),
             table: table.name.name.clone(),
@@ -316,6 +329,7 @@ impl Schema {
             has_column_rules: self.has_column_rules,
             dump: None,
         };
+
         let copier = Copier::new(&self.sink_config, selection);
         let copier = copier.map_err(|error| CommandError::usage(error.what))?;
         Ok(copier.with_definitions(definitions).with_rules_of(&self.narrowing))
@@ -325,6 +339,7 @@ impl Schema {
         let mut source = Database::connect(address, "source", STATEMENT_TIMEOUT).await?;
         let all = selectable_tables(&mut source, &self.source_config).await?;
         let mut tables = self.narrowing.tables(selected(&self.source_config, &all)?);
+
         // The source may be the target of another pipeline.
         tables.retain(|table| !is_bookkeeping(&table.name.table));
         let mut dump = None;
@@ -350,6 +365,7 @@ impl Schema {
             has_column_rules: self.has_column_rules,
             dump,
         };
+
         let copier = Copier::new(&self.sink_config, selection);
         let copier = copier.map_err(|error| CommandError::usage(error.what))?;
         let only_omits_columns = !has_any_setting(&self.source_config, &ALTERING_RULES);
@@ -385,6 +401,7 @@ impl Schema {
                 "Creating the tables in the target. Their indexes are built after the first copy.",
             );
         }
+
         if reports {
             self.report(operator, copier, preview.omissions);
         }
@@ -490,6 +507,7 @@ impl Schema {
                     format!("left out, because {}:", printable(show_row_data(error).as_bytes()))
                 }
             };
+
             let is_rejected = matches!(group[0].reason, Reason::Rejected(_));
             operator.report(if is_rejected {
                 Event::Warning(&heading)
@@ -507,8 +525,8 @@ impl Schema {
                 });
             }
 
-            if let Some(grant) =
-                self.grant.as_ref().filter(|_| group[0].reason == Reason::AtCutover)
+            if let Some(grant) = self.grant.as_ref()
+                && group[0].reason == Reason::AtCutover
             {
                 operator.detail(&format!(
 "  To get them earlier, let an administrator run {grant}; then {RETRY} with --sink-set foreign.key.checks=false"
@@ -539,12 +557,12 @@ fn summary_of(omissions: &[Omission]) -> Option<String> {
     let needs_full = omissions.iter().any(|it| it.reason == Reason::NeedsFull);
     let more = if needs_full { "; --schema full adds more" } else { "" };
 
-    (!counts.is_empty()).then(|| {
-        format!(
-            "Not created in the target: {}{more}. --verbose lists such objects.",
-            counts.join(", ")
-        )
-    })
+    if counts.is_empty() {
+        return None;
+    }
+
+    let counts = counts.join(", ");
+    Some(format!("Not created in the target: {counts}{more}. --verbose lists such objects."))
 }
 
 /// Returns a digest of the definitions that a source connector with this `config` captures.
@@ -581,7 +599,7 @@ pub(super) async fn counter_statements(
     let written = |row: Vec<String>| {
         let [connector, source, target] = <[String; 3]>::try_from(row).ok()?;
         let is_wanted = sink.is_none_or(|name| name == connector) && !is_set_aside(&target);
-        is_wanted.then_some(Written { source, target })
+        if is_wanted { Some(Written { source, target }) } else { None }
     };
     let written: Vec<_> = rows.into_iter().filter_map(written).collect();
     let statements = counters::statements(target.address(), source, &written).await;
@@ -599,6 +617,7 @@ fn lines(omissions: &[Omission], is_by_hand: bool) -> Vec<String> {
         let names: Vec<_> = omissions.iter().map(|omission| omission.name.as_str()).collect();
         return vec![format!("{kind}: {}", names.join(", "))];
     }
+
     let line = |Omission { name, definition, .. }: &Omission| {
         let definition =
             cut(definition.split_whitespace().collect::<Vec<_>>().join(" "), DEFINITION_WIDTH);

@@ -26,6 +26,7 @@ pub(super) fn url_of(shown: &Settings) -> Option<SinkUrl> {
     if setting(shown, "connector.class") != "SqlSink" || endpoint.url(false) != address {
         return None;
     }
+
     let mut described = SinkUrl::new(url, [SINK_URL, USER, LEVEL]);
     described.schema = Some(SchemaLevel::named(setting(shown, LEVEL)).unwrap_or(SchemaLevel::None));
     described.source_login_keys = vec![SOURCE, SOURCE_URL, SOURCE_PASSWORD];

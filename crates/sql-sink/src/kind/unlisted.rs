@@ -46,12 +46,14 @@ pub(super) async fn target(
             named.map_or(name.schema == own.schema, |it| it == name.schema || it.contains('$'))
         }
     };
+
     let has_table_name = setup.format.is_none_or(|format| format.contains("${source.table}"));
     let mut copies: Vec<_> = existing.iter().filter(|name| is_in_reach(name)).collect();
     copies.retain(|name| {
         !name.table.starts_with("highwater_")
             && (!has_table_name || may_be_copy(&name.table, selection.tables))
     });
+
     let wanted: Vec<_> =
         copies.iter().map(|copy| (*copy, true)).chain([(&own, existing.contains(&own))]).collect();
     let features = Features::read(target, &wanted.iter().map(|(name, _)| *name).collect()).await?;
@@ -65,6 +67,7 @@ pub(super) async fn target(
     }
 
     guard.check(target, &copies, &existing.iter().cloned().collect()).await?;
+
     if !setup.may_overwrite {
         let filled = filled_tables(target, copies, found.is_empty()).await?;
         found.extend(filled.map(|obstacle| Obstacle {

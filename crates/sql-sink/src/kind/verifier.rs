@@ -157,6 +157,7 @@ impl Verifier for StoredVerifier {
         if !has_table(target, "highwater_tables").await? {
             return Ok(false);
         }
+
         // A table in the session's default schema is registered without it. A sink that merges tables
         // registers none, and has only the row of the copy's state, whose name begins with `#`.
         let names = [qualified_name(&table.schema, &table.table), name_part(&table.table).into()];
@@ -210,6 +211,7 @@ async fn compare_tables(
         Database::connect(target_address, "target", options.base.statement_timeout).await?;
     let names = target.target_names(&source, options.base.table_format.as_deref()).await?;
     let names = names.folded(options.folds_names).shaped(&options.shapes);
+
     let is_shared = source.server == target.server
         && (source.engine == Engine::MySql || source.name == target.name);
     if let Some(table) = tables.iter().find(|it| is_shared && names.of(&it.name) == it.name) {
@@ -223,6 +225,7 @@ async fn compare_tables(
         && is_released(&mut target, &source.name, sink.map(|sink| sink.name.as_str())).await;
     let is_one_engine = source.engine == target.engine;
     drop((source, target));
+
     let scope = Scope { tables, names: &names, is_whole };
     let mut comparison =
         compare_scope([address, target_address], scope, &options, operator).await?;
@@ -239,12 +242,16 @@ async fn compare_tables(
             definitions::unseen(&mut sides.source, &mut sides.target, sink).await?;
         sides.select(tables, &names, sink).await?;
         Box::pin(sides.report(&mut comparison)).await?;
+
         // The access to other objects, and the pipeline's own publication, are no faults of the copy.
-        let Comparison { access, definitions, remarks, .. } = &mut comparison;
+        if !is_whole {
+            comparison.remarks.extend(comparison.access.drain(..).map(|own| own.text()));
+        }
+        let Comparison { definitions, remarks, .. } = &mut comparison;
         let publications = definitions.extract_if(.., |own| own.name.starts_with("publication "));
-        remarks
-            .extend(access.extract_if(.., |_| !is_whole).chain(publications).map(|own| own.text()));
+        remarks.extend(publications.map(|own| own.text()));
     }
+
     comparison.is_cut_over = is_cut_over;
     Ok(comparison)
 }
@@ -290,7 +297,7 @@ pub(super) async fn sinks_of(target: &mut Database) -> Vec<String> {
 /// Rejects a setting of `--sink-set` that is not a conversion rule.
 fn check_rules(given: &Map<String, Value>) -> Result<(), CommandError> {
     for (key, value) in given {
-        let rules = Rules::read(|own| value.as_str().filter(|_| own == key));
+        let rules = Rules::read(|own| if own == key { value.as_str() } else { None });
         let is_off = key.starts_with("convert.")
             && ["error", "false", "keep"].iter().any(|off| value == off);
         if rules == Rules::default() && !is_off {

@@ -74,6 +74,7 @@ pub(super) async fn compare(
         let needed = ["ALL PRIVILEGES", "SUPER", "SET USER", "SET_USER_ID", "SET_ANY_DEFINER"];
         needed.iter().any(|name| privileges.contains(name))
     });
+
     let original = |copy: &Defined| {
         originals.iter().find(|own| own.keyword == copy.keyword && own.name == copy.name)
     };
@@ -81,6 +82,7 @@ pub(super) async fn compare(
         original(copy).map_or_else(|| copy.definer.clone(), |own| own.definer.mapped(roles))
     };
     plan.notes.extend(copies.iter().filter_map(|copy| literals_note(original(copy)?, copy)));
+
     for group in copies.chunk_by(|first, second| first.group == second.group) {
         let mut pairs = group.iter().filter_map(|copy| Some((original(copy)?, copy)));
         if let Some((own, copy)) = pairs.find(|(own, copy)| own.collation != copy.collation) {
@@ -99,6 +101,7 @@ pub(super) async fn compare(
         let Some(copy) = group.iter().find(|copy| wanted(copy) != copy.definer) else { continue };
         let definer = wanted(copy);
         let actual = &copy.definer;
+
         // The rights of one administrator replace those of another.
         let is_minor = definer.is_built_in() || definer == login;
         let mut fix = Fix::manual(
@@ -110,6 +113,7 @@ pub(super) async fn compare(
             if is_minor { Impact::Minor } else { Impact::Essential },
             Vec::new(),
         );
+
         let exists = |copy: &Defined| accounts.is_some_and(|all| all.contains(&wanted(copy)));
         if may_choose && *actual == user && group.iter().all(exists) {
             recreate(target, group, wanted, &mut fix).await?;
@@ -121,12 +125,14 @@ pub(super) async fn compare(
 
 /// Names an object whose literals ignore case in only one database.
 fn literals_note(own: &Defined, copy: &Defined) -> Option<String> {
-    (own.literals.ends_with("_ci") != copy.literals.ends_with("_ci")).then(|| {
-        format!(
-            "the literals of {} have the collation {} in the source, and {} in the target",
-            copy.group, own.literals, copy.literals
-        )
-    })
+    if own.literals.ends_with("_ci") == copy.literals.ends_with("_ci") {
+        return None;
+    }
+
+    Some(format!(
+        "the literals of {} have the collation {} in the source, and {} in the target",
+        copy.group, own.literals, copy.literals
+    ))
 }
 
 /// Adds to `fix` the statements that create the objects of `group` again.

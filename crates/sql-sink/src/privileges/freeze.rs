@@ -108,15 +108,18 @@ impl Holdings {
                 && losses.iter().all(|loss| loss.role != *role)
                 && !self.holdings.iter().any(|own| own.role == *role && own.writes())
         });
+
         // PostgreSQL's own roles, such as the owner of the schema `public`, are no applications.
         roles.retain(|role| !role.starts_with("pg_"));
         let names = Vec::from_iter(roles).join(", ");
-        (!names.is_empty()).then(|| {
-            format!(
-                "no table grants writes to {names} in the source, nor will any in the target; if a \
-                 REVOKE froze the source, undo it in the target"
-            )
-        })
+        if names.is_empty() {
+            return None;
+        }
+
+        Some(format!(
+            "no table grants writes to {names} in the source, nor will any in the target; if a \
+             REVOKE froze the source, undo it in the target"
+        ))
     }
 
     /// Returns a warning about the users without any privilege, which is what `REVOKE ALL` leaves.
@@ -126,13 +129,15 @@ impl Holdings {
             self.holdings.iter().all(|own| own.role != *user)
                 && losses.iter().all(|loss| loss.role != *user)
         });
-        (!users.is_empty()).then(|| {
-            format!(
-                "these users have no privilege of their own in the source, and get none in the target: {}; \
-                 if a REVOKE ALL froze the source, repeat their grants in the target",
-                users.join(", ")
-            )
-        })
+        if users.is_empty() {
+            return None;
+        }
+
+        Some(format!(
+            "these users have no privilege of their own in the source, and get none in the target: {}; \
+             if a REVOKE ALL froze the source, repeat their grants in the target",
+            users.join(", ")
+        ))
     }
 
     pub(crate) fn losses(&self, earlier: &[Holding]) -> Vec<Loss> {
@@ -182,7 +187,11 @@ impl Loss {
     /// Splits off the losses that a freeze does not explain, such as on objects that the role did not write.
     pub(crate) fn split_unrelated(&mut self) -> Option<Self> {
         let holdings: Vec<_> = self.holdings.extract_if(.., |own| !own.may_freeze()).collect();
-        (!holdings.is_empty()).then(|| Self { role: self.role.clone(), holdings, is_total: false })
+        if holdings.is_empty() {
+            return None;
+        }
+
+        Some(Self { role: self.role.clone(), holdings, is_total: false })
     }
 
     fn list(&self) -> String {
@@ -252,6 +261,7 @@ impl Catalog {
                 let list = lists.entry((&grant.grantee, &grant.column)).or_default();
                 list.insert(grant.privilege.clone());
             }
+
             result.holdings.extend(lists.into_iter().map(|((role, column), privileges)| Holding {
                 role: role.clone(),
                 subject: object.subject(column),

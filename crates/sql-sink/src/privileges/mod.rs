@@ -107,6 +107,7 @@ pub(crate) async fn plan(
     if source.engine == Engine::MySql {
         return mysql::plan(source, target, scope).await;
     }
+
     let mut source = catalog::read(source, false, scope.has_large_objects).await?;
     source.restore(&scope.restored);
     let has_built_in = source.objects.iter().any(|object| object.is_built_in);
@@ -125,6 +126,7 @@ fn compare(source: &catalog::Catalog, target: &catalog::Catalog, scope: &Scope) 
     fixes.extend(pairs.iter().filter_map(|pair| pair.privileges(&roles)));
     fixes.extend(settings::fixes(&roles, &involved, scope));
     fixes.extend(pairs.iter().filter_map(|pair| pair.owner(&roles)));
+
     // One missing membership can prevent the transfer of many objects.
     let mut seen = BTreeSet::new();
     fixes.retain(|fix| seen.insert(fix.difference.text()));
@@ -143,6 +145,7 @@ pub(crate) async fn apply(
         if engine == Engine::Postgres && attempt(writer, engine, &together).await?.is_none() {
             continue;
         }
+
         for fix in batch {
             if let Some(error) = attempt(writer, engine, &fix.statements).await? {
                 failures.push(format!("{}: {}", fix.difference.name, error.what));
@@ -151,6 +154,7 @@ pub(crate) async fn apply(
             }
         }
     }
+
     failures.dedup();
     Ok(failures)
 }
@@ -187,6 +191,7 @@ pub(crate) async fn close_routines(
                  WHERE classid = 'pg_proc'::regclass AND objid = p.oid AND deptype IN ('e', 'i'))"
         )
     };
+
     let closed = routines("prosecdef OR NOT has_function_privilege('public', p.oid, 'EXECUTE')");
     let closed = BTreeSet::from_iter(source.rows(&closed).await?.concat());
     if closed.is_empty() {

@@ -193,9 +193,10 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
     let mut catalog = Catalog {
         user: Account::parse(&database.value("SELECT CURRENT_USER()").await?),
         is_mariadb: database.value("SELECT VERSION()").await?.contains("MariaDB"),
-        pattern: match database.rows(literal).await?.is_empty() {
-            true => database.name.replace('\\', r"\\").replace('_', r"\_").replace('%', r"\%"),
-            false => database.name.clone(),
+        pattern: if database.rows(literal).await?.is_empty() {
+            database.name.replace('\\', r"\\").replace('_', r"\_").replace('%', r"\%")
+        } else {
+            database.name.clone()
         },
         name: database.name.clone(),
         accounts: accounts.iter().map(|text| Account::parse(text)).collect(),
@@ -206,6 +207,7 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
         // The server applies only the most specific of an account's patterns that match.
         let mut rows = Vec::from_iter(rows);
         rows.sort_by_key(|[_, _, name, ..]| Reverse((literal_start(name), *name == catalog.name)));
+
         for [grantee, keyword, name, column, privileges, option] in rows {
             let account = Account::parse(&grantee);
             let level = match keyword.as_str() {
@@ -220,8 +222,10 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
                 }
                 _ => Level::Object { keyword, name },
             };
+
             let list = catalog.grants.entry(account).or_default().entry(level).or_default();
-            for privilege in privileges.split(',').chain((option == "YES").then_some("GRANT")) {
+            let grant_option = if option == "YES" { Some("GRANT") } else { None };
+            for privilege in privileges.split(',').chain(grant_option) {
                 list.insert(match privilege {
                     "" | "USAGE" => continue,
                     "GRANT" => "GRANT OPTION".to_owned(),
@@ -236,16 +240,18 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
         catalog.others.extend(database.rows(sql).await?.concat());
     }
 
-    let [members, defaults] = match catalog.is_mariadb {
-        true => [
+    let [members, defaults] = if catalog.is_mariadb {
+        [
             "CONCAT(user, '@', host), CONCAT(role, '@') FROM mysql.roles_mapping",
             "CONCAT(user, '@', host), CONCAT(default_role, '@') FROM mysql.user WHERE LENGTH(default_role) > 0",
-        ],
-        false => [
+        ]
+    } else {
+        [
             "CONCAT(to_user, '@', to_host), CONCAT(from_user, '@', from_host) FROM mysql.role_edges",
             "CONCAT(user, '@', host), CONCAT(default_role_user, '@', default_role_host) FROM mysql.default_roles",
-        ],
+        ]
     };
+
     catalog.memberships = account_pairs(database, members).await?;
     let activates_all =
         !catalog.is_mariadb && database.value("SELECT @@activate_all_roles_on_login").await? == "1";
@@ -278,6 +284,7 @@ pub(super) async fn plan(
     let original = read(source).await?.map(|catalog| catalog.restored(scope));
     let copy = read(target).await?;
     let accounts = copy.as_ref().map(|copy| &copy.accounts);
+
     // Replacing a routine drops its grants, so they follow.
     definers::compare(source, target, &scope.roles, accounts, &collation, &mut plan).await?;
     if let (Some(source), Some(target)) = (&original, &copy) {
@@ -348,12 +355,14 @@ fn translated(source: &Catalog, target: &Catalog, scope: &Scope) -> BTreeMap<Acc
             let mut level = level.clone();
             if let Level::Object { keyword, name } = &mut level {
                 let table = TableName { schema: source.name.clone(), table: name.clone() };
-                match scope.copies.get(&table).filter(|_| keyword == "TABLE") {
+                let copy = if keyword == "TABLE" { scope.copies.get(&table) } else { None };
+                match copy {
                     Some(copy) if copy.schema == target.name => name.clone_from(&copy.table),
                     None if target.others.contains(name) => {}
                     _ => continue,
                 }
             }
+
             let is_known = |name: &&String| {
                 target.is_mariadb
                     || !matches!(name.as_str(), "DELETE HISTORY" | "SHOW CREATE ROUTINE")
@@ -369,13 +378,17 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
     let mut wanted = translated(source, target, scope);
     let login = source.user.mapped(&scope.roles);
     // The rights of administrators on the whole server say nothing about this database.
+
     wanted.retain(|account, grants| {
         let is_local = grants.keys().any(|level| *level != Level::Server);
         is_local || !account.is_built_in() && *account != login
     });
+
     let mapped = |pair: &[Account; 2]| pair.each_ref().map(|own| own.mapped(&scope.roles));
     let mut members: BTreeSet<_> = source.memberships.iter().map(mapped).collect();
     members.retain(|[member, _]| !member.is_built_in() && *member != login);
+
+    // An account can have its privileges only through a role, or a role of that role.
     while let Some([member, _]) = members
         .iter()
         .find(|[member, role]| wanted.contains_key(role) && !wanted.contains_key(member))
@@ -385,13 +398,15 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
 
     let mut fixes = Vec::new();
     for (account, grants) in wanted.iter().filter(|(own, _)| !target.accounts.contains(own)) {
-        let sql = match account.host.is_empty() || members.iter().any(|[_, it]| it == account) {
-            true => format!("CREATE ROLE {};", account.quoted()),
-            false => format!(
+        let sql = if account.host.is_empty() || members.iter().any(|[_, it]| it == account) {
+            format!("CREATE ROLE {};", account.quoted())
+        } else {
+            format!(
                 "CREATE USER {} ACCOUNT LOCK; -- set its password, and unlock it",
                 account.quoted()
-            ),
+            )
         };
+
         let is_minor = *account == login || grants.keys().eq([&Level::Server]);
         let what = format!(
             "does not exist in the target, so its privileges cannot be copied (the sink's {ROLE_MAP} can name another)"
@@ -405,11 +420,13 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
         if is_administrator || !wanted.contains_key(role) {
             continue;
         }
+
         let is_more_open = !members.contains(pair);
         let [to, of] = [member, role].map(Account::quoted);
-        let (side, sql) = match is_more_open {
-            true => ("target", format!("REVOKE {of} FROM {to};")),
-            false => ("source", format!("GRANT {of} TO {to};")),
+        let (side, sql) = if is_more_open {
+            ("target", format!("REVOKE {of} FROM {to};"))
+        } else {
+            ("source", format!("GRANT {of} TO {to};"))
         };
         let what = format!("is a member of {role} only in the {side}");
         let fix = Fix::manual(&format!("role {member}"), what, Impact::Essential, vec![sql]);
@@ -423,6 +440,7 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
         |pair: &&[Account; 2]| !(members.contains(*pair) && wanted.contains_key(&pair[1]));
     defaults.extend(target.default_roles.iter().filter(is_other).cloned());
     fixes.extend(wanted.keys().filter_map(|account| default_role_fix(target, account, &defaults)));
+
     for account in &target.accounts {
         fixes.extend(grant_fixes(target, scope, account, wanted.get(account)));
     }
@@ -439,10 +457,12 @@ fn default_role_fix(
     let missing = wanted.difference(&target.default_roles).find(is_own);
     let surplus = target.default_roles.difference(wanted).find(is_own);
     let [_, role] = missing.or(surplus)?;
+
     // A MariaDB account has one default role.
-    let (roles, word): (Vec<_>, _) = match target.is_mariadb {
-        true => (missing.iter().map(|[_, role]| ENGINE.quoted(&role.user)).collect(), "FOR"),
-        false => (wanted.iter().filter(is_own).map(|[_, role]| role.quoted()).collect(), "TO"),
+    let (roles, word): (Vec<_>, _) = if target.is_mariadb {
+        (missing.iter().map(|[_, role]| ENGINE.quoted(&role.user)).collect(), "FOR")
+    } else {
+        (wanted.iter().filter(is_own).map(|[_, role]| role.quoted()).collect(), "TO")
     };
     let roles = if roles.is_empty() { "NONE".to_owned() } else { roles.join(", ") };
     let sql = format!("SET DEFAULT ROLE {roles} {word} {};", account.quoted());
@@ -467,6 +487,7 @@ fn grant_fixes(
             target.others.contains(name) || scope.copies.values().any(|copy| copy.table == *name)
         };
         let pattern = target.patterns.get(account);
+
         // Another pattern also matches other databases.
         let own_pattern = pattern.filter(|own| **own == target.name).unwrap_or(&target.pattern);
         let subject = |pattern: &str| match level {
@@ -476,6 +497,7 @@ fn grant_fixes(
                 format!("{keyword} {}.{}", ENGINE.quoted(&target.name), ENGINE.quoted(name))
             }
         };
+
         let (label, is_allowed) = match level {
             Level::Server if wanted.is_none() || account.is_built_in() => continue,
             Level::Server => ("the server", false),
@@ -483,10 +505,12 @@ fn grant_fixes(
             Level::Object { name, .. } if is_copy(name) => (name.as_str(), true),
             Level::Object { .. } => continue,
         };
+
         let [own, other] =
             [wanted, actual].map(|it| it.and_then(|it| it.get(level)).cloned().unwrap_or_default());
         let [missing, surplus] =
             [&own - &other, &other - &own].map(|it| Vec::from_iter(it).join(", "));
+
         let name = format!("privileges of {account} on {label}");
         let grantee = account.quoted();
         if !missing.is_empty() {

@@ -35,6 +35,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
     let key = |object: &Object, schema: &str, name: &str| {
         [&*object.kind, schema, name, &object.numbered_column].map(str::to_owned)
     };
+
     // A column can own several sequences. Both lists have the same order.
     let mut copies = BTreeMap::<_, Vec<_>>::new();
     for copy in roles.target.objects.iter().rev() {
@@ -53,9 +54,11 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
         } else {
             key(object, schemas.get(&**schema).copied().unwrap_or(schema), name)
         };
+
         let Some(copy) = copies.get_mut(&place).and_then(Vec::pop) else { continue };
         let keyword = if copy.kind == "SERVER" { "FOREIGN SERVER" } else { &copy.kind };
         let mut wanted = translated(roles, &object.grants, [&object.owner, &copy.owner]);
+
         // Highwater's own user must still reach its tables, and be able to apply late changes.
         let user = &roles.target.user;
         if *user != copy.owner && !is_superuser(roles.target, user) {
@@ -72,9 +75,10 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
             wanted,
             actual: copy.grants.clone(),
             // Objects pair by name, and another application may have a routine of the same one.
-            is_shared: match copy.schema.is_empty() || copy.is_built_in {
-                true => scope.is_shared(),
-                false => !copy.is_of_table && scope.shared_schemas.contains(&copy.schema),
+            is_shared: if copy.schema.is_empty() || copy.is_built_in {
+                scope.is_shared()
+            } else {
+                !copy.is_of_table && scope.shared_schemas.contains(&copy.schema)
             },
         });
     }
@@ -110,6 +114,7 @@ fn default_pairs<'a>(
         let pair = pairs.entry([owners[1], schema, &own.kind].map(str::to_owned));
         pair.or_insert_with(unset).wanted.extend(translated(roles, &own.grants, owners));
     }
+
     for own in &roles.target.defaults {
         let unset = || Pair { wanted: own.initial.clone(), ..Pair::default() };
         let pair = pairs.entry([&own.owner, &own.schema, &own.kind].map(String::clone));
@@ -133,6 +138,7 @@ fn translated(roles: &Roles<'_>, grants: &[Grant], [owner, present]: [&str; 2]) 
         if !roles.exists(&grantee) || grant.privilege == "MAINTAIN" && !roles.target.has_maintain {
             continue;
         }
+
         let grantor = if roles.controls(&grantor) { grantor } else { present.to_owned() };
         let new = Grant { grantee, grantor, ..grant.clone() };
         // Before PostgreSQL 17, an owner needed no privilege to maintain a table.
@@ -165,9 +171,12 @@ fn are_together(first: &&Grant, second: &&Grant) -> bool {
 
 /// Returns `PRIVILEGES{on} TO GRANTEE` for grants that [`are_together`].
 fn clause(group: &[&Grant], on: &str) -> String {
-    let privilege = |Grant { privilege, column, .. }: &&Grant| match column.is_empty() {
-        true => privilege.clone(),
-        false => format!("{privilege} ({})", Engine::Postgres.quoted(column)),
+    let privilege = |Grant { privilege, column, .. }: &&Grant| {
+        if column.is_empty() {
+            privilege.clone()
+        } else {
+            format!("{privilege} ({})", Engine::Postgres.quoted(column))
+        }
     };
     let privileges: Vec<_> = group.iter().map(privilege).collect();
     let option = if group[0].is_grantable { " WITH GRANT OPTION" } else { "" };
@@ -192,6 +201,7 @@ impl Pair<'_> {
             let what = "are not copied, because the copy lacks the source's row security";
             return Some(Fix::manual(&self.name, what, Impact::Essential, Vec::new()));
         }
+
         if parts.is_empty() {
             return None;
         }
@@ -213,6 +223,7 @@ impl Pair<'_> {
         let holders: BTreeSet<_> = self.actual.iter().map(|it| quoted(&it.grantee)).collect();
         let revoke = |holder| format!("{prefix}REVOKE ALL ON {subject} FROM {holder} CASCADE;");
         let mut statements: Vec<_> = holders.iter().map(revoke).collect();
+
         for group in self.in_order().chunk_by(are_together) {
             let sql = format!("{prefix}GRANT {};", clause(group, &format!(" ON {subject}")));
             statements.push(match &group[0].grantor {
@@ -248,6 +259,7 @@ impl Pair<'_> {
         let [object, copy] = self.objects?;
         let wanted = roles.mapped(&object.owner);
         let user = &roles.target.user;
+
         // A column's sequence follows its table, and a missing role has its own difference.
         let stays = object.keeps_owner || !copy.numbered_column.is_empty() || !roles.exists(wanted);
         if stays || wanted == copy.owner {

@@ -24,6 +24,7 @@ impl RoleMap {
             if [old, new].iter().any(|name| name.eq_ignore_ascii_case("public")) {
                 return Err("cannot map PUBLIC, which stands for everybody".to_owned());
             }
+
             if names.insert(old.to_owned(), new.to_owned()).is_some() {
                 return Err(format!("maps {old} twice"));
             }
@@ -35,7 +36,7 @@ impl RoleMap {
     pub(crate) fn inverted(&self) -> Option<String> {
         let back: BTreeMap<_, _> = self.0.iter().map(|(old, new)| (new, old)).collect();
         let items: Vec<_> = back.iter().map(|(new, old)| format!("{new}={old}")).collect();
-        (back.len() == self.0.len()).then(|| items.join(","))
+        if back.len() == self.0.len() { Some(items.join(",")) } else { None }
     }
 
     /// Returns a warning for each name that its database lacks.
@@ -52,6 +53,7 @@ impl RoleMap {
             Engine::Postgres => "SELECT rolname FROM pg_roles",
             Engine::MySql => "SELECT user, CONCAT(user, '@', host) FROM mysql.user",
         };
+
         let (old, new): (Vec<_>, Vec<_>) = self.0.iter().unzip();
         let mut warnings = Vec::new();
         for (side, database, names) in [("source", source, old), ("target", target, new)] {
@@ -95,9 +97,9 @@ impl RoleMap {
             let inner = word.strip_prefix('"').and_then(|word| word.strip_suffix('"'));
             let name = inner.unwrap_or(word).replace("\"\"", "\"");
             let is_last = matches!(word, "USING" | "WITH");
-            match self.get(&name).filter(|_| is_role && !is_last) {
-                Some(new) => result += &spelled(new),
-                None => result += word,
+            match self.get(&name) {
+                Some(new) if is_role && !is_last => result += &spelled(new),
+                _ => result += word,
             }
 
             if is_last || tail.is_empty() || tail.starts_with(';') {

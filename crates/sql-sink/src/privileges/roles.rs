@@ -50,9 +50,10 @@ impl<'a> Roles<'a> {
 
     /// Returns the target's name of a role of the source.
     pub(super) fn mapped<'n>(&'n self, name: &'n str) -> &'n str {
-        match self.replaces_user && name == self.source.user {
-            true => &self.target.user,
-            false => self.map.get(name).unwrap_or(name),
+        if self.replaces_user && name == self.source.user {
+            &self.target.user
+        } else {
+            self.map.get(name).unwrap_or(name)
         }
     }
 
@@ -70,8 +71,11 @@ impl<'a> Roles<'a> {
         let source = self.source;
         let mut all = BTreeSet::new();
         let mut owners = BTreeSet::new();
+
         for object in source.objects.iter().filter(|object| object.is_copied(scope)) {
-            owners.extend((!object.keeps_owner).then_some(object.owner.as_str()));
+            if !object.keeps_owner {
+                owners.insert(object.owner.as_str());
+            }
             let grantees = object.grants.iter().map(|grant| grant.grantee.as_str());
             all.extend(grantees.filter(|name| *name != object.owner));
             all.extend(object.policy_roles.iter().map(String::as_str));
@@ -85,6 +89,7 @@ impl<'a> Roles<'a> {
         all.extend(source.settings.iter().filter(|it| it.is_local).map(|it| it.role.as_str()));
         all.extend(&owners);
         all.retain(|name| !name.is_empty() && !name.starts_with("pg_"));
+
         // An application often has its privileges only through a group.
         while let Some((member, _)) = source.roles.iter().find(|(name, role)| {
             !all.contains(name.as_str())
@@ -145,10 +150,12 @@ impl<'a> Roles<'a> {
             if role.is_some_and(|it| it.is_superuser || it.groups.iter().any(|own| own == group)) {
                 continue;
             }
+
             // Accepting a missing role also accepts its memberships.
-            let (subject, what) = match self.exists(group) {
-                true => (member, format!("is not a member of {group} in the target")),
-                false => (group, format!("lacks its member {member} in the target")),
+            let (subject, what) = if self.exists(group) {
+                (member, format!("is not a member of {group} in the target"))
+            } else {
+                (group, format!("lacks its member {member} in the target"))
             };
             let sql = vec![format!("GRANT {} TO {};", quoted(group), quoted(member))];
             fixes.push(Fix::manual(&format!("role {subject}"), what, Impact::Essential, sql));
@@ -157,6 +164,7 @@ impl<'a> Roles<'a> {
         let names: BTreeSet<_> = involved.all.iter().map(|name| self.mapped(name)).collect();
         let privileged = involved.all.iter().filter(|name| bypasses_grants(self.source, name));
         let privileged: BTreeSet<_> = privileged.map(|name| self.mapped(name)).collect();
+
         for (member, role) in &self.target.roles {
             let is_surplus = |group: &&String| {
                 let group = group.as_str();
@@ -193,6 +201,7 @@ impl<'a> Roles<'a> {
             ];
             words.map(|(has, yes, no)| if has { yes } else { no })
         };
+
         let Some(copy) = self.target.roles.get(new) else {
             let note = if role.can_log_in { " -- set its password too" } else { "" };
             let sql = format!("CREATE ROLE {} {};{note}", quoted(new), attributes(role).join(" "));
@@ -211,18 +220,24 @@ impl<'a> Roles<'a> {
         let pairs = attributes(role).into_iter().zip(attributes(copy));
         let differing = pairs.filter(|(own, other)| own != other && *own != "NOLOGIN");
         let mut wanted: Vec<_> = differing.map(|(own, _)| own).collect();
-        let surplus = [
-            copy.is_superuser.then_some("NOSUPERUSER"),
-            (copy.creates_roles && !role.creates_roles).then_some("NOCREATEROLE"),
-            (copy.replicates && !role.replicates).then_some("NOREPLICATION"),
-        ];
-        wanted.extend(surplus.iter().flatten());
+        let mut surplus = Vec::new();
+        if copy.is_superuser {
+            surplus.push("NOSUPERUSER");
+        }
+        if copy.creates_roles && !role.creates_roles {
+            surplus.push("NOCREATEROLE");
+        }
+        if copy.replicates && !role.replicates {
+            surplus.push("NOREPLICATION");
+        }
+
+        wanted.extend(&surplus);
         if !role.is_superuser && !wanted.is_empty() {
             let wanted = wanted.join(" ");
             let what = format!("has {wanted} only in the source");
             let sql = format!("ALTER ROLE {} {wanted};", quoted(new));
-            let is_more_open = surplus.iter().any(Option::is_some)
-                || copy.bypasses_policies && !role.bypasses_policies;
+            let is_more_open =
+                !surplus.is_empty() || copy.bypasses_policies && !role.bypasses_policies;
             return Some(Fix { is_more_open, ..fix(what, false, sql) });
         }
         None

@@ -68,6 +68,7 @@ pub(super) fn fixes(roles: &Roles<'_>, involved: &Involved<'_>, scope: &Scope) -
         .iter()
         .filter(|(key, [wanted, actual])| wanted != actual && !IGNORED.contains(&key.name));
     let mut fixes: Vec<_> = differing.map(|(key, both)| fix(roles, scope, *key, *both)).collect();
+
     // What neither database sets comes from the configuration of its server.
     for name in SEMANTIC {
         let is_set = [source, target].iter().any(|side| {
@@ -113,6 +114,7 @@ fn fix(roles: &Roles<'_>, scope: &Scope, key: Key<'_>, values: [Option<&str>; 2]
             format!("ALTER ROLE {} IN DATABASE {database}", quoted(role)),
         ),
     };
+
     let mut sql = vec![match wanted {
         None if target
             .settings
@@ -127,6 +129,7 @@ fn fix(roles: &Roles<'_>, scope: &Scope, key: Key<'_>, values: [Option<&str>; 2]
         }
         Some(value) => format!("{alter} SET {} = {};", ENGINE.quoted(name), literals(name, value)),
     }];
+
     let is_path = name == "search_path";
     if is_path && !scope.has_own_path && ["", &target.user].contains(&role) {
         sql.push(relocation(&target.user, &target.own_tables));
@@ -139,15 +142,18 @@ fn fix(roles: &Roles<'_>, scope: &Scope, key: Key<'_>, values: [Option<&str>; 2]
         Some(_) if is_custom => "a hidden value",
         Some(value) => value,
     });
+
     let is_relocated = scope.copies.iter().any(|(from, to)| from.schema != to.schema);
     let is_permitted = is_superuser(target, &target.user)
         || target.session.contains_key(name) && (!role.is_empty() || roles.controls(&target.owner));
+
     // A value of the target's own is somebody's choice.
     let is_left = actual.is_some()
         || scope.is_shared()
         || OF_SERVER.contains(&name)
         || is_path && is_relocated
         || name == "role" && ["", &target.user].contains(&role);
+
     let matters = (is_custom || SEMANTIC.contains(&name)) && !(is_path && is_relocated);
     let impact = if matters { Impact::Essential } else { Impact::Minor };
     let what = format!("is {shown} in the source, and {other} in the target");
@@ -163,6 +169,7 @@ fn literals(name: &str, value: &str) -> String {
     if name != "search_path" && name != "temp_tablespaces" && !name.ends_with("_libraries") {
         return ENGINE.literal(value);
     }
+
     let mut is_quoted = false;
     let items = value.split(|letter| {
         is_quoted ^= letter == '"';

@@ -62,6 +62,7 @@ pub(crate) fn rows_query(engine: Engine, schema: &str, listed: ListedSinks) -> S
             "connector IN (SELECT connector FROM {table} WHERE target_table IN ('{CUTOVER}', '{MOVED}'))"
         ),
     };
+
     format!(
         "SELECT {COLUMNS} FROM {table} own WHERE target_table IN ('{CUTOVER}', '{MOVED}', '{EXEMPT}', '{GRANT}') \
          OR (target_table LIKE '{RETAINED}%' OR {IS_WRITTEN}) AND {is_listed}"

@@ -51,7 +51,9 @@ pub(super) fn action(
             let mut after = event.after.ok_or_else(|| missing("after"))?;
             let mut before = event.before;
             if settings.write_mode == WriteMode::SoftDelete {
-                before.iter_mut().chain([&mut after]).for_each(|row| mark_deleted(row, false));
+                for row in before.iter_mut().chain([&mut after]) {
+                    mark_deleted(row, false);
+                }
             }
             let is_update = event.operation == Operation::Update;
             // An upsert would check NOT NULL for the values that a partial row lacks.
@@ -73,14 +75,17 @@ fn write(
     if settings.insert_mode == InsertMode::Insert || shape.key.is_empty() && !is_update {
         return Ok(Action::Insert(after));
     }
+
     if shape.key.is_empty() {
         let before = before.ok_or_else(|| without_old_row(settings, shape))?;
         return Ok(Action::Update { before: Some(before), after, inserts: false });
     }
-    let moved = before.filter(|_| moves);
-    Ok(match moved.is_some() || !inserts || is_update && after.contains(&Cell::Missing) {
-        true => Action::Update { before: moved, after, inserts },
-        false => Action::Upsert(after),
+
+    let moved = if moves { before } else { None };
+    Ok(if moved.is_some() || !inserts || is_update && after.contains(&Cell::Missing) {
+        Action::Update { before: moved, after, inserts }
+    } else {
+        Action::Upsert(after)
     })
 }
 
@@ -101,11 +106,16 @@ fn delete(settings: &Settings, shape: &Shape, mut before: Row) -> Action {
     if settings.write_mode != WriteMode::SoftDelete {
         return Action::Delete(before);
     }
+
     let mut after = shape.empty_row();
-    shape.key.iter().for_each(|at| after[*at] = before[*at].clone());
+    for at in &shape.key {
+        after[*at] = before[*at].clone();
+    }
+
     mark_deleted(&mut before, false);
     mark_deleted(&mut after, true);
-    Action::Update { before: Some(before).filter(|_| shape.key.is_empty()), after, inserts: false }
+    let before = if shape.key.is_empty() { Some(before) } else { None };
+    Action::Update { before, after, inserts: false }
 }
 
 fn mark_deleted(row: &mut Row, is_deleted: bool) {
@@ -127,6 +137,7 @@ fn history_row(event: Event, record: &LogRecord, commit_time_us: Option<i64>) ->
         entry.old_key,
         entry.unchanged,
     ];
+
     let mut row = after.or(before).unwrap_or_else(|| shape.empty_row());
     let cell = |text: Option<String>| text.map_or(Cell::Null, |text| Cell::Text(text.into()));
     row.splice(shape.fields.len().., added.map(cell));

@@ -73,6 +73,7 @@ impl ParentChange {
             Operation::Update => Some(event.after.as_ref()?),
             _ => return None,
         };
+
         let acts =
             |key| runs_action(key, old, new.map(Vec::as_slice), |column| shape.index_of(column));
         let acting = cascades.referring_to(&cascades.table_id).filter(|(_, key)| acts(&key.source));

@@ -50,9 +50,11 @@ fn members(value: &Value) -> Option<Vec<Member<'_>>> {
 
 /// Removes Debezium's logical type from a field's schema, to emulate Confluent's sink, which
 /// ignores these types. A date, for example, is then stored as a number of days.
-fn make_plain((_, schema, _): &mut Member<'_>) {
+fn make_plain(member: &mut Member<'_>) {
     static PLAIN: LazyLock<[Schema; 4]> =
         LazyLock::new(|| [Type::Int32, Type::Int64, Type::String, Type::Bytes].map(Schema::new));
+
+    let (_, schema, _) = member;
     let name = schema.and_then(Schema::name);
     if name.is_some_and(|name| name.starts_with("io.debezium.")) {
         let kind = schema.map(Schema::kind);
@@ -139,6 +141,7 @@ impl ConnectReader {
                 (Operation::Insert, None, Some(members(value).ok_or_else(|| unreadable(what))?))
             }
         };
+
         let mut key = key_members(settings, record, after.as_ref().or(before.as_ref()))?;
         if settings.confluent.is_some() {
             before.iter_mut().chain(&mut after).flatten().chain(&mut key).for_each(make_plain);
@@ -153,15 +156,18 @@ impl ConnectReader {
         } else {
             envelope_op(value).and(member(value, "source")).map(source_names).unwrap_or_default()
         };
+
         let is_trail = source.name.as_deref() == Some(&record.original.from.topic);
         let mut columns = key.clone();
         let row = after.iter().chain(&before).next().into_iter().flatten();
         columns.extend(row.filter(|column| key.iter().all(|it| it.0 != column.0)));
+
         let is_appended =
             operation == Operation::Delete && settings.write_mode == WriteMode::History;
         let is_complete = after.is_some() || is_appended;
         let shape = self.shape(settings, record, source, &columns, key.len(), is_complete)?;
-        let placeholder = (!has_states).then_some(&*settings.placeholder);
+        let placeholder = if has_states { None } else { Some(&*settings.placeholder) };
+
         // The record's key is the new row's key, unless the record is a delete.
         let old_key = if after.is_some() { &[][..] } else { &key };
         let before = before.map(|row| cells(&shape, row.iter().chain(old_key), placeholder));
@@ -186,6 +192,7 @@ impl ConnectReader {
     ) -> Result<Arc<Shape>> {
         let topic = &record.topic;
         let known = self.shapes.entry(Arc::clone(topic)).or_default();
+
         let is_same = |(old, new): (&(String, Option<Schema>, SqlType), &Member<'_>)| {
             (&*old.0, old.1.as_ref()) == (new.0, new.1)
                 && (new.1.is_some() || old.2 == column_type(None, new.2).kind)
@@ -207,6 +214,7 @@ impl ConnectReader {
             .zip(columns)
             .map(|(it, member)| (it.0.clone(), member.1.cloned(), it.1.kind));
         let facts = facts.collect();
+
         let provenance = Provenance::read(|name| {
             let value = member(member(&record.value.value, "source")?, name)?;
             text(None, Some(value).filter(|it| !it.is_null())?)
@@ -219,6 +227,7 @@ impl ConnectReader {
             is_complete,
             ..Fields::default()
         };
+
         let shape = Shape::new(settings, topic, fields)?;
         if known.len() >= MAX_SHAPES {
             known.clear();
@@ -244,6 +253,7 @@ fn key_members<'a>(
             "the record's key is a single value, so primary.key.fields must name its column",
         )),
     };
+
     let mut key = match (settings.key_mode, row) {
         (KeyMode::None | KeyMode::Kafka, _) | (_, None) => Vec::new(),
         (KeyMode::RecordValue, Some(row)) if !row.is_empty() => row.clone(),
@@ -255,6 +265,7 @@ fn key_members<'a>(
             headers.map(|it| (&*it.name, it.value.schema.as_ref(), &it.value.value)).collect()
         }
     };
+
     key.retain(|it| {
         settings.key_fields.is_empty() || settings.key_fields.iter().any(|name| name == it.0)
     });

@@ -167,7 +167,7 @@ pub(super) fn json(schema: Option<&Schema>, value: &Value) -> Option<bytes::Byte
 fn integer_text(name: &str, number: i64, is_moment: bool) -> Option<String> {
     let nanos = |unit: i128| i128::from(number) * unit;
     match (name, number) {
-        // Debezium's stand-ins for PostgreSQL's infinities.
+        // Debezium's placeholders for PostgreSQL's infinities.
         ("time.Date", -2_147_472_692)
         | ("time.MicroTimestamp" | "time.Timestamp", 9_223_372_036_825_200_000) => {
             Some("infinity".to_owned())

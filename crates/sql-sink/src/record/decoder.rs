@@ -88,7 +88,7 @@ impl Decoder {
         hw: Option<&Hw>,
     ) -> Result<Decoded> {
         let original = &record.original;
-        let raw_hw = hw.filter(|_| record.is_raw());
+        let raw_hw = if record.is_raw() { hw } else { None };
         let event = match raw_hw.and_then(|hw| self.patterns.decode(original, hw)) {
             None => self.any_format(settings, context, record, hw).await?,
             matched => matched,
@@ -99,6 +99,7 @@ impl Decoder {
         let is_partial = event.is_partial && settings.write_mode != WriteMode::History;
         let is_delete = event.operation == Operation::Delete;
         let has_row = event.before.is_some() || event.after.is_some();
+
         // A trail has no tombstones, unless the sink's transforms create them.
         if has_row && event.operation != Operation::Tombstone && !(is_trail && record.is_raw()) {
             self.connect.tables.note(original, hw, &shape.source_names, is_delete);
@@ -115,7 +116,9 @@ impl Decoder {
             action,
             is_partial,
         });
-        let parent_change = parent_change.filter(|_| change.is_some());
+        if change.is_none() {
+            parent_change = None;
+        }
         Ok(Decoded { change, is_trail, is_delete, parent_change })
     }
 
@@ -130,9 +133,11 @@ impl Decoder {
         if servicenow::is_plain_record(&record.original) && record.original.value.is_some() {
             return self.converted(settings, &servicenow::with_named_key(record, is_raw)?, hw);
         }
-        let own_format = match is_raw {
-            true => record.original.value.clone(),
-            false => hw.and_then(|_| own_format(record)),
+
+        let own_format = if is_raw {
+            record.original.value.clone()
+        } else {
+            hw.and_then(|_| own_format(record))
         };
         match own_format {
             Some(value) => {
@@ -154,8 +159,8 @@ impl Decoder {
         let mut event = ChangeEvent::decode(*offset, key.as_deref(), Some(value), headers)
             .map_err(|error| unreadable(error.detail))?;
         let is_trail = event.server() == Some(&from.topic);
-        let read =
-            self.trail.read((settings, context), record, &mut event, is_trail, value).await?;
+        let read = self.trail.read(settings, context, record, &mut event, is_trail, value).await?;
+
         // The snapshot that follows has the effect of those changes.
         if event.envelope.code.as_deref() == Some(CHANGES_REPLACED) {
             return Ok(Event { shape: read.shape.bare(), operation: Operation::Ddl, ..read });

@@ -53,7 +53,11 @@ impl Described<'_> {
     /// `None` if there are none.
     fn cascades(&self, description: &TableDescription) -> Option<Arc<Cascades>> {
         let TableIdentity { id, cascades, .. } = &description.identity;
-        let table_id = id.clone().filter(|_| !cascades.is_empty())?;
+        if cascades.is_empty() {
+            return None;
+        }
+
+        let table_id = id.clone()?;
         let server = self.source.name.as_deref().unwrap_or_default();
         let identity = Identity::of(description, server, &self.generation, self.is_trail)?;
         let key = |source: &Cascade| {
@@ -80,6 +84,7 @@ impl Described<'_> {
                 && other.identity.id == own.id
                 && other.identity.revision < own.revision
         };
+
         for earlier in all.filter(is_earlier) {
             let prefix = self.topic.strip_suffix(description.table.as_str());
             let topic =
@@ -142,19 +147,19 @@ impl Described<'_> {
 
     fn fields(&self, description: &TableDescription) -> Result<Fields> {
         let Self { settings, source, provenance, generation, is_trail, .. } = self;
+
         let origin = source.connector.as_deref().and_then(dialect_of);
         let source = source.clone();
         let provenance = provenance.clone();
         let mut fields = Fields { source, provenance, is_described: true, ..Fields::default() };
+
         for column in &description.columns {
             let is_boolean = settings.rules.tinyint_as_boolean
                 && (origin, settings.engine()) == (Some(Origin::MySql), Engine::Postgres)
                 && column.source_type.starts_with("tinyint(1)")
                 && !column.key;
-            let column_type = match is_boolean {
-                true => SqlType::Boolean.into(),
-                false => ColumnType::of(origin, column),
-            };
+            let column_type =
+                if is_boolean { SqlType::Boolean.into() } else { ColumnType::of(origin, column) };
             fields.columns.push((column.name.clone(), column_type));
             fields.ids.extend(column.id.clone().map(|id| (column.name.clone(), id)));
             if column.key || settings.key_mode == KeyMode::RecordValue {
@@ -170,6 +175,7 @@ impl Described<'_> {
         // A record without rows does not show whether Oracle's rows are keyed by ROWID.
         fields.is_complete =
             self.has_rows || origin != Some(Origin::Oracle) || !fields.key.is_empty();
+
         // A history table has the columns of every version, so its names cannot be wrong.
         if settings.write_mode != WriteMode::History || settings.evolution == Evolution::Follow {
             let server = self.source.name.as_deref().unwrap_or_default();
@@ -177,7 +183,9 @@ impl Described<'_> {
         }
 
         let root = self.root(description, &fields)?;
-        fields.identity.iter_mut().for_each(|identity| identity.root.clone_from(&root));
+        if let Some(identity) = &mut fields.identity {
+            identity.root = root;
+        }
         Ok(fields)
     }
 
@@ -193,29 +201,41 @@ impl Described<'_> {
             return Ok(None);
         };
 
-        let Some(root_id) = root.id.as_ref().filter(|_| self.is_trail) else { return Ok(None) };
+        if !self.is_trail {
+            return Ok(None);
+        }
+
+        let Some(root_id) = &root.id else { return Ok(None) };
         let root_id = identity.scoped(root_id);
         let own = Shape::new(self.settings, self.topic, fields.clone())?;
+
         let column = |name: &str| {
             let column = &own.columns[own.fields.iter().position(|field| field == name)?];
             Some((column.id.clone()?, column.column_type.kind))
         };
         let levels: Vec<_> = parents.iter().map(|parent| Level::of(parent, column)).collect();
+
         let key = own.key_ids();
+
         // Otherwise two partitions can have rows with the same key.
         let has_unique_key = !key.is_empty()
             && levels.iter().all(|level| {
                 !level.columns.is_empty() && level.columns.iter().all(|id| key.contains(id))
             });
+
         // MySQL computes a list's entries from the stored rows, which it finds by their key.
         let is_listable = key.is_empty()
             && self.settings.engine() == Engine::Postgres
             && levels.iter().all(|level| !level.columns.is_empty());
-        let membership = match levels.iter().all(|level| level.bound != Bound::Opaque) {
-            true if has_unique_key || key.is_empty() => Membership::Bounds,
-            false if has_unique_key || is_listable => Membership::Listed,
-            _ => Membership::Column,
+        let has_known_bounds = levels.iter().all(|level| level.bound != Bound::Opaque);
+        let membership = if has_known_bounds && (has_unique_key || key.is_empty()) {
+            Membership::Bounds
+        } else if !has_known_bounds && (has_unique_key || is_listable) {
+            Membership::Listed
+        } else {
+            Membership::Column
         };
+
         let partition = Partition {
             id: identity.table_id.clone(),
             root: root_id.clone(),
@@ -224,6 +244,7 @@ impl Described<'_> {
             levels,
             membership,
         };
+
         let identity = Identity {
             table_id: root_id,
             is_dropped: false,
@@ -236,6 +257,7 @@ impl Described<'_> {
             provenance.table.table = source.table.clone().unwrap_or_default();
             provenance
         });
+
         let fields = Fields { source, provenance, identity: Some(identity), ..fields.clone() };
         let shape = Shape::new(self.settings, self.topic, fields)?;
         Ok(Some(match membership {
@@ -248,13 +270,14 @@ impl Described<'_> {
 /// Returns the error for a column rename in which `field.include.list` or `field.exclude.list`
 /// selects only one of the old and new names.
 fn one_name_listed(table: &str, from: &str, to: &str) -> SinkError {
-    let what = match from == to {
-        true => format!(
+    let what = if from == to {
+        format!(
             "the source has renamed a table to {table}, and a field list has column {to} for only one of its topics"
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "the source has renamed column {from} of {table} to {to}, and a field list has only one of the names"
-        ),
+        )
     };
     stop(code::TABLE, what, "put both names into field.exclude.list or field.include.list")
 }

@@ -125,6 +125,7 @@ impl Identity {
         // Such a partition is described without columns until it is detached.
         let had_no_columns =
             description_before(change).is_some_and(|before| before.columns.is_empty());
+
         for action in &change.actions {
             match action {
                 SchemaAction::PartitionDetached { parents } if had_no_columns => {
@@ -263,11 +264,15 @@ pub(super) fn description_before(change: &SchemaChange) -> Option<TableDescripti
             SchemaAction::ColumnAdded { name, .. } => columns.retain(|column| column.name != *name),
             SchemaAction::ColumnRetyped { name, from, .. } => {
                 let retyped = columns.iter_mut().filter(|column| column.name == *name);
-                retyped.for_each(|column| column.source_type.clone_from(from));
+                for column in retyped {
+                    column.source_type.clone_from(from);
+                }
             }
             SchemaAction::ColumnRenamed { id, from, .. } => {
                 let renamed = columns.iter_mut().filter(|column| column.id == *id);
-                renamed.for_each(|column| column.name.clone_from(from));
+                for column in renamed {
+                    column.name.clone_from(from);
+                }
             }
             SchemaAction::ColumnDropped { id, name }
             | SchemaAction::ColumnRemoved { id, name, .. } => {
@@ -279,7 +284,9 @@ pub(super) fn description_before(change: &SchemaChange) -> Option<TableDescripti
 
     for action in &change.actions {
         if let SchemaAction::KeyChanged { from, .. } = action {
-            before.columns.iter_mut().for_each(|column| column.key = from.contains(&column.name));
+            for column in &mut before.columns {
+                column.key = from.contains(&column.name);
+            }
         }
     }
     Some(before)

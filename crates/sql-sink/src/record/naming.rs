@@ -112,6 +112,7 @@ impl NameFormat {
                 rest = tail;
                 continue;
             }
+
             match letter {
                 '.' => parts.push(std::mem::take(&mut part)),
                 _ => part.push(Piece::Letter(letter)),
@@ -119,10 +120,13 @@ impl NameFormat {
             rest = &rest[letter.len_utf8()..];
         }
 
-        parts.extend(Some(part).filter(|_| !format.trim().is_empty()));
-        match parts.len() > 2 || parts.iter().any(Vec::is_empty) {
-            true => Err("must have the form TABLE or SCHEMA.TABLE".to_owned()),
-            false => Ok(Self { parts, keeps_schema: true }),
+        if !format.trim().is_empty() {
+            parts.push(part);
+        }
+        if parts.len() > 2 || parts.iter().any(Vec::is_empty) {
+            Err("must have the form TABLE or SCHEMA.TABLE".to_owned())
+        } else {
+            Ok(Self { parts, keeps_schema: true })
         }
     }
 
@@ -149,7 +153,8 @@ impl NameFormat {
         let (schema, table) = match (parts.pop(), source.table.clone(), engine) {
             (Some(table), ..) => (parts.pop(), table),
             (None, None, _) => (None, topic),
-            (None, Some(table), Engine::Postgres) => (schema.filter(|_| self.keeps_schema), table),
+            (None, Some(table), Engine::Postgres) if self.keeps_schema => (schema, table),
+            (None, Some(table), Engine::Postgres) => (None, table),
             (None, Some(table), Engine::MySql) => match source.schema.as_deref() {
                 None | Some("public" | "dbo") => (None, table),
                 Some(_) if source.connector.as_deref() == Some("oracle") => (None, table),

@@ -14,7 +14,7 @@ use super::{Event, Row, Shape, Text};
 #[derive(Default)]
 pub(super) struct Patterns(EnvelopePatterns<KnownEnvelope>);
 
-/// What the general decoder concluded from the text that follows the rows of a record.
+/// The general decoder's result for the text that follows the rows of a record.
 struct KnownEnvelope {
     shape: Arc<Shape>,
     operation: Operation,

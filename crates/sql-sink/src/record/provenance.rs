@@ -34,6 +34,7 @@ impl Provenance {
             Origin::MySql => (Engine::MySql, "db", "pos"),
             Origin::Oracle | Origin::SqlServer => return None,
         };
+
         let number = |name| field(name).and_then(|it| it.parse().ok()).unwrap_or(0);
         Some(Self {
             engine,

@@ -27,6 +27,7 @@ pub(super) fn with_named_key(record: &SinkRecord, is_raw: bool) -> Result<SinkRe
             JSON.as_ref().and_then(|it| it.to_connect(record.original.value.as_deref()).ok());
         record.value = value.ok_or_else(|| unreadable("the record's value is not JSON"))?;
     }
+
     // A transform has already named the key's columns.
     if matches!(record.key.value, Value::Map(_) | Value::Struct(_)) {
         return Ok(record);
@@ -36,10 +37,12 @@ pub(super) fn with_named_key(record: &SinkRecord, is_raw: bool) -> Result<SinkRe
     let id = ["after", "before"].into_iter().find_map(|image| member(member(value, image)?, ID));
     // With display values, a cell is a map.
     let id = id.map(|cell| member(cell, "value").unwrap_or(cell).clone());
-    match id.filter(|_| envelope_op(value).is_some()) {
-        Some(id) => record.key = SchemaAndValue::schemaless(Value::map([(Value::text(ID), id)])),
-        None if is_raw => return Err(unreadable("the ServiceNow row has no sys_id")),
-        None => {}
+    match id {
+        Some(id) if envelope_op(value).is_some() => {
+            record.key = SchemaAndValue::schemaless(Value::map([(Value::text(ID), id)]));
+        }
+        _ if is_raw => return Err(unreadable("the ServiceNow row has no sys_id")),
+        _ => {}
     }
     Ok(record)
 }

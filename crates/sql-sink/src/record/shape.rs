@@ -102,6 +102,7 @@ impl Shape {
             identity,
             ids,
         } = fields;
+
         let key = match settings.key_mode {
             KeyMode::None => Vec::new(),
             KeyMode::Kafka => {
@@ -111,26 +112,31 @@ impl Shape {
             _ if settings.key_fields.is_empty() || columns.is_empty() => key,
             _ => settings.key_fields.clone(),
         };
+
         let mut by_field: HashMap<_, _> = columns.iter().map(|it| (it.0.clone(), None)).collect();
         columns.retain(|(name, _)| key.contains(name) || settings.writes(topic, name));
         let fields: Vec<_> = columns.iter().map(|(name, _)| name.clone()).collect();
         by_field.extend(fields.iter().cloned().zip((0..).map(Some)));
+
         let index = |name: &String| {
             let index = by_field.get(name).copied().flatten();
             index.ok_or_else(|| unreadable(format!("the record has no key field {name}")))
         };
         let record_key = key.iter().map(index).collect::<Result<Vec<_>>>()?;
+
         let added: &[_] = match settings.write_mode {
             WriteMode::Mirror => &[],
             WriteMode::SoftDelete => &[(DELETED, SqlType::Boolean)],
             WriteMode::History => &HISTORY_COLUMNS,
         };
+
         columns.extend(added.iter().map(|(name, kind)| ((*name).to_owned(), (*kind).into())));
         let column = |(name, column_type): (String, ColumnType)| ShapeColumn {
             id: ids.get(&name).cloned(),
             name: if settings.keeps_case { name } else { name.to_lowercase() },
             column_type,
         };
+
         Ok(Arc::new(Self {
             id: next_id(),
             table: table_name(settings, topic, &source)?,
@@ -164,8 +170,11 @@ impl Shape {
     /// alters a table.
     pub(crate) fn bare(&self) -> Arc<Self> {
         self.modified(|bare| {
-            (bare.columns, bare.key, bare.record_key) = Default::default();
-            (bare.is_complete, bare.identity) = (false, None);
+            bare.columns.clear();
+            bare.key.clear();
+            bare.record_key.clear();
+            bare.is_complete = false;
+            bare.identity = None;
         })
     }
 
@@ -192,9 +201,10 @@ impl Shape {
         let is_plain = |key: &Vec<String>| {
             key.len() == plain.len() && plain.iter().all(|at| key.contains(&self.columns[*at].name))
         };
-        match has_column && keys.iter().any(is_plain) {
-            true => self.modified(|shape| shape.key = plain.to_vec()),
-            false => Arc::clone(self),
+        if has_column && keys.iter().any(is_plain) {
+            self.modified(|shape| shape.key = plain.to_vec())
+        } else {
+            Arc::clone(self)
         }
     }
 
@@ -285,7 +295,7 @@ pub(crate) fn target_table(
     };
     let name = Some(topic.to_owned());
     let table = Some(table.table.clone());
-    let connector = (origin == Origin::Oracle).then(|| "oracle".to_owned());
+    let connector = if origin == Origin::Oracle { Some("oracle".to_owned()) } else { None };
     table_name(settings, topic, &SourceNames { connector, name, db, schema, table, pdb: None })
 }
 
@@ -306,12 +316,13 @@ pub(super) fn table_name(
     };
     let name = name.map_err(unreadable)?;
     let is_kept = settings.engine() == Engine::MySql && settings.keeps_mysql_case;
-    Ok(match settings.keeps_case || is_kept {
-        true => name,
-        false => TableName {
+    Ok(if settings.keeps_case || is_kept {
+        name
+    } else {
+        TableName {
             schema: name.schema.map(|schema| schema.to_lowercase()),
             table: name.table.to_lowercase(),
-        },
+        }
     })
 }
 
@@ -328,7 +339,9 @@ impl Shape {
             };
             fields.columns.push((name.to_owned(), ColumnType::parse(Origin::Postgres, declared)));
             fields.ids.insert(name.to_owned(), id.trim_start_matches('*').to_owned());
-            fields.key.extend(id.starts_with('*').then(|| name.to_owned()));
+            if id.starts_with('*') {
+                fields.key.push(name.to_owned());
+            }
         }
         Self::new(settings, "t", fields).unwrap()
     }

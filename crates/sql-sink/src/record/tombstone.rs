@@ -84,6 +84,7 @@ impl TopicTables {
         let of_generation = || {
             seen().filter(|(_, it)| generation.zip(it.generation).is_none_or(|(own, it)| own == it))
         };
+
         // Another connector's records can lie between a delete and its tombstone.
         let mut deletes =
             of_generation().filter_map(|(_, it)| it.deleted.get(&original.from.partition));
@@ -96,7 +97,9 @@ impl TopicTables {
         let has_envelopes = record.headers.iter().any(|it| &*it.name == SOURCE_HEADER)
             || seen().any(|(source, _)| source.table.is_some())
             || table_name(settings, &record.topic, &SourceNames::default()).is_err();
-        if let Some(json) = header(original, SOURCE_HEADER).filter(|_| has_envelopes) {
+        if let Some(json) = header(original, SOURCE_HEADER)
+            && has_envelopes
+        {
             let invalid = |_| unreadable(format!("the header {SOURCE_HEADER} is not readable"));
             return serde_json::from_slice(json).map(Some).map_err(invalid);
         }

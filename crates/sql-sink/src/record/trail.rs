@@ -33,8 +33,10 @@ pub(super) fn is_table_event(value: &[u8]) -> bool {
 
 /// Returns a JSON value without the `schema`/`payload` wrapper that `schemas.enable=true` adds.
 pub(super) fn payload(value: &[u8]) -> &[u8] {
-    let wrapped = value.starts_with(br#"{"schema":"#).then(|| key_columns(value)).flatten();
-    wrapped.map_or(value, |payload| payload.get().as_bytes())
+    if !value.starts_with(br#"{"schema":"#) {
+        return value;
+    }
+    key_columns(value).map_or(value, |payload| payload.get().as_bytes())
 }
 
 /// The properties of a record that determine its shape (column layout).
@@ -60,7 +62,8 @@ pub(super) struct TrailReader {
 impl TrailReader {
     pub(super) async fn read(
         &mut self,
-        (settings, context): (&Settings, &dyn SinkContext),
+        settings: &Settings,
+        context: &dyn SinkContext,
         record: &SinkRecord,
         event: &mut ChangeEvent<'_>,
         is_trail: bool,
@@ -68,7 +71,7 @@ impl TrailReader {
     ) -> Result<Event> {
         let row_id = row_id(event);
         let format = stated_format(&record.original.headers);
-        let version = event.hw.table_version.filter(|_| is_source_envelope(format, value));
+        let version = if is_source_envelope(format, value) { event.hw.table_version } else { None };
         let table = event.table.take().unwrap_or_default();
         let has_rows = event.envelope.before.or(event.envelope.after).is_some();
         let key = ShapeKey {
@@ -79,6 +82,7 @@ impl TrailReader {
             has_row_id: row_id.is_some(),
             has_rows,
         };
+
         let change =
             event.schema_change().map_err(|_| unreadable("the schema change is not readable"))?;
         let shape = match (change, self.shapes.get(&key)) {
@@ -103,6 +107,7 @@ impl TrailReader {
                 Arc::clone(self.shapes.entry(key).or_insert(shape))
             }
         };
+
         let is_base64 = shape.is_from_oracle();
         let image = |image: Option<&RawValue>| -> Result<Option<Row>> {
             let Some(image) = image else { return Ok(None) };
@@ -112,6 +117,7 @@ impl TrailReader {
             }
             Ok(Some(row))
         };
+
         let before = image(event.envelope.before)?;
         let after = image(event.envelope.after)?;
         let mut read = Event {
@@ -125,6 +131,7 @@ impl TrailReader {
         if !event.states.is_empty() {
             remove_placeholders(&mut read, &event.states, &settings.placeholder);
         }
+
         if is_base64 {
             binary_as_hex(&mut read)?;
         }
@@ -197,11 +204,13 @@ fn with_defaults(shape: &Shape, json: &[u8]) -> Result<Arc<Shape>> {
         #[serde(borrow)]
         after: &'a RawValue,
     }
+
     // Skipping the record would leave the column NULL.
     let invalid = || {
         let what = format!("the header {} of a ddl record is not readable", defaults::HEADER);
         stop(code::TABLE, what, "reset the sink's offsets, so that it starts from new snapshots")
     };
+
     let Defaults { after } = serde_json::from_slice(json).map_err(|_| invalid())?;
     let mut row = shape.empty_row();
     fill(&mut row, shape, after).map_err(|_| invalid())?;

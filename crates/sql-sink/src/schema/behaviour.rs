@@ -51,9 +51,9 @@ impl Translator<'_> {
 
     /// Returns the clause for a MySQL target that lacks the collation `name`.
     pub(super) fn collation_for(&self, name: &str) -> String {
-        match nearest_collation(name, &self.target.collations).filter(|_| self.keeps_behaviour()) {
-            Some(nearest) => format!(" COLLATE {nearest}"),
-            None => self.target.exact_collation().to_owned(),
+        match nearest_collation(name, &self.target.collations) {
+            Some(nearest) if self.keeps_behaviour() => format!(" COLLATE {nearest}"),
+            _ => self.target.exact_collation().to_owned(),
         }
     }
 
@@ -130,6 +130,7 @@ impl Translator<'_> {
                 if let Some(length) = prefix_length(key, name) {
                     part = format!("substr({part}, 1, {length})");
                 }
+
                 if is_caseless && is_text {
                     ignores_case = true;
                     part = format!("lower({part})");
@@ -147,12 +148,11 @@ impl Translator<'_> {
                     format!("UNIQUE KEY {} ({})", engine.quoted(&name), parts.join(", "))
                 }
             };
-            ignores_case.then(|| Object {
-                kind: ObjectKind::Unique,
-                name,
-                definition,
-                ..Object::default()
-            })
+
+            if !ignores_case {
+                return None;
+            }
+            Some(Object { kind: ObjectKind::Unique, name, definition, ..Object::default() })
         };
         let unique = source.objects.iter().filter(|object| object.kind == ObjectKind::Unique);
         unique.chain([&primary]).filter_map(index).collect()
@@ -167,6 +167,10 @@ impl Translator<'_> {
     /// Returns the triggers that replace `ON UPDATE CURRENT_TIMESTAMP`. As in MySQL, an update that
     /// changes nothing or gives the column another value does not set the time.
     pub(super) fn stamping_triggers(&self) -> Vec<Change> {
+        if !self.stamps_by_trigger() {
+            return Vec::new();
+        }
+
         let engine = Engine::Postgres;
         let assignment = |column: &Column| {
             // PostgreSQL would round up to a time that has not come yet.
@@ -180,13 +184,18 @@ impl Translator<'_> {
                 engine.quoted(&column.name)
             )
         };
+
         let trigger = |table: &Table| {
             let steps: String =
                 table.columns.iter().filter(|it| is_stamped(it)).map(assignment).collect();
-            let copy = self.names.get(&table.name).filter(|_| !steps.is_empty())?;
+            if steps.is_empty() {
+                return None;
+            }
+
+            let copy = self.names.get(&table.name)?;
             Some(postgres_update_trigger(copy, &format!("IF NEW *<> OLD THEN {steps}END IF;")))
         };
-        self.source.tables.iter().filter(|_| self.stamps_by_trigger()).filter_map(trigger).collect()
+        self.source.tables.iter().filter_map(trigger).collect()
     }
 
     /// Returns the triggers that renew each `rowversion`, on which optimistic locking relies.
@@ -208,6 +217,7 @@ impl Translator<'_> {
             if engine == Engine::Postgres {
                 return Some(postgres_update_trigger(copy, &format!("{assignment};")));
             }
+
             let name = TableName { table: helper_name(copy, "on", "update"), ..copy.clone() };
             let sql = format!(
                 "CREATE TRIGGER {} BEFORE UPDATE ON {} FOR EACH ROW SET {assignment}",

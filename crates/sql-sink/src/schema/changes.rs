@@ -33,7 +33,7 @@ pub(super) struct Created {
     /// releases lack it, so an upgrade rewrites no table.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) may_retype: bool,
-    /// The columns that an adopted table had. They stand in for its `Mapping` until the first record.
+    /// The columns that an adopted table had. They replace its `Mapping` until the first record.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) adopted_columns: Vec<String>,
 }
@@ -130,8 +130,11 @@ impl Editor<'_> {
     /// Returns the statements that change a column's type, NOT NULL, default and identity.
     pub(super) fn alter_column(&self, old: &Column, new: &Column) -> Vec<Change> {
         let engine = self.target.engine;
-        let effect = (old.default != new.default)
-            .then(|| Effect::Default { column: new.name.clone(), default: new.default.clone() });
+        let mut effect = None;
+        if old.default != new.default {
+            effect =
+                Some(Effect::Default { column: new.name.clone(), default: new.default.clone() });
+        }
         let clause = |kind: &str, text: String| self.clause(kind, &old.name, text);
         if engine == Engine::MySql {
             let text = new.definition(engine);
@@ -150,7 +153,7 @@ impl Editor<'_> {
 
         if !old.default.is_empty() && (new.default.is_empty() || is_retyped) {
             changes.push(Change {
-                effect: effect.clone().filter(|_| new.default.is_empty()),
+                effect: if new.default.is_empty() { effect.clone() } else { None },
                 ..alter("default of column", "DROP DEFAULT")
             });
         }
@@ -211,12 +214,15 @@ impl Editor<'_> {
                 }
                 (Engine::Postgres, _) => format!("{}, {text}", self.drop_column(old).text),
             };
-            otherwise = (!old.generated.is_empty()).then(|| self.drop_column(old).sql());
+            if !old.generated.is_empty() {
+                otherwise = Some(self.drop_column(old).sql());
+            }
         }
 
         let effect =
             Effect::Generated { column: column.name.clone(), expression: column.generated.clone() };
         let change = self.clause("generated column", &column.name, text);
+
         // The statement stays apart from others, which may still refer to the replaced column.
         Change {
             text: change.sql(),
@@ -264,6 +270,7 @@ impl Editor<'_> {
             (Engine::MySql, ObjectKind::ForeignKey) => "FOREIGN KEY",
             _ => "CONSTRAINT",
         };
+
         self.clause(
             &format!("removal of {}", kind.noun()),
             name,
@@ -289,11 +296,13 @@ impl Comparison<'_> {
         let Self { editor, wanted, created, .. } = self;
         let Editor { target, table } = editor;
         let mut changes = Vec::new();
+
         // A foreign key can depend on an index.
         let (keys, others): (Vec<_>, Vec<_>) =
             table.objects.iter().partition(|object| object.kind == ObjectKind::ForeignKey);
         let outdated = keys.into_iter().chain(others).filter(|object| self.is_outdated(object));
         changes.extend(outdated.map(|object| editor.drop_object(object)));
+
         for old in &table.columns {
             let is_generated =
                 !old.generated.is_empty() && created.generated.contains_key(&old.name);
@@ -320,15 +329,19 @@ impl Comparison<'_> {
                         && old.is_custom
                         && new.is_custom
                         && old.labels.iter().all(|label| new.labels.contains(label));
-                    let mut column = match is_stricter {
-                        true if has_more_labels => Column {
+
+                    let mut column = if !is_stricter {
+                        old.clone()
+                    } else if has_more_labels {
+                        Column {
                             declared: new.declared.clone(),
                             collation: new.collation.clone(),
                             ..old.clone()
-                        },
-                        true => plain(target, old),
-                        false => old.clone(),
+                        }
+                    } else {
+                        plain(target, old)
                     };
+
                     column.is_nullable |= new.is_nullable && !table.key.contains(&old.name);
                     if is_mysql && (column.is_nullable || self.loses_counter_index(old)) {
                         column.identity.clear();
@@ -379,6 +392,7 @@ impl Comparison<'_> {
         if table.key == *key || BTreeSet::from_iter(&table.key) != BTreeSet::from_iter(key) {
             return None;
         }
+
         let columns: Vec<_> = key.iter().map(|name| target.engine.quoted(name)).collect();
         let start = match target.engine {
             Engine::MySql => "DROP PRIMARY KEY, ADD".to_owned(),
@@ -415,15 +429,18 @@ impl Comparison<'_> {
                 Engine::MySql => !old.collation.is_empty() && !new.collation.is_empty(),
             };
             if is_refined {
-                (column.declared, column.collation) = (new.declared.clone(), new.collation.clone());
+                column.declared = new.declared.clone();
+                column.collation = new.collation.clone();
             }
 
             column.is_nullable &= new.is_nullable;
             let is_changed =
                 created.defaults.get(&new.name).is_some_and(|applied| *applied != new.default);
             if old.default.is_empty() || is_changed {
-                (column.default, column.sequence) = (new.default.clone(), new.sequence.clone());
+                column.default = new.default.clone();
+                column.sequence = new.sequence.clone();
             }
+
             if old.identity.is_empty() {
                 column.identity.clone_from(&new.identity);
             }
@@ -451,9 +468,11 @@ impl Comparison<'_> {
                 && table.key.first() != Some(&new.name)
                 && table.column(&new.name).is_some_and(|old| old.identity.is_empty())
         };
+
         let Some(counter) = self.wanted.columns.iter().find(is_new_counter) else {
             return Vec::new();
         };
+
         let is_index = |own: &&Object| matches!(own.kind, ObjectKind::Index | ObjectKind::Unique);
         let mut indexes: Vec<_> = self.missing_objects().filter(is_index).collect();
         let needed = indexes.iter().position(|own| own.columns.first() == Some(&counter.name));
@@ -484,6 +503,7 @@ impl Comparison<'_> {
         });
         created.partitions.retain(|name| table.partitions.iter().any(|own| own.name == *name));
         created.partitions.extend(self.wanted.partitions.iter().map(|own| own.name.clone()));
+
         for object in &self.wanted.objects {
             if table.object(&object.key()).is_none_or(|old| !self.is_outdated(old)) {
                 created.objects.insert(object.key(), object.definition.clone());

@@ -131,6 +131,7 @@ impl Copier {
                 .collect();
             stop(code::TABLE, problems.join("; "), "correct the sink's settings")
         };
+
         let parsed = crate::keys::highwater().parse_known(config).map_err(invalid)?;
         let mut settings =
             Settings::new(&parsed, false).map_err(|problem| invalid(vec![problem]))?;
@@ -195,6 +196,7 @@ impl Copier {
             source.catalog.apply_shape(&self.settings.selection, !keeps_case);
             return Ok(source);
         }
+
         let mut session = self.source_session().await?;
         let mut reader = Reader::Separate(&mut session);
         let mut catalog = reader.empty_catalog().await?;
@@ -214,6 +216,7 @@ impl Copier {
             table: own.table.clone(),
         };
         let source = self.source(&tables.iter().map(name).collect::<Vec<_>>()).await?;
+
         let mut sink_names = BTreeMap::new();
         for table in &source.catalog.tables {
             let copy = target_table(
@@ -234,6 +237,7 @@ impl Copier {
             sink_names.iter().map(|(from, to)| (from.clone(), target.full_name(to))).collect();
         let translator =
             Translator::new(&self.settings, [&source.catalog, &target], &names, *has_column_rules);
+
         let mut script = match &self.entries {
             None => Script::of_tables(&translator, &source.others, self.links()),
             Some(entries) => {
@@ -252,10 +256,13 @@ impl Copier {
                 script
             }
         };
+
         for created in &mut script.tables {
             created.target = sink_names.get(&created.source).cloned().unwrap_or_default();
             // The target has yet to show how it spells each expression.
-            created.generated.values_mut().for_each(|expression| expression.target.clear());
+            for expression in created.generated.values_mut() {
+                expression.target.clear();
+            }
         }
         Ok(script)
     }
@@ -281,6 +288,7 @@ impl Copier {
         runner.lock(true).await?;
         let script = self.script().await?;
         self.store_pipeline(&mut runner).await?;
+
         // The records are queued, and sent together.
         runner.target.prefetch(&Wanted::default(), false).await?;
         for created in &script.tables {
@@ -343,6 +351,7 @@ impl Copier {
         if let (Some(entries), None) = (&self.entries, &preexisting) {
             preexisting = Some(self.own_definitions(entries).await?);
         }
+
         let foreign = preexisting.iter().flatten().map(|name| format!("VIEW {name}")).collect();
         adopt_dumped(runner, &(&dumped - &foreign)).await?;
         let can_block = |entry: &&Entry| {
@@ -365,9 +374,11 @@ impl Copier {
         let mut runner = Runner::new(&mut target, &self.settings);
         runner.lock(true).await?;
         self.store_pipeline(&mut runner).await?;
+
         let mut session = read_only(&self.settings.address, "target").await?;
         self.extend_prepared(&mut runner, &mut session).await?;
         let rejected_partitions = std::mem::take(&mut runner.rejected);
+
         let mut pass = self.begin_pass(&mut runner, stage).await?;
         if let Some(pass) = &mut pass {
             pass.clear_way(&mut runner).await?;
@@ -383,6 +394,7 @@ impl Copier {
                 pass.refresh().await?;
                 repeats |= round < ROUNDS && pass.repair(&mut runner, stage).await?;
             }
+
             if !repeats {
                 break;
             }
@@ -431,10 +443,10 @@ impl Copier {
         }
 
         let is_full = settings.schema_copy.level == Level::Full;
-        let Some(engine) = shared_engine(settings).filter(|_| is_full || stage == Stage::Cutover)
-        else {
+        let Some(engine) = shared_engine(settings) else { return Ok(None) };
+        if !is_full && stage != Stage::Cutover {
             return Ok(None);
-        };
+        }
 
         let target = target_catalog(settings, &mut Reader::Own(runner.target, engine)).await?;
         let names = self.copy_names(&target)?;
@@ -447,6 +459,7 @@ impl Copier {
             && settings.is_exact_copy()
             && selection.has_column_rules
             && self.only_omits_columns;
+
         let extent = Extent {
             names,
             default_schema: target.default_schema,
@@ -454,6 +467,7 @@ impl Copier {
             is_whole: false,
             level: Some(settings.schema_copy.level),
         };
+
         let mut source = self.source_session().await?;
         Box::pin(Pass::begin(runner, &mut source, extent, copies_all, copies_partitions))
             .await
@@ -489,6 +503,7 @@ impl Copier {
             adds_foreign_keys: links,
             has_column_rules,
         };
+
         let outcome = reconcile(runner, session, &source.catalog, &mut managed, scope).await?;
         // As with `pg_dump`, the tables that the operator has created also get their triggers.
         let covers_all = shared_engine(&self.settings) == Some(Engine::MySql)
@@ -501,6 +516,7 @@ impl Copier {
                 Phase::Cutover => is_cutover,
                 Phase::Never => false,
             };
+
             script = Script::of_dump(entries, links);
             let preexisting = runner.store().pipeline().await?.preexisting.unwrap_or_default();
             script.after.clear();
@@ -512,7 +528,9 @@ impl Copier {
                 }
             }
 
-            script.at_cutover.retain(|_| !is_cutover);
+            if is_cutover {
+                script.at_cutover.clear();
+            }
             script.omissions.extend(
                 outcome.omissions.into_iter().filter(|own| own.reason != Reason::AtCutover),
             );
@@ -526,6 +544,7 @@ impl Copier {
                 &names,
                 has_column_rules,
             );
+
             script.omissions = outcome.omissions;
             script.add_others(&translator, &source.others, &outcome.prerequisites);
             if is_cutover {
@@ -572,10 +591,12 @@ async fn adopt_dumped(runner: &mut Runner<'_>, dumped: &BTreeSet<String>) -> Res
     if dumped.is_empty() {
         return Ok(());
     }
+
     let mut ledger = runner.store().ledger().await?;
     if ledger.copies_all || ledger.has_ids() {
         return Ok(());
     }
+
     let rows = runner.target.query(NEWER_OBJECTS).await?;
     for [key, id] in rows.into_iter().flat_map(<[String; 2]>::try_from) {
         if dumped.contains(&key) {

@@ -44,6 +44,7 @@ pub(crate) async fn statements(
         };
         Some((table.name.clone(), source_table(&written.iter().find(is_copy)?.target)))
     };
+
     let names: BTreeMap<_, _> = source.tables.iter().filter_map(copy_of).collect();
     let mut session = read_only(address, "target").await?;
     let mut reader = Reader::Separate(&mut session);
@@ -80,11 +81,16 @@ impl Planner<'_> {
         for table in self.source.tables.iter().filter(|table| table.is_captured) {
             for column in &table.columns {
                 // In PostgreSQL the column keeps using the sequence, which is set below.
-                let sequence = sequence_of(&column.default, &table.name, &self.source.sequences)
-                    .filter(|_| self.target.engine == Engine::MySql);
+                let sequence = match self.target.engine {
+                    Engine::MySql => {
+                        sequence_of(&column.default, &table.name, &self.source.sequences)
+                    }
+                    Engine::Postgres => None,
+                };
                 let Some(counter) = column.identity.or(sequence.map(|own| own.counter)) else {
                     continue;
                 };
+
                 let what = format!("the counter of {}.{}", table.name.dotted(), column.name);
                 let statement = self.of_column(&table.name, &column.name, counter);
                 if statement.is_some() && counter.next.is_none() {
@@ -115,8 +121,12 @@ impl Planner<'_> {
         let furthest = if descends { "LEAST" } else { "GREATEST" };
         let last = if descends { "min" } else { "max" };
 
+        if !column.has_counter() {
+            return None;
+        }
+
         // A row can have a value beyond the counter, if an application has supplied one.
-        column.has_counter().then(|| match engine {
+        Some(match engine {
             // MySQL raises this number above the column's highest value.
             Engine::MySql => format!("ALTER TABLE {name} AUTO_INCREMENT = {next};"),
             Engine::Postgres => format!(
@@ -140,9 +150,11 @@ impl Planner<'_> {
                 [name.schema.clone(), name.schema.to_lowercase()].contains(&own.schema);
             own.kind == "sequence" && schema.as_ref().map_or(has_same_name, is_beside)
         });
+
         let reference = named(in_schema, &name.name, |own| &own.name)?.references.concat();
         let [minimum, maximum] = [sequence.minimum, sequence.maximum].map(clamped);
         let next = counter.next?;
+
         // A sequence beyond its last value is exhausted, or starts again if it cycles.
         let value = next.max(minimum).min(maximum);
         let is_used = value != next;

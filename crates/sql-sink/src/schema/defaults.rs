@@ -66,7 +66,10 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
     if let Some(time) =
         in_utc.or_else(|| lower.strip_prefix("timezone('utc'::text, ")?.strip_suffix(')'))
     {
-        return matches!(parse(source, time)?, Value::Now).then_some(Value::UtcNow);
+        return match parse(source, time)? {
+            Value::Now => Some(Value::UtcNow),
+            _ => None,
+        };
     }
 
     let (literal, cast) = text.rsplit_once("::")?;
@@ -85,9 +88,13 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
     let literal = first_cast.unwrap_or(literal);
     let is_type =
         cast.chars().all(|letter| letter.is_alphanumeric() || " _.\"[](),".contains(letter));
+    if !is_type {
+        return None;
+    }
+
     let value = string_value(&literal.replace('\\', r"\\"));
     let number = Some(unparenthesized(literal)).filter(|text| is_number(text)).map(str::to_owned);
-    value.or(number).filter(|_| is_type).map(Value::Text)
+    value.or(number).map(Value::Text)
 }
 
 const fn is_date(kind: SqlType) -> bool {
@@ -140,6 +147,7 @@ pub(super) fn translate(
             foreign_defaults::parse(source, &column.default, kind)
         }
     };
+
     let literal = match (value?, kind) {
         (Value::Uuid, SqlType::Uuid) if target == Engine::Postgres => {
             "gen_random_uuid()".to_owned()
@@ -175,8 +183,10 @@ pub(super) fn translate(
         (Value::Text(text), _) if is_out_of_range(&text, kind) => return None,
         (Value::Boolean(value), _) => format!("'{}'", u8::from(value)),
         (Value::Bits(bits) | Value::Text(bits), SqlType::Bits(length)) => {
-            let is_binary = bits.chars().all(|digit| matches!(digit, '0' | '1'));
-            is_binary.then(|| format!("b'{bits:0>0$}'", length as usize))?
+            if !bits.chars().all(|digit| matches!(digit, '0' | '1')) {
+                return None;
+            }
+            format!("b'{bits:0>0$}'", length as usize)
         }
         (Value::Bits(_), _) => return None,
         (Value::Text(text), SqlType::Binary(_)) => match target {

@@ -73,8 +73,11 @@ impl Entry {
 
     /// Returns `SCHEMA.NAME` of a view, or `SCHEMA.NAME(ARGUMENT TYPES)` of a routine.
     pub(super) fn replaceable_name(&self) -> Option<String> {
-        matches!(self.kind.as_str(), "FUNCTION" | "PROCEDURE" | "VIEW")
-            .then(|| format!("{}.{}", self.schema, self.name))
+        if matches!(self.kind.as_str(), "FUNCTION" | "PROCEDURE" | "VIEW") {
+            Some(format!("{}.{}", self.schema, self.name))
+        } else {
+            None
+        }
     }
 
     /// Returns an `Omission` which reports that this object was not created, because the target
@@ -116,6 +119,7 @@ fn phase(kind: &str, name: &str, sql: &str) -> Phase {
     let is_about = |kinds: &[&str]| {
         kinds.iter().any(|own| kind.starts_with(own) || kind == "COMMENT" && name.starts_with(own))
     };
+
     let is_key = sql.contains(" PRIMARY KEY (") || sql.contains(" REPLICA IDENTITY USING INDEX ");
     match kind {
         _ if is_about(&NEVER) => Phase::Never,
@@ -142,6 +146,7 @@ pub(super) fn parse(dump: &str) -> Vec<Entry> {
         let Some((kind, rest)) = rest.split_once("; Schema: ") else { continue };
         let schema = rest.rsplit_once("; Owner: ").map_or(rest, |(schema, _)| schema);
         let mut sql = body.trim();
+
         // Settings for the next object follow the statement.
         while let Some((before, _)) =
             sql.rsplit_once('\n').filter(|(_, last)| last.starts_with("SET default_table"))
@@ -156,12 +161,15 @@ pub(super) fn parse(dump: &str) -> Vec<Entry> {
             sql: sql.trim_end_matches(';').to_owned(),
             phase,
         };
+
         let mut sql = sql.to_owned();
         let is_forcing = |line: &&str| {
             line.starts_with("ALTER TABLE ") && line.ends_with(" FORCE ROW LEVEL SECURITY;")
         };
+
         // Forced policies would also apply to the sink.
-        let forcing = sql.lines().find(is_forcing).filter(|_| kind == "TABLE").map(str::to_owned);
+        let forcing =
+            if kind == "TABLE" { sql.lines().find(is_forcing).map(str::to_owned) } else { None };
         if let Some(line) = &forcing {
             sql = sql.replace(line, "").trim_end().to_owned();
         }
@@ -172,9 +180,10 @@ pub(super) fn parse(dump: &str) -> Vec<Entry> {
                 && key.phase == Phase::BeforeCopy
                 && key.name.ends_with(&format!(" {name}"))
         };
-        let phase = match kind == "INDEX ATTACH" && entries.iter().any(is_key_of_partition) {
-            true => Phase::BeforeCopy,
-            false => phase(kind, name, &sql),
+        let phase = if kind == "INDEX ATTACH" && entries.iter().any(is_key_of_partition) {
+            Phase::BeforeCopy
+        } else {
+            phase(kind, name, &sql)
         };
         entries.push(entry(kind, &sql, phase));
         entries.extend(forcing.map(|line| entry("FORCED ROW SECURITY", &line, Phase::Cutover)));

@@ -157,7 +157,8 @@ impl Follower {
             return Ok(false);
         }
 
-        (self.due, self.is_postponed) = (Instant::now() + INTERVAL, false);
+        self.due = Instant::now() + INTERVAL;
+        self.is_postponed = false;
         if !self.may_log_in(settings).await {
             return Ok(false);
         }
@@ -171,7 +172,10 @@ impl Follower {
         runner.unlock().await?;
         let connector = &settings.connector;
         match outcome {
-            Ok(()) => (self.failures, self.warning) = (0, self.unread.clone()),
+            Ok(()) => {
+                self.failures = 0;
+                self.warning = self.unread.clone();
+            }
             Err(error) => self.note_failure(settings, &error),
         }
 
@@ -248,6 +252,7 @@ impl Follower {
         if !std::mem::replace(&mut self.is_postponed, true) {
             self.due = self.due.max(Instant::now() + INTERVAL);
         }
+
         let store = Store { target, connector: &settings.connector };
         self.examine(store, settings, &altered, all).await.unwrap_or_else(|error| {
             self.note_failure(settings, &error);
@@ -271,6 +276,7 @@ impl Follower {
         let mut source = read_source(&self.keeper, settings, self.trail.as_ref(), &names).await?;
         let objects = names.iter().filter_map(|name| source.table(name)).flat_map(|it| &it.objects);
         let parents: BTreeSet<_> = objects.map(|object| object.parent.clone()).collect();
+
         for mapping in all.values().filter(|it| it.member.is_none() && !it.is_dropped) {
             let origin = mapping.origin.as_ref().map(|(_, table)| source_table(table));
             if let Some(origin) = origin.filter(|it| parents.contains(it) && !names.contains(it)) {
@@ -389,6 +395,7 @@ impl Follower {
             && settings.selection.shape().is_empty()
             && shape.column_by_id(SOURCE_PARTITION).is_none()
             && shape.source.as_ref().is_some_and(|(_, table)| source_table(table) == *name);
+
         let mut store = Store { target, connector: &settings.connector };
         if !is_mirror || !self.may_log_in(settings).await {
             return Ok(plain);
@@ -406,6 +413,7 @@ impl Follower {
         let Some(source) = source.filter(|own| copies_all || !own.partitioning.is_empty()) else {
             return Ok(plain);
         };
+
         if !copies_all {
             let hidden = self.hidden_columns(shape).await?;
             if !hidden.is_some_and(|hidden| has_visible_bounds(&table, source, &hidden)) {
@@ -430,7 +438,9 @@ impl Follower {
         let mut statements = vec![table.statement(Engine::Postgres), plain];
         statements.dedup();
         if !source.partitioning.is_empty() {
-            statements.iter_mut().for_each(|sql| *sql = partitions::partitioned(sql, source));
+            for sql in &mut statements {
+                *sql = partitions::partitioned(sql, source);
+            }
         }
         if created != Created::default() || !source.partitioning.is_empty() {
             store.set_created(name, &created).await?;
@@ -470,7 +480,8 @@ impl Follower {
         if let Some((config, _)) = settings.secrets.current().await
             && self.config.as_ref() != Some(&config)
         {
-            (self.config, self.is_refused) = (Some(config), false);
+            self.config = Some(config);
+            self.is_refused = false;
         }
         !self.is_refused
     }
@@ -521,9 +532,12 @@ impl Follower {
         // Only a full copy has the defaults and sequences for which a grant is needed.
         let is_full = settings.schema_copy.level == Level::Full;
         let is_affected = is_full && !source.unread.is_empty() || source.has_unread_constraints;
-        self.unread = is_affected.then(|| {
-            format!("some definitions do not follow the source: {}", source.unread.join("; "))
-        });
+        self.unread = if is_affected {
+            Some(format!("some definitions do not follow the source: {}", source.unread.join("; ")))
+        } else {
+            None
+        };
+
         self.due = self.due.max(Instant::now() + started.elapsed() * PAUSE_FACTOR);
         let is_retry = self.retry_at.is_some_and(|at| at <= started);
         if occasion == Occasion::Periodic && !is_retry && self.applied.as_ref() == Some(&source) {
@@ -542,6 +556,7 @@ impl Follower {
             adds_foreign_keys: !settings.checks_foreign_keys,
             has_column_rules: !runner.store().pipeline().await?.has_all_columns,
         };
+
         self.applied = None;
         let mut session = read_only(&settings.current_address().await, "target").await?;
         let is_settled = occasion == Occasion::Periodic;
@@ -554,7 +569,8 @@ impl Follower {
             } else {
                 (self.retry_interval * 2).min(MAX_RETRY_INTERVAL)
             };
-            self.retry_at = (!is_complete).then(|| Instant::now() + self.retry_interval);
+            self.retry_at =
+                if is_complete { None } else { Some(Instant::now() + self.retry_interval) };
             self.applied = Some(source);
         }
         Ok(())
@@ -596,6 +612,7 @@ fn add_generated(table: &mut NewTable, source: &Table, created: &mut Created) {
         bare.identity.clear();
         NewColumn { definition: bare.definition(Engine::Postgres), name: bare.name }
     };
+
     for (at, column) in source.columns.iter().enumerate() {
         if column.generated.is_empty() || place(table, column).is_some() {
             continue;
@@ -608,12 +625,13 @@ fn add_generated(table: &mut NewTable, source: &Table, created: &mut Created) {
         // An input needs its final type now, because the expression prevents a change.
         for input in source.columns.iter().filter(|own| own.is_custom || !own.collation.is_empty())
         {
-            if let Some(at) =
-                place(table, input).filter(|_| mentions(&column.generated, &input.name))
+            if let Some(at) = place(table, input)
+                && mentions(&column.generated, &input.name)
             {
                 table.columns[at] = bare(input);
             }
         }
+
         let expression = column.generated.clone();
         created.record(&Effect::Generated { column: column.name.clone(), expression });
     }

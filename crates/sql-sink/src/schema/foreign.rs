@@ -39,6 +39,7 @@ impl Converter<'_> {
             definition: own.definition.clone(),
             sql_mode: None,
         };
+
         let mut others: Vec<_> = others.iter().map(other).collect();
         let mut converted = Vec::new();
         let captured = || tables.iter().filter(|table| table.is_captured);
@@ -65,6 +66,7 @@ impl Converter<'_> {
             definition: options(own),
             ..Other::default()
         }));
+
         let catalog = Catalog {
             engine: Engine::Postgres,
             foreign: Some(*dialect),
@@ -174,6 +176,7 @@ impl Converter<'_> {
             (false, false) => "",
         };
         let parent = self.definitions.tables.iter().find(|own| own.name == key.parent);
+
         // MySQL checks each row at once, and would reject transactions that the source accepts.
         let is_copied = (timing.is_empty() || self.target == Engine::Postgres)
             && !has_masked(table, &key.columns)
@@ -208,7 +211,8 @@ fn options(Sequence { counter, start, minimum, maximum, cycles, .. }: &Sequence)
     // Oracle keeps no first value, and PostgreSQL would start at a minimum far below zero.
     let passes_one = *minimum < 1 && *maximum >= 1 && counter.increment > 0;
     let start = start.filter(|start| (*minimum..=*maximum).contains(start));
-    let start = start.or(passes_one.then_some(1)).map(|it| format!(" START WITH {}", clamped(it)));
+    let start = if passes_one { start.or(Some(1)) } else { start };
+    let start = start.map(|it| format!(" START WITH {}", clamped(it)));
     format!(
         "INCREMENT BY {} MINVALUE {} MAXVALUE {}{}{}",
         counter.increment,

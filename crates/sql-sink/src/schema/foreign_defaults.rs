@@ -74,7 +74,7 @@ fn converted_integer(text: &str) -> Option<&str> {
         "real" | "float" => i16::try_from(number).is_ok(),
         _ => false,
     };
-    (is_exact && bare(style) == "0").then_some(value)
+    if is_exact && bare(style) == "0" { Some(value) } else { None }
 }
 
 /// Parses a default for a target column of type `kind`. Returns `None` unless it has the same
@@ -110,7 +110,9 @@ pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<Va
         "" | "n" | "date" | "timestamp" => string_value(&text[quote..].replace('\\', r"\\"))?,
         _ => return None,
     };
+
     let is_typed = matches!(prefix.as_str(), "date" | "timestamp");
+
     let is_exact = match kind {
         // The source converts an unquoted number to text in its own way: 007 becomes '7'.
         SqlType::Text(_) if is_number(text) => {
@@ -127,7 +129,7 @@ pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<Va
         SqlType::Uuid => value.len() == 36,
         kind => kind.is_numeric() && is_number(&value),
     };
-    is_exact.then_some(Value::Text(value))
+    if is_exact { Some(Value::Text(value)) } else { None }
 }
 
 #[cfg(test)]

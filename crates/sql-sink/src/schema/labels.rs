@@ -47,6 +47,7 @@ pub(super) async fn remove_surplus(
             let Some(error) = error else { continue };
             error.what.clone()
         };
+
         let what = format!("the removal of {}, which the source no longer has", surplus.join(", "));
         runner.rejected.push(Change::new("type", &name, what).omitted(Reason::Rejected(cause)));
     }
@@ -152,11 +153,13 @@ fn replacement(actual: &Prerequisite, wanted: &Prerequisite, tables: &[&Table]) 
                 clauses.push(format!("ALTER {quoted} SET DEFAULT {}", column.default));
             }
         }
+
         if !clauses.is_empty() {
             let table = ENGINE.qualified(&table.name);
             statements.push(format!("ALTER TABLE {table} {}", clauses.join(", ")));
         }
     }
+
     statements.push(format!("DROP TYPE {}", in_schema_of(actual, OUTDATED)));
     statements.join("; ")
 }

@@ -71,7 +71,7 @@ async fn read_only(address: &Address, role: &'static str) -> Result<ReadOnlySess
 fn shared_engine(settings: &Settings) -> Option<Engine> {
     let source = settings.schema_copy.source.as_ref()?;
     let is_same = std::mem::discriminant(source) == std::mem::discriminant(&settings.address);
-    is_same.then(|| settings.engine())
+    if is_same { Some(settings.engine()) } else { None }
 }
 
 /// Returns a `Catalog` for the target that has the sink's default schema and no tables yet.

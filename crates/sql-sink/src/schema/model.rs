@@ -168,6 +168,7 @@ impl Column {
         } else {
             format!("DEFAULT {}", self.default)
         };
+
         let mut text = format!("{} {}{}", engine.quoted(&self.name), self.declared, self.collation);
         for part in [&*self.generated, null, &default, &self.identity, &self.other_clauses] {
             if !part.is_empty() {

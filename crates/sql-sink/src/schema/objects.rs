@@ -114,7 +114,8 @@ pub(super) fn is_large(column: &Column) -> bool {
 fn postgres_index(source: &Table, index: &Object) -> String {
     let cut_length = |name: &String| {
         let length = prefix_length(index, name)?;
-        (index_bytes(Dialect::MySql, source.column(name)?) > POSTGRES_INDEX_BYTES).then_some(length)
+        let is_long = index_bytes(Dialect::MySql, source.column(name)?) > POSTGRES_INDEX_BYTES;
+        if is_long { Some(length) } else { None }
     };
     if let [name] = &index.columns[..]
         && index.kind == ObjectKind::Index
@@ -122,6 +123,7 @@ fn postgres_index(source: &Table, index: &Object) -> String {
     {
         return format!("USING hash ({})", Engine::Postgres.quoted(name));
     }
+
     let part = |name: &String| match (Engine::Postgres.quoted(name), cut_length(name)) {
         (quoted, Some(length)) => format!("substr({quoted}, 1, {length})"),
         (quoted, None) => quoted,
@@ -140,6 +142,7 @@ fn mysql_actions(key: &Object, table: &Table) -> Option<String> {
     {
         return None;
     }
+
     // PostgreSQL accepts SET NULL on a NOT NULL column, and then rejects the parent's change.
     let can_be_null = columns().all(|column| column.is_nullable);
     Some(key.actions.replace("SET NULL", if can_be_null { "SET NULL" } else { "RESTRICT" }))
@@ -170,6 +173,7 @@ fn mysql_parts(
         if !is_large(column) {
             return Some(Part { name, bytes: index_bytes(Dialect::MySql, column), length: None });
         }
+
         Some(match ColumnType::parse(dialect, &own.declared).kind {
             SqlType::Text(length @ Some(_)) => {
                 Part { name, bytes: index_bytes(dialect, own), length }
@@ -214,6 +218,7 @@ impl Translator<'_> {
         if !is_suitable || object.is_unkept {
             return Err(Reason::Unsupported);
         }
+
         if matches!(kind, ObjectKind::Check | ObjectKind::ForeignKey) && !self.is_full {
             return Err(Reason::NeedsFull);
         }
@@ -250,6 +255,7 @@ impl Translator<'_> {
                         mysql_actions(object, table).ok_or(Reason::Unsupported)?,
                     ),
                 };
+
                 let columns = quoted_list(engine, &object.columns);
                 let parent_columns = quoted_list(engine, &object.parent_columns);
                 format!(
@@ -310,6 +316,7 @@ impl Translator<'_> {
                 && table.key.first() != name
                 && indexes().all(|index| index.columns.first() != name)
         };
+
         let index = |name: String, columns: Vec<String>| {
             let object = Object { name: short_name(&name), columns, ..Object::default() };
             self.object(source, &object, table).ok()

@@ -91,8 +91,10 @@ impl<'a> Obstacles<'a> {
     /// that the sink can write to it. The result is empty unless Highwater made the column
     /// generated.
     pub(crate) fn of_delivery(&self, name: &str) -> Vec<String> {
-        let column = self.table.column(name).filter(|_| self.is_generated(name));
-        statements(column.map(|column| self.editor().stop_generating(column)))
+        if !self.is_generated(name) {
+            return Vec::new();
+        }
+        statements(self.table.column(name).map(|column| self.editor().stop_generating(column)))
     }
 
     /// Returns the DDL statements that drop or relax the definition, such as a constraint, which
@@ -120,14 +122,19 @@ impl<'a> Obstacles<'a> {
             mentions(&error.server_message, &object.name)
                 || is_about_any_key && object.kind == ObjectKind::Unique
         };
-        let named = self.own_objects().filter(is_named).filter(|_| !is_about_null);
-        let mut found = statements(named.map(|object| self.editor().drop_object(object)));
+        let mut found = Vec::new();
+        if !is_about_null {
+            let named = self.own_objects().filter(is_named);
+            found = statements(named.map(|object| self.editor().drop_object(object)));
+        }
         let has_object = !found.is_empty();
         if engine == Engine::Postgres && error.cause == Cause::Check && !has_object {
             // The source may have dropped the row's partition since.
             let parents =
                 self.store.target.query(&partitions::lacking_spares(&self.table.name)).await?;
-            found.extend((!parents.is_empty()).then(|| partitions::add_spares(&self.table.name)));
+            if !parents.is_empty() {
+                found.push(partitions::add_spares(&self.table.name));
+            }
         }
 
         if error.cause == Cause::Check && !has_object {
@@ -143,6 +150,7 @@ impl<'a> Obstacles<'a> {
             let is_named = names_column(error, &old.name);
             let has_own_collation =
                 !["", self.catalog.exact_collation()].contains(&&*old.collation);
+
             let is_unfit = match engine {
                 _ if has_object => false,
                 Engine::Postgres => {
@@ -157,14 +165,17 @@ impl<'a> Obstacles<'a> {
                             || old.other_clauses.contains("CHECK"))
                 }
             };
+
             let mut new = if is_unfit { plain(&self.catalog, &old) } else { old.clone() };
             let has_value = match cell {
                 Cell::Missing => !old.default.is_empty() || !old.identity.is_empty(),
                 cell => *cell != Cell::Null,
             };
             if is_about_null && !is_key && !has_value {
-                (new.is_nullable, new.identity) = (true, String::new());
+                new.is_nullable = true;
+                new.identity = String::new();
             }
+
             if is_unfit {
                 found.extend(self.dependents(&[&old.name]).await?);
             }
@@ -182,8 +193,12 @@ impl<'a> Obstacles<'a> {
         let key = format!("partitioning of {}", self.table.name);
         let ledger = self.store.ledger().await?;
         let is_own = ledger.has_id(&key) || ledger.claims.contains(&key);
+        if !is_own {
+            return Ok(None);
+        }
+
         let table = Engine::MySql.qualified(&self.table.name);
-        Ok(is_own.then(|| format!("ALTER TABLE {table} REMOVE PARTITIONING")))
+        Ok(Some(format!("ALTER TABLE {table} REMOVE PARTITIONING")))
     }
 
     /// Returns the statements that give a narrowed MySQL column its `original` type again.
@@ -237,6 +252,7 @@ impl<'a> Obstacles<'a> {
             .copied()
             .chain(generated.iter().map(|column| column.name.as_str()))
             .collect();
+
         let mut found = dependents(&mut self.store, &self.table, Some(&names)).await?;
         // Records deliver MySQL's generated values, so that those columns can stay.
         found.extend(statements(generated.iter().map(|column| match self.catalog.engine {
@@ -260,6 +276,7 @@ impl<'a> Obstacles<'a> {
         let foreign_keys = self.foreign_keys().await?;
         let partitioning = self.own_partitioning().await?;
         let editor = self.editor();
+
         // MySQL rejects the removal of a key that has an auto-increment column.
         let has_default = |column: &&Column| {
             self.level == Level::Full
@@ -272,6 +289,7 @@ impl<'a> Obstacles<'a> {
                 &Column { default: String::new(), identity: String::new(), ..old.clone() },
             )
         });
+
         let objects =
             self.removals(|object| names.iter().any(|name| mentions(&object.definition, name)));
         let nullable = columns.iter().filter(|column| !self.table.key.contains(&column.name));
@@ -338,12 +356,14 @@ impl<'a> Obstacles<'a> {
                 literal(&name.table)
             ),
         };
+
         let rows = self.store.target.query(&sql).await?;
         let managed = self.store.managed().await?;
         let own = |row: Vec<String>| {
             let [name, sql] = <[String; 2]>::try_from(row).ok()?;
             let key = Object { kind: ObjectKind::ForeignKey, name, ..Object::default() }.key();
-            managed.iter().any(|table| table.created.objects.contains_key(&key)).then_some(sql)
+            let is_own = managed.iter().any(|table| table.created.objects.contains_key(&key));
+            if is_own { Some(sql) } else { None }
         };
         Ok(rows.into_iter().filter_map(own).collect())
     }
@@ -387,6 +407,7 @@ pub(super) async fn dependents(
             concat('DROP ', kind, ' ', quote_ident(name) || ' ON ', relation::regclass)
         FROM found JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace ORDER BY depth DESC"
     );
+
     // Only the ledger recognizes a trigger or a policy after its table has been renamed.
     let ledger = store.ledger().await?;
     let own = |row: Vec<String>| {

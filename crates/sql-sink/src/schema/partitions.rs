@@ -67,9 +67,12 @@ pub(super) fn partitioned(creation: &str, source: &Table) -> String {
     // Hash partitioning has no default partition that could take the place of a rejected one.
     let clauses = source.partitions.iter().map(|it| &it.clause).chain([&source.partitioning]);
     let needs_all = clauses.into_iter().any(|it| it.contains("PARTITION BY HASH"));
-    let create = |partition: &Partition| match needs_all {
-        true => format!("{};", partition.creation()),
-        false => format!("BEGIN {}; EXCEPTION WHEN others THEN END;", partition.creation()),
+    let create = |partition: &Partition| {
+        if needs_all {
+            format!("{};", partition.creation())
+        } else {
+            format!("BEGIN {}; EXCEPTION WHEN others THEN END;", partition.creation())
+        }
     };
     let partitions: String = source.partitions.iter().map(create).collect();
     block(&format!(
@@ -141,6 +144,7 @@ impl<'a> Layout<'a> {
             emptied: Vec::new(),
             appended,
         };
+
         // Otherwise the name has come to mean another table, which the sink has yet to learn.
         if source.name != actual.name || source.partitioning != actual.partitioning {
             return layout;
@@ -163,11 +167,10 @@ impl<'a> Layout<'a> {
     }
 
     fn addition(&self, new: &Partition) -> String {
-        match self.emptied.contains(&new) {
-            true => {
-                format!("ALTER TABLE {} ATTACH PARTITION {} {}", new.parent, new.name, new.bounds)
-            }
-            false => new.creation(),
+        if self.emptied.contains(&new) {
+            format!("ALTER TABLE {} ATTACH PARTITION {} {}", new.parent, new.name, new.bounds)
+        } else {
+            new.creation()
         }
     }
 
@@ -207,7 +210,9 @@ impl<'a> Layout<'a> {
                 literal(&own.name)
             )
         };
+
         let stashes: String = self.actual.partitions.iter().filter(is_emptied).map(stash).collect();
+
         let removals: String = self.outdated.iter().map(|own| own.removal()).collect();
         let creations: String = self.missing.iter().map(|own| self.addition(own) + ";").collect();
         let restore = format!(
@@ -242,6 +247,7 @@ impl<'a> Layout<'a> {
 
         self.find_emptied(runner).await?;
         let mut failure = None;
+
         for new in std::mem::take(&mut self.missing) {
             let has_bounds = |old: &&Partition| {
                 old.clause == new.clause && self.outdated.iter().all(|it| it.parent != old.name)
@@ -253,6 +259,7 @@ impl<'a> Layout<'a> {
                 }
                 None => self.addition(new),
             };
+
             if self.missing.iter().any(|failed| failed.name == new.parent) {
                 self.missing.push(new);
             } else if runner.attempt(&sql, None).await?.is_some() {
@@ -316,8 +323,13 @@ pub(super) async fn extend_prepared(
                 .retain(|new| actual.partitions.iter().all(|own| own.clause != new.clause));
             let missing = layout.missing.clone();
             layout.apply(runner, is_settled).await?;
+
+            if is_settled {
+                continue;
+            }
+
             // The sink gives up an attached table's copy in the transaction that needs the partition.
-            for new in missing.into_iter().filter(|_| !is_settled) {
+            for new in missing {
                 if is_separate(runner, new).await?
                     && !runner.target.query(&lacking_spares(&actual.name)).await?.is_empty()
                 {

@@ -134,6 +134,7 @@ pub(super) fn creations(
         }
         Engine::MySql => *name != target.default_schema,
     });
+
     let schema = |name: &str| {
         Change::new(
             "schema",

@@ -74,6 +74,7 @@ impl<'a> Translator<'a> {
             || settings.has_field_list()
             || settings.selection.lists_columns()
             || alters_tables(settings.selection.shape().spec());
+
         // A table that keeps deleted rows cannot have the source's constraints.
         let write_mode = match settings.write_mode {
             WriteMode::Mirror if !settings.is_exact_copy() => WriteMode::SoftDelete,
@@ -81,6 +82,7 @@ impl<'a> Translator<'a> {
         };
         let translates_keys =
             source.dialect() != target.dialect() && is_full && write_mode == WriteMode::Mirror;
+
         // Applications of such a source call its sequences by name.
         relocation.needs_all = translates_keys && source.foreign.is_some();
         Self {
@@ -218,6 +220,7 @@ pub(super) async fn reconcile(
 
     let steps = [Step::Loosen, Step::Key, Step::Columns, Step::Indexes, Step::ForeignKeys];
     for step in steps.into_iter().filter(|step| scope.tightens || *step == Step::Loosen) {
+        // The target's catalog is read again only if a statement has succeeded since the last read.
         if read_at.replace(runner.successes) != Some(runner.successes) {
             Reader::Separate(session).fill(&mut target, &listed).await?;
         }
@@ -274,6 +277,7 @@ async fn apply_step(
         created: &managed.created,
         delivered: &managed.delivered,
     };
+
     let mut created = comparison.claimed();
     // `pg_dump` creates the objects of a partitioned table, because it keeps the partitions' names.
     let is_dumped = target.engine == crate::types::Engine::Postgres
@@ -283,6 +287,7 @@ async fn apply_step(
         if is_dumped { Vec::new() } else { comparison.missing_objects().collect() };
     let (keys, indexes): (Vec<_>, Vec<_>) =
         missing.into_iter().partition(|object| object.kind == ObjectKind::ForeignKey);
+
     let changes = match step {
         Step::Loosen if catalog.has_unread_constraints => {
             // An index that the user may not see looks like one that the source has dropped.
@@ -306,17 +311,15 @@ async fn apply_step(
         Step::ForeignKeys => {
             outcome.omissions.append(&mut wanted.omissions);
             let changes = keys.into_iter().map(|object| editor.add_object(object));
-            match scope.adds_foreign_keys {
-                true => changes.collect(),
-                false => {
-                    outcome
-                        .omissions
-                        .extend(changes.map(|change| change.omitted(Reason::AtCutover)));
-                    Vec::new()
-                }
+            if scope.adds_foreign_keys {
+                changes.collect()
+            } else {
+                outcome.omissions.extend(changes.map(|change| change.omitted(Reason::AtCutover)));
+                Vec::new()
             }
         }
     };
+
     // The sink relaxes only a table with a stored record, and a new column type leaves that unchanged.
     // In a full copy, views and foreign keys can depend on a table that has no objects of its own.
     let lacks_record = !managed.is_stored && runner.settings.schema_copy.level == Level::Full;
@@ -336,7 +339,9 @@ async fn apply_step(
         changes.chunk_by(|first, second| !first.start.is_empty() && first.start == second.start)
     {
         for change in apply_group(runner, actual, group, is_final).await? {
-            change.effect.iter().for_each(|effect| created.record(effect));
+            if let Some(effect) = &change.effect {
+                created.record(effect);
+            }
         }
     }
 
@@ -370,7 +375,9 @@ async fn apply_group<'a>(
         let sql = change.sql();
         let mut error = runner.attempt(&sql, None).await?;
         let is_blocked = error.as_ref().is_some_and(|error| error.cause == Cause::DependentObjects);
-        if let Some(column) = change.column.as_deref().filter(|_| is_blocked) {
+        if let Some(column) = change.column.as_deref()
+            && is_blocked
+        {
             let drops = obstacles::dependents(&mut runner.store(), table, Some(&[column])).await?;
             if !drops.is_empty() {
                 error = runner.attempt(&format!("{}; {sql}", drops.join("; ")), None).await?;
@@ -383,7 +390,9 @@ async fn apply_group<'a>(
         };
 
         runner.reject(change, &error);
-        if let Some(sql) = change.otherwise.as_ref().filter(|_| is_final) {
+        if let Some(sql) = change.otherwise.as_ref()
+            && is_final
+        {
             runner.attempt(sql, None).await?;
         }
     }

@@ -187,8 +187,11 @@ impl<'a> Runner<'a> {
                     None => has_progress = true,
                 }
             }
+
             if failed.is_empty() || !has_progress {
-                failed.iter().for_each(|(change, error)| self.reject(change, error));
+                for (change, error) in &failed {
+                    self.reject(change, error);
+                }
                 return Ok(());
             }
             changes = failed.into_iter().map(|(change, _)| change).collect();

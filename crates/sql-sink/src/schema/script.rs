@@ -76,6 +76,7 @@ impl Script {
                 Comparison { editor, wanted: &wanted.table, created: &created, delivered: &[] };
             let columns = comparison.columns();
             script.after.extend_from_slice(&columns);
+
             for object in comparison.missing_objects() {
                 let addition = editor.add_object(object);
                 if columns.iter().any(|earlier| earlier.text == addition.text) {
@@ -95,6 +96,7 @@ impl Script {
             } else {
                 script.by_sink.push(change);
             }
+
             script.omissions.append(&mut wanted.omissions);
             all_wanted.push(wanted);
         }
@@ -109,7 +111,11 @@ impl Script {
         script.claims = claims(target, &needed);
         script.before =
             [creations(target, &needed, &schemas), new_labels(target, &needed), tables].concat();
-        if links { &mut script.after } else { &mut script.at_cutover }.append(&mut foreign_keys);
+        if links {
+            script.after.append(&mut foreign_keys);
+        } else {
+            script.at_cutover.append(&mut foreign_keys);
+        }
         let references: Vec<_> = needed.iter().flat_map(|own| own.references.clone()).collect();
         script.add_others(translator, others, &references);
         script
@@ -132,10 +138,12 @@ impl Script {
                 && (source.engine == Engine::Postgres
                     || to.schema.as_ref() == Some(&target.default_schema))
         };
+
         let is_copyable = translator.is_same_engine()
             && translator.write_mode == WriteMode::Mirror
             && !translator.has_column_rules
             && names.iter().all(keeps_name);
+
         // A sequence that numbers one column is translated, or reported, with that column.
         let is_counter = |other: &Other| {
             let call = format!("nextval('{}'::regclass)", other.name.replace('\'', "''"));
@@ -147,6 +155,7 @@ impl Script {
                 && !is_counter(other)
                 && !created.contains(&translator.relocation.apply(&other.name))
         };
+
         for Other { kind, name, definition, sql_mode, .. } in others.iter().filter(is_wanted) {
             let sql = moved_definition(definition, &source.default_schema, &target.default_schema);
             let names_source = sql.is_none();
@@ -169,6 +178,7 @@ impl Script {
                     continue;
                 }
             };
+
             self.omissions.push(Omission {
                 reason,
                 kind: kind.clone(),
@@ -216,6 +226,7 @@ impl Script {
             ("After the first copy", &self.after),
             ("At the cut-over", &self.at_cutover),
         ];
+
         for (title, changes) in parts.into_iter().filter(|(_, changes)| !changes.is_empty()) {
             if text.is_empty() && engine == Engine::Postgres {
                 text += "SET check_function_bodies = off;\n";
@@ -234,11 +245,10 @@ impl Script {
 fn missing_tables<'a>(translator: &Translator<'a>) -> (Vec<&'a Table>, Vec<Table>) {
     let pair = |source: &'a Table| {
         let name = translator.names.get(&source.name)?;
-        translator
-            .target
-            .table(name)
-            .is_none()
-            .then(|| (source, translator.predicted(source, name)))
+        if translator.target.table(name).is_some() {
+            return None;
+        }
+        Some((source, translator.predicted(source, name)))
     };
     translator.source.tables.iter().filter_map(pair).unzip()
 }
@@ -318,14 +328,16 @@ fn creation(
         }
         _ => column.definition(engine),
     };
+
     let column = |own: &Column| NewColumn { name: own.name.clone(), definition: definition(own) };
     let new = NewTable {
         name: table.name.clone(),
         columns: table.columns.iter().map(column).collect(),
         key: table.key.clone(),
-        options: match is_verbatim {
-            true => format!("{} {}", source.options, table.partitioning),
-            false => NewTable::marker(&Generation::mint().to_string()),
+        options: if is_verbatim {
+            format!("{} {}", source.options, table.partitioning)
+        } else {
+            NewTable::marker(&Generation::mint().to_string())
         },
     };
     new.script(engine)

@@ -110,8 +110,12 @@ impl TableRules {
 
     fn apply_to_object(&self, engine: Engine, object: &mut Object, parent: &Self) {
         object.is_unkept = !self.can_keep(object, parent);
-        object.columns.iter_mut().for_each(|name| self.rename(name));
-        object.parent_columns.iter_mut().for_each(|name| parent.rename(name));
+        for name in &mut object.columns {
+            self.rename(name);
+        }
+        for name in &mut object.parent_columns {
+            parent.rename(name);
+        }
 
         let reference = object.definition.split_once(" REFERENCES ");
         object.definition = match reference
@@ -153,6 +157,7 @@ impl TableRules {
         if engine == Engine::MySql {
             expressions.extend([&mut column.default, &mut column.other_clauses]);
         }
+
         for expression in expressions.into_iter().filter(|it| !it.starts_with('\'')) {
             *expression = if self.is_altered_in(expression) {
                 String::new()
@@ -245,13 +250,19 @@ impl Catalog {
             }
 
             table.columns.retain(|column| rules.values_of(&column.name) != CopiedValues::Absent);
-            table.columns.iter_mut().for_each(|column| rules.apply_to_column(self.engine, column));
-            table.key.iter_mut().for_each(|name| rules.rename(name));
+            for column in &mut table.columns {
+                rules.apply_to_column(self.engine, column);
+            }
+            for name in &mut table.key {
+                rules.rename(name);
+            }
             table.key_clause = rules.renamed_in(self.engine, &table.key_clause);
 
             // A table can own only a sequence in its own schema.
             if selection.copy_name(&table.name.to_string()).is_some() {
-                table.columns.iter_mut().for_each(|column| column.sequence.clear());
+                for column in &mut table.columns {
+                    column.sequence.clear();
+                }
             }
         }
     }

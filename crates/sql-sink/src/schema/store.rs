@@ -103,6 +103,7 @@ impl Records {
             let whole = name.trim_end_matches(|it: char| has_parts && it.is_ascii_digit());
             documents.entry(whole.to_owned()).or_default().push_str(json);
         }
+
         let ledger = serde_json::from_str(&documents.remove(LEDGER).unwrap_or_default());
         let mappings = documents.split_off(".").into_values();
         let mappings: Vec<_> =
@@ -151,11 +152,13 @@ impl Store<'_> {
         let stored = self.rows(&format!("LIKE '{LEDGER}%'")).await?.len();
         let mut rest = json.as_str();
         let mut number = 0;
+
         self.target.execute("BEGIN").await?;
         while !rest.is_empty() || number < stored {
             let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
             self.target.store_row(&format!("'{LEDGER}{number:03}'"), part).await?;
-            (rest, number) = (tail, number + 1);
+            rest = tail;
+            number += 1;
         }
         self.target.execute("COMMIT").await.map(drop)
     }
@@ -281,14 +284,16 @@ impl Store<'_> {
         {
             let stored = rows.remove(&format!("+{}", mapping.table)).and_then(parse);
             let is_stored = stored.is_some();
-            let first_record = || Created { may_retype: true, ..Created::default() };
-            let created = stored.or_else(|| mapping.is_created.then(first_record));
-            let is_in_place = !mapping.is_shared && mapping.table == mapping.wanted;
-            let Some(((_, origin), created)) =
-                mapping.origin.as_ref().zip(created).filter(|_| is_in_place)
-            else {
-                continue;
+            let created = match stored {
+                Some(created) => created,
+                None if mapping.is_created => Created { may_retype: true, ..Created::default() },
+                None => continue,
             };
+
+            let Some((_, origin)) = &mapping.origin else { continue };
+            if mapping.is_shared || mapping.table != mapping.wanted {
+                continue;
+            }
 
             let names = mapping.columns.iter().map(|column| column.name.clone());
             let delivered = names.filter(|name| mapping.column_named(name).is_some()).collect();
@@ -312,6 +317,7 @@ impl Store<'_> {
             else {
                 continue;
             };
+
             let source = created.source.clone();
             let name = created.target.clone();
             managed.push(Managed {

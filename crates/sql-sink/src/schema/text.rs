@@ -100,7 +100,7 @@ pub(super) fn replace_name(text: &str, from: &str, to: &str) -> String {
 pub(super) fn moved_definition(definition: &str, from: &str, to: &str) -> Option<String> {
     let [old, new] = [from, to].map(|name| Engine::MySql.quoted(name) + ".");
     let sql = definition.replace(&old, &new);
-    (from == to || !replace_name(&sql, from, "\0").contains("\0.")).then_some(sql)
+    if from == to || !replace_name(&sql, from, "\0").contains("\0.") { Some(sql) } else { None }
 }
 
 /// Shortens a name to PostgreSQL's limit of 63 bytes. A shortened name ends with a hash, so that

@@ -70,6 +70,7 @@ pub(super) fn plain(target: &Catalog, column: &Column) -> Column {
         Engine::MySql if column.declared.starts_with("enum(") => "varchar(255)",
         Engine::MySql => "longtext",
     };
+
     let collation = if column.collation.is_empty() { "" } else { target.exact_collation() };
     Column {
         name: column.name.clone(),
@@ -112,6 +113,7 @@ impl Translator<'_> {
             if let (Engine::MySql, SqlType::Time(digits)) = (from, parsed.kind) {
                 parsed.kind = SqlType::Interval(digits);
             }
+
             let declared = if textual_times.contains(&column.name) {
                 TEXTUAL_TIME.to_owned()
             } else {
@@ -204,9 +206,11 @@ impl Translator<'_> {
             _ => self.copied_type(source),
         };
         column.generated = generated;
+
         // A history table has rows that contain only a key.
         column.is_nullable = source.is_nullable || self.write_mode == WriteMode::History;
         let has_zero_default = !self.is_same_engine() && defaults::is_zero(source);
+
         // Such a column is meant to contain zero dates, and the sink stores NULL for them.
         if has_zero_default && matches!(self.zero_dates, ZeroDates::Null | ZeroDates::NullOrEpoch) {
             if !column.is_nullable {
@@ -217,12 +221,11 @@ impl Translator<'_> {
         }
 
         let has_counter = source.has_counter();
-        let (kind, definition) = match has_counter {
-            true if source.default.is_empty() => ("sequence", &source.identity),
-            true => ("sequence", &source.default),
-            false => ("default", &source.default),
-        };
+        let kind = if has_counter { "sequence" } else { "default" };
+        let is_identity = has_counter && source.default.is_empty();
+        let definition = if is_identity { &source.identity } else { &source.default };
         let has_default = !definition.is_empty() && !definition.starts_with("NULL::");
+
         if !self.is_full || !self.is_mirror() {
             if has_default {
                 let reason = if self.is_mirror() { Reason::NeedsFull } else { Reason::Unsupported };
@@ -234,28 +237,29 @@ impl Translator<'_> {
             column.identity.clone_from(&source.identity);
             column.other_clauses.clone_from(&source.other_clauses);
         } else {
-            let is_translated = match has_counter {
-                true if self.keeps_sequences() && !source.default.is_empty() => {
-                    column.default = self.relocation.apply(&source.default);
-                    true
-                }
-                true => self.add_counter(table, &mut column, wanted),
-                false if has_zero_default && self.zero_dates == ZeroDates::Epoch => {
-                    "'epoch'".clone_into(&mut column.default);
-                    true
-                }
-                false => defaults::translate(
-                    self.source.dialect(),
-                    source,
-                    self.target.engine,
-                    &column.declared,
-                )
-                .map(|default| column.default = default)
-                .is_some(),
+            let is_translated = if has_counter && self.keeps_sequences() && !is_identity {
+                column.default = self.relocation.apply(&source.default);
+                true
+            } else if has_counter {
+                self.add_counter(table, &mut column, wanted)
+            } else if has_zero_default && self.zero_dates == ZeroDates::Epoch {
+                "'epoch'".clone_into(&mut column.default);
+                true
+            } else if let Some(default) = defaults::translate(
+                self.source.dialect(),
+                source,
+                self.target.engine,
+                &column.declared,
+            ) {
+                column.default = default;
+                true
+            } else {
+                false
             };
             if has_default && !is_translated {
                 wanted.omit(Reason::Unsupported, kind, name.clone(), definition);
             }
+
             if words(&source.other_clauses).contains(&"CHECK")
                 || behaviour::is_stamped(source) && !self.stamps_by_trigger()
             {
@@ -275,6 +279,7 @@ impl Translator<'_> {
             }
             _ => self.relocation.apply(&source.collation),
         };
+
         Column {
             name: source.name.clone(),
             declared: self.relocation.apply(&source.declared),
@@ -309,6 +314,7 @@ impl Translator<'_> {
         // Each column gets its own enum type in PostgreSQL, and a foreign key cannot join two types.
         let needs_text =
             engine == Engine::Postgres && self.links.connects(&table.name, &source.name);
+
         // MySQL trims its labels, and PostgreSQL limits them to 63 bytes.
         let fits =
             |label: &String| !label.ends_with(' ') && !label.contains('\0') && label.len() <= 63;
@@ -330,7 +336,8 @@ impl Translator<'_> {
             Engine::MySql => engine.literal(label).replace('\n', r"\n").replace('\r', r"\r"),
         });
         let labels = labels.collect::<Vec<_>>().join(",");
-        (column.is_custom, column.labels) = (true, source.labels.clone());
+        column.is_custom = true;
+        column.labels = source.labels.clone();
         if engine == Engine::MySql {
             column.declared = format!("enum({labels})");
             self.target.exact_collation().clone_into(&mut column.collation);

@@ -142,14 +142,18 @@ pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>
     let hasher = RandomState::default();
     let mut tables = HashMap::<(&TableName, Option<&str>), TableOrder>::new();
     let mut last_linked = 0;
+
     // The last step that wrote each key of a table, by the key's hash. A collision only adds an
     // unnecessary ordering constraint.
     let mut written = HashMap::<&TableName, HashMap<u64, usize>>::new();
     for (binding, action) in changes {
         let Some((verb, old, new)) = verb_and_rows(binding, action) else { continue };
         // Rows of different partitions can meet only in the key, unless another index is unique.
-        let partition = binding.shape.partition().filter(|_| binding.table.unique_count <= 1);
-        let partition = partition.map(|partition| partition.id.as_str());
+        let partition = if binding.table.unique_count <= 1 {
+            binding.shape.partition().map(|partition| partition.id.as_str())
+        } else {
+            None
+        };
         let order = tables.entry((&binding.table.name, partition)).or_default();
         let written = written.entry(&binding.table.name).or_default();
         if order.shape.replace(binding.shape.id) != Some(binding.shape.id) {
@@ -164,15 +168,22 @@ pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>
                 .iter()
                 .fold(0, |hash: u64, at| hash.wrapping_add(hasher.hash_one(&row[*at])))
         };
-        let is_keyed = !binding.shape.key.is_empty();
-        let keys = [is_keyed.then(|| hash(new)), (!std::ptr::eq(old, new)).then(|| hash(old))];
+
+        let new_key = if binding.shape.key.is_empty() { None } else { Some(hash(new)) };
+        let old_key = if std::ptr::eq(old, new) { None } else { Some(hash(old)) };
+        let keys = [new_key, old_key];
         let after_keys = keys.iter().flatten().filter_map(|key| written.get(key)).max();
+
         let is_independent = binding.has_independent_rows();
-        let earliest = after_keys.map_or(0, |step| step + 1).max(match binding.table.is_linked {
-            true => last_linked,
-            false if is_independent => 0,
-            false => order.steps.last().copied().unwrap_or_default(),
-        });
+        let after_table = if binding.table.is_linked {
+            last_linked
+        } else if is_independent {
+            0
+        } else {
+            order.steps.last().copied().unwrap_or_default()
+        };
+        let earliest = after_keys.map_or(0, |step| step + 1).max(after_table);
+
         let is_alone = matches!(verb, Verb::UpdateOne | Verb::DeleteOne)
             || matches!(verb, Verb::Update { moves: true, .. }) && !is_independent;
         let first = order.steps.partition_point(|step| *step < earliest);

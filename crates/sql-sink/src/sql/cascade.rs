@@ -40,13 +40,14 @@ impl ChildRows<'_> {
     pub(crate) fn delete(&self, parents: &[KeyValues]) -> String {
         let rows = self.table.rows(self.engine);
         let condition = self.live(&self.refer_to(parents));
-        match self.is_soft {
-            true => format!(
+        if self.is_soft {
+            format!(
                 "UPDATE {rows} SET {} = TRUE{} WHERE {condition}",
                 self.engine.quoted(DELETED),
                 self.kept_times()
-            ),
-            false => format!("DELETE FROM {rows} WHERE {condition}"),
+            )
+        } else {
+            format!("DELETE FROM {rows} WHERE {condition}")
         }
     }
 
@@ -119,6 +120,7 @@ impl ChildRows<'_> {
             (Engine::MySql, SqlType::Bits(_)) => format!("BIN({})", self.quoted(column)),
             _ => self.quoted(column),
         });
+
         let present =
             join(wanted, "", |column| format!(" AND {} IS NOT NULL", self.quoted(column)));
         let rows = self.table.rows(self.engine);
@@ -173,6 +175,7 @@ impl ChildRows<'_> {
                 });
                 format!("{left} = {right}")
             });
+
             let rows = parent.table.rows(self.engine);
             let equal = self.live(&equal);
             condition =
@@ -201,6 +204,7 @@ impl ChildRows<'_> {
             let list = join(texts, ", ", |text| typed_literal(self.engine, column, text));
             return format!("{name} IN ({list})");
         }
+
         if texts.iter().any(|text| Spelling::of(text).has_other) {
             return format!("{name} IS NOT NULL");
         }
@@ -239,9 +243,10 @@ impl ChildRows<'_> {
     }
 
     fn live(&self, condition: &str) -> String {
-        match self.is_soft {
-            true => format!("{condition} AND {} IS NOT TRUE", self.engine.quoted(DELETED)),
-            false => condition.to_owned(),
+        if self.is_soft {
+            format!("{condition} AND {} IS NOT TRUE", self.engine.quoted(DELETED))
+        } else {
+            condition.to_owned()
         }
     }
 

@@ -53,7 +53,7 @@ pub(crate) fn net_steps<'a>(
             return None;
         }
 
-        let replaced = old.filter(|_| new.is_none_or(is_whole));
+        let replaced = if new.is_none_or(is_whole) { old } else { None };
         let at = replaced.and_then(|old| by_new_row.get_mut(old)?.pop()).unwrap_or(effects.len());
         match effects.get_mut(at) {
             Some(earlier) => earlier.new = new,
@@ -69,7 +69,7 @@ pub(crate) fn net_steps<'a>(
     let replaces = engine == Engine::MySql && !binding.has_own_columns();
     let mut steps = Vec::new();
     for Effect { old, new } in effects {
-        let mut add = |verb, old, new| add_to_step(&mut steps, binding, verb, (old, new));
+        let mut add = |verb, old, new| add_to_step(&mut steps, binding, verb, old, new);
         match (old, new) {
             (Some(old), Some(new)) if replaces && is_whole(new) => {
                 add(Verb::DeleteOne, old, old);
@@ -82,6 +82,7 @@ pub(crate) fn net_steps<'a>(
             (None, None) => {}
         }
     }
+
     steps.sort_by_key(|step| (step.verb != Verb::DeleteOne, step.verb == Verb::Insert));
     Some(steps)
 }
@@ -101,6 +102,7 @@ pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Ste
             && step.unmatched().is_empty()
             && step.rows.first().is_some_and(keeps_identity)
     };
+
     let mut merged = Vec::<Step<'_>>::new();
     let mut last_linked = None;
     let mut has_updates = false;
@@ -132,15 +134,18 @@ fn add_to_step<'a>(
     steps: &mut Vec<Step<'a>>,
     binding: &'a Binding,
     verb: Verb,
-    rows: (&'a Row, &'a Row),
+    old: &'a Row,
+    new: &'a Row,
 ) {
-    let fits = |step: &&mut Step<'_>| {
-        step.verb == verb && present(rows.1).eq(step.columns.iter().copied())
-    };
+    let fits =
+        |step: &&mut Step<'_>| step.verb == verb && present(new).eq(step.columns.iter().copied());
     match steps.iter_mut().find(fits) {
-        Some(step) => step.rows.push(rows),
-        None => {
-            steps.push(Step { binding, verb, columns: present(rows.1).collect(), rows: vec![rows] })
-        }
+        Some(step) => step.rows.push((old, new)),
+        None => steps.push(Step {
+            binding,
+            verb,
+            columns: present(new).collect(),
+            rows: vec![(old, new)],
+        }),
     }
 }

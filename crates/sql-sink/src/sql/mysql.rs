@@ -117,11 +117,12 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
             list.indexes(step)?.into_iter().map(|at| format!("t.{}", step.binding.quoted(at)));
         Some((list, values.collect::<Vec<_>>()))
     });
+
     let mut statements = match step.verb {
         Verb::Insert => insert(""),
         Verb::Upsert => insert(&on_duplicate(step)),
         Verb::Update { moves, inserts } => {
-            step.rows.iter().flat_map(|rows| update(step, *rows, moves, inserts)).collect()
+            step.rows.iter().flat_map(|(old, new)| update(step, old, new, moves, inserts)).collect()
         }
         Verb::Delete => {
             // No other row has the listed values if they are the whole key.
@@ -137,7 +138,7 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
             return unlisted.chain(by_key(step, "", [&head, ""])).collect();
         }
         Verb::UpdateOne | Verb::DeleteOne => {
-            return step.rows.iter().map(|rows| change_one(step, *rows)).collect();
+            return step.rows.iter().map(|(old, new)| change_one(step, old, new)).collect();
         }
     };
     if let Some((list, values)) = list {
@@ -146,7 +147,9 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
         statements.extend(by_key(step, "t.", [&head, &tail]));
     }
 
-    if let Some(keys) = keys.filter(|_| !step.binding.shape.key.is_empty()) {
+    if let Some(keys) = keys
+        && !step.binding.shape.key.is_empty()
+    {
         let head = format!(
             "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {} WHERE ",
             keys.joined()
@@ -167,6 +170,7 @@ fn on_duplicate(step: &Step<'_>) -> String {
     let is_same = join(key, " AND ", |at| {
         format!("CAST({0} AS BINARY) = CAST(VALUES({0}) AS BINARY)", quoted(*at))
     });
+
     // A generated column cannot be assigned.
     let inserted = step.inserted();
     let first = key.iter().find(|at| inserted.contains(at)).or(inserted.first());
@@ -179,7 +183,8 @@ fn on_duplicate(step: &Step<'_>) -> String {
 
 fn update<'a>(
     step: &Step<'_>,
-    (old, new): (&Row, &Row),
+    old: &Row,
+    new: &Row,
     moves: bool,
     inserts: bool,
 ) -> Vec<Statement<'a>> {

@@ -22,7 +22,7 @@ fn fragile(number: &Number) -> Option<f64> {
     let text = number.as_str();
     let is_long = text.bytes().filter(u8::is_ascii_digit).count() > EXACT_DIGITS;
     let is_integer = number.is_i64() || number.is_u64();
-    (!is_integer && (is_long || text.contains(['e', 'E']))).then(|| number.as_f64())?
+    if !is_integer && (is_long || text.contains(['e', 'E'])) { number.as_f64() } else { None }
 }
 
 fn has_fragile_number(value: &Value) -> bool {

@@ -58,10 +58,16 @@ fn candidates(step: &Step<'_>, rows: &[&Row]) -> String {
         if !values.iter().filter_map(|row| row[at].text()).all(|it| is_searchable(column, it)) {
             return None;
         }
-        let list = join(&values, ",", |row| stored(step, row, at));
-        let is_listed = (!values.is_empty()).then(|| format!("{name} IN ({list})"));
-        let is_null = (!nulls.is_empty()).then(|| format!("{name} IS NULL"));
-        Some(join(is_listed.into_iter().chain(is_null), " OR ", |part| part))
+
+        let mut parts = Vec::new();
+        if !values.is_empty() {
+            let list = join(&values, ",", |row| stored(step, row, at));
+            parts.push(format!("{name} IN ({list})"));
+        }
+        if !nulls.is_empty() {
+            parts.push(format!("{name} IS NULL"));
+        }
+        Some(parts.join(" OR "))
     };
     join(step.matched().into_iter().filter_map(listed), "", |part| format!("({part}) AND "))
         + "TRUE"
@@ -75,7 +81,7 @@ fn finds(step: &Step<'_>, old: &Row) -> String {
 }
 
 /// Returns the statement that updates or deletes one row that equals `old`.
-pub(super) fn change_one<'a>(step: &Step<'_>, (old, new): (&Row, &Row)) -> Statement<'a> {
+pub(super) fn change_one<'a>(step: &Step<'_>, old: &Row, new: &Row) -> Statement<'a> {
     let table = &step.binding.name;
     let mut condition = finds(step, old);
     let others = join(step.unmatched(), ", ", |name| format!("IFNULL(SHA2({name}, 256), '-')"));
@@ -134,14 +140,21 @@ impl<'s, 'a> BulkChange<'s, 'a> {
     /// Splits a step into groups whose statements have a limited size.
     pub(crate) fn of(step: &'s Step<'a>) -> Vec<Self> {
         let mut changes = HashMap::<&Row, Vec<&Row>>::new();
-        step.rows.iter().for_each(|(old, new)| changes.entry(*old).or_default().push(*new));
+        for (old, new) in &step.rows {
+            changes.entry(*old).or_default().push(*new);
+        }
         let mut groups = Vec::<Self>::new();
         let mut bytes = 0;
         let mut produced = HashSet::<&Row>::new();
         for &(old, first_new) in &step.rows {
             let Some(new) = changes.remove(old) else { continue };
-            let cells = old.iter().chain(first_new.iter().filter(|_| step.verb == Verb::UpdateOne));
-            let size: usize = cells.map(|cell| cell.text().map_or(0, str::len) + 8).sum();
+            let size_of = |row: &Row| -> usize {
+                row.iter().map(|cell| cell.text().map_or(0, str::len) + 8).sum()
+            };
+            let mut size = size_of(old);
+            if step.verb == Verb::UpdateOne {
+                size += size_of(first_new);
+            }
             bytes += size;
             let last = groups.last();
             if last
@@ -265,6 +278,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
             format!("{} = CASE {selector}{cases} END", step.binding.quoted(at))
         });
         let sql = format!("UPDATE {table} SET {set} WHERE {condition}");
+
         // MySQL takes a variable's type from the value that it has before the statement.
         vec!["SET @highwater_row = 0".to_owned().into(), Statement { count, ..sql.into() }]
     }

@@ -68,7 +68,7 @@ impl Key {
         };
         columns.sort_by_key(|at| !is_exact(at));
         let exact = columns.iter().filter(|at| is_exact(at)).count();
-        (columns.len() == own.len() && exact > 0).then_some(Self { columns, exact })
+        if columns.len() == own.len() && exact > 0 { Some(Self { columns, exact }) } else { None }
     }
 
     fn is_decidable(&self, binding: &Binding, row: &Row) -> bool {
@@ -138,14 +138,17 @@ pub(crate) fn net_changes<'a>(
     for (index, (binding, action)) in changes.iter().copied().enumerate() {
         // An action can reach any linked table, so all of those form one sequence.
         let is_chained = coupling == Coupling::Actions && binding.table.is_linked;
-        let place =
-            *places.entry((!is_chained).then_some(&binding.table.name)).or_insert_with(|| {
-                tables.push((binding, Reducer::default()));
-                tables.len() - 1
-            });
+        let group = if is_chained { None } else { Some(&binding.table.name) };
+
+        let place = *places.entry(group).or_insert_with(|| {
+            tables.push((binding, Reducer::default()));
+            tables.len() - 1
+        });
+
         let is_ordered =
             is_chained || unique_values == UniqueValues::Move && binding.table.unique_count > 1;
-        let key = keys.get(&binding.shape.id).and_then(Option::as_ref).filter(|_| !is_ordered);
+        let key =
+            if is_ordered { None } else { keys.get(&binding.shape.id).and_then(Option::as_ref) };
         let known = key.zip(action.row()).filter(|(key, row)| key.is_decidable(binding, row));
         let image = known.map(|(key, row)| {
             let image = Image::new(index, row, &key.columns);
@@ -181,7 +184,11 @@ pub(crate) fn net_changes<'a>(
 
     deletes.append(&mut rest);
     let is_same = deletes.iter().map(|net| net.index).eq(0..changes.len());
-    (!is_same).then(|| deletes.into_iter().map(|net| resolve(changes, net)).collect())
+    if is_same {
+        return None;
+    }
+
+    Some(deletes.into_iter().map(|net| resolve(changes, net)).collect())
 }
 
 fn resolve<'a>(changes: &[(&'a Binding, &'a Action)], net: Net<Text>) -> NetChange<'a> {

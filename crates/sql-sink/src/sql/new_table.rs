@@ -43,9 +43,14 @@ impl NewTable {
     }
 
     fn parts(&self, engine: Engine) -> Vec<String> {
+        let mut parts: Vec<_> =
+            self.columns.iter().map(|column| column.definition.clone()).collect();
+
         let key = join(&self.key, ", ", |name| engine.quoted(name));
-        let key = (!key.is_empty()).then(|| format!("PRIMARY KEY ({key})"));
-        self.columns.iter().map(|column| column.definition.clone()).chain(key).collect()
+        if !key.is_empty() {
+            parts.push(format!("PRIMARY KEY ({key})"));
+        }
+        parts
     }
 
     fn ending(&self, engine: Engine) -> String {

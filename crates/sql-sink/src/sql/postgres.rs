@@ -22,7 +22,11 @@ impl<'a> Source<'_, 'a> {
     /// Returns rows without values, for a table whose columns are all generated.
     fn empty_rows(&self) -> Option<String> {
         let is_empty = self.old.is_empty() && self.new.is_empty();
-        is_empty.then(|| format!("generate_series(1, {}) s(number)", self.step.rows.len()))
+        if !is_empty {
+            return None;
+        }
+
+        Some(format!("generate_series(1, {}) s(number)", self.step.rows.len()))
     }
 
     fn relation(&self) -> String {
@@ -115,8 +119,11 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
             return [change_without_key(step)].into_iter().chain(listing(step)).collect();
         }
     };
+
     statements.extend(listing(step));
-    if let Some(keys) = keys.filter(|_| !key.is_empty()) {
+    if let Some(keys) = keys
+        && !key.is_empty()
+    {
         // The hashes are computed into an array first, because the planner could choose a slow
         // join.
         let hashes = format!(
@@ -125,6 +132,7 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
             by_key.relation(),
             is_new()
         );
+
         let sql = format!(
             "DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {} AND key_hash = ANY (ARRAY({hashes}))",
             keys.table_id
@@ -170,6 +178,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
             "DELETE FROM {table} t USING {table} m, {rows} WHERE {is_new} AND {moved} AND NOT {is_old}"
         );
         statements.push(source.statement(sql, Count::Displaced));
+
         // Only a nested loop can join on OR. It is quadratic if the statistics call the table small.
         conditions = if step.rows.len() == 1 {
             vec![format!("{is_new} OR {is_old}")]
@@ -254,10 +263,12 @@ fn change_without_key<'a>(step: &Step<'a>) -> Statement<'a> {
     let found = format!("({found}) s WHERE t.tableoid = s.part AND t.ctid = s.place");
     let set = assignments(step, |at| value(step, 'n', at));
     let renumbers = step.rows.iter().any(|(old, new)| step.binding.changes_identity(old, new));
-    let sql = match is_update {
-        true if renumbers || set.is_empty() => replacement(step, &found),
-        true => format!("UPDATE {table} t SET {set} FROM {found}"),
-        false => format!("DELETE FROM {table} t USING {found}"),
+    let sql = if !is_update {
+        format!("DELETE FROM {table} t USING {found}")
+    } else if renumbers || set.is_empty() {
+        replacement(step, &found)
+    } else {
+        format!("UPDATE {table} t SET {set} FROM {found}")
     };
     source.statement(sql, Count::Found(step.rows.len() as u64))
 }
@@ -283,11 +294,9 @@ fn one_row(source: &Source<'_, '_>) -> String {
         let name = step.binding.quoted(*at);
         let value = old_value(step, *at);
         let is_same = format!("m.{name}::text COLLATE \"C\" IS NOT DISTINCT FROM {value}::text");
-        match is_searchable(step, *at) {
-            true => format!("m.{name} = {value} AND {is_same}"),
-            false => is_same,
-        }
+        if is_searchable(step, *at) { format!("m.{name} = {value} AND {is_same}") } else { is_same }
     };
+
     let is_alike = step.binding.needs_no_values();
     let is_equal = if is_alike { "TRUE".to_owned() } else { join(matched, " AND ", equal) };
     let mut candidates = format!("{} m WHERE {is_equal}", step.binding.rows);
@@ -297,6 +306,7 @@ fn one_row(source: &Source<'_, '_>) -> String {
             "{candidates} AND (SELECT count(DISTINCT ROW({others})::text) FROM {candidates}) = 1"
         );
     }
+
     let rows = source.relation();
     format!("SELECT m.tableoid AS part, m.ctid AS place, s.* FROM {rows}, {candidates} LIMIT 1")
 }
@@ -309,14 +319,16 @@ fn many_rows(source: &Source<'_, '_>) -> String {
     let old = |at: &usize| old_value(step, *at);
     let image = |values: String| format!("ROW({values})::text COLLATE \"C\"");
     let searched: Vec<_> = matched.iter().copied().filter(|at| is_searchable(step, *at)).collect();
-    let candidates = match searched.is_empty() {
-        true => "TRUE".to_owned(),
-        false => format!(
+    let candidates = if searched.is_empty() {
+        "TRUE".to_owned()
+    } else {
+        format!(
             "({}) IN (SELECT {} FROM wanted s)",
             join(&searched, ", ", stored),
             join(&searched, ", ", old)
-        ),
+        )
     };
+
     // A full join and IS TRUE rule out nested loops, whatever the planner estimates.
     format!(
         "WITH wanted AS MATERIALIZED (SELECT *, row_number() OVER (PARTITION BY image) AS nth

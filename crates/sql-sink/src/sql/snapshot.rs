@@ -173,6 +173,7 @@ pub(super) fn clear(
         (Some(scope), Engine::Postgres) => format!("DELETE FROM {table} t WHERE {scope}"),
         (Some(scope), Engine::MySql) => format!("DELETE t FROM {table} t WHERE {scope}"),
     };
+
     let statements = tables.iter().zip(scopes).map(each);
     match (engine, tables) {
         (Engine::Postgres, [_, _, ..]) => {

@@ -42,7 +42,11 @@ impl Marker {
     /// Returns whether `self` and `other` identify the same target table, or `None` if that cannot
     /// be determined.
     pub(crate) fn is_same(&self, other: &Self) -> Option<bool> {
-        (!self.table.is_empty() && self.scope == other.scope).then(|| self.table == other.table)
+        if !self.table.is_empty() && self.scope == other.scope {
+            Some(self.table == other.table)
+        } else {
+            None
+        }
     }
 }
 
@@ -123,7 +127,7 @@ impl Table {
         let folded =
             || self.columns.iter().find(|it| it.name.to_lowercase() == name.to_lowercase());
         let exact = self.columns.iter().find(|it| it.name == name);
-        exact.or_else(|| (engine == Engine::MySql).then(folded)?)
+        if engine == Engine::MySql { exact.or_else(folded) } else { exact }
     }
 }
 
@@ -165,6 +169,7 @@ impl Binding {
                     format!("add the column, or {}", Action::set("schema.evolution", "basic"));
                 return Err(stop(code::TABLE, what, remedy));
             }
+
             let written = found.filter(|column| is_key || !column.is_generated);
             let native = wanted.column_type.native.as_ref();
             let other = written.filter(|it| {
@@ -290,8 +295,9 @@ impl Binding {
         let Shape { columns, key, .. } = &*self.shape;
         for (at, (cell, target)) in row.iter_mut().zip(&self.columns).enumerate() {
             let is_key = key.contains(&at);
-            let Some((_, target)) = target.as_ref().filter(|_| !is_old || is_key || key.is_empty())
-            else {
+            let is_needed = !is_old || is_key || key.is_empty();
+            let target = if is_needed { target.as_ref() } else { None };
+            let Some((_, target)) = target else {
                 *cell = Cell::Missing;
                 continue;
             };
@@ -519,18 +525,24 @@ pub(crate) fn alterations(
             continue;
         };
 
+        if !widens {
+            continue;
+        }
+
         let is_indexed = table.keys.iter().find(|key| key.contains(&column.name));
         let key_columns = is_indexed.map_or(key_columns, Vec::len);
-        let wider = wider(engine, column, &wanted.column_type, key_columns).filter(|_| widens);
+        let wider = wider(engine, column, &wanted.column_type, key_columns);
         clauses.extend(wider.map(|wider| match (engine, engine.quoted(&column.name)) {
             (Engine::Postgres, name) => format!("ALTER COLUMN {name} TYPE {wider}"),
             (Engine::MySql, name) => format!("MODIFY COLUMN {name} {wider}{}", column.detail),
         }));
     }
 
-    let is_needed = !clauses.is_empty() && settings.adds_columns;
-    is_needed
-        .then(|| format!("ALTER TABLE {} {}", engine.qualified(&table.name), clauses.join(", ")))
+    if clauses.is_empty() || !settings.adds_columns {
+        return None;
+    }
+
+    Some(format!("ALTER TABLE {} {}", engine.qualified(&table.name), clauses.join(", ")))
 }
 
 /// Returns a wider type for the target `column` that also holds all values of the `source` type.
@@ -561,5 +573,6 @@ fn wider(
     // MySQL's unsigned types count one more bit, but hold no negative numbers.
     let loses_sign = wider.contains("unsigned") && !column.declared.contains("unsigned");
     let wider = if loses_sign { declare(engine, &union.into(), key_columns) } else { wider };
-    holds(kind_of(&wider), column.kind).then_some(wider).filter(|it| kind_of(it) != column.kind)
+    let kind = kind_of(&wider);
+    if kind != column.kind && holds(kind, column.kind) { Some(wider) } else { None }
 }

@@ -27,7 +27,11 @@ impl ValueList {
             partition.levels.iter().flat_map(|level| level.columns.clone()).collect();
         columns.sort();
         columns.dedup();
-        (partition.membership == Membership::Listed).then(|| Self {
+        if partition.membership != Membership::Listed {
+            return None;
+        }
+
+        Some(Self {
             list_id: id(&format!("{connector}\0{}\0{}", partition.root, columns.join("\0"))),
             partition_id: id(&format!("{connector}\0{}", partition.id)),
             columns,
@@ -76,6 +80,7 @@ impl ValueList {
                 format!(" ON DUPLICATE KEY UPDATE {SNAPSHOT_KEYS}.connector_id = {partition_id}")
             }
         };
+
         [
             format!(
                 "INSERT INTO {SNAPSHOT_KEYS} SELECT DISTINCT {partition_id}, {list_id}, {hash} FROM "

@@ -24,7 +24,10 @@ impl Binding {
     /// Returns the values of `row` at the indexes `columns`, keyed by target column name.
     pub(crate) fn values(&self, row: &Row, columns: impl Iterator<Item = usize>) -> Values {
         let value = |at: usize| {
-            let column = self.column(at).filter(|_| row[at] != Cell::Missing)?;
+            let column = self.column(at)?;
+            if row[at] == Cell::Missing {
+                return None;
+            }
             Some((column.name.clone(), row[at].text().map(str::to_owned)))
         };
         columns.filter_map(value).collect()

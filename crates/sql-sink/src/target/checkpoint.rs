@@ -127,6 +127,7 @@ impl Target {
         for previous in self.query(&sql).await?.concat() {
             self.end_session(&previous).await?;
         }
+
         let values = format!("{}, {}, 0, '', 0", literal(&partition.topic), partition.partition);
         self.insert_once(OFFSETS, "topic, kafka_partition, epoch, owner, commits", &values).await?;
         self.execute(format!(
@@ -198,6 +199,7 @@ impl Target {
                 literal(&self.owner),
             ))
         };
+
         let statements: Vec<_> = checkpoints.iter().map(store).collect();
         let counts = self.run(&statements).await?;
         match checkpoints.iter().zip(counts).find(|(_, count)| *count != 1) {
@@ -225,11 +227,15 @@ impl Target {
     }
 
     /// Fails if another task has claimed the checkpoint. Otherwise, a claim waits until the open
-    /// PostgreSQL transaction ends.
+    /// transaction ends.
     pub(crate) async fn hold(&mut self, Fence { partition, owner }: &Fence) -> Result<()> {
         let row = self.row_of(partition);
         let owner = literal(owner);
-        let sql = format!("SELECT 1 FROM {OFFSETS} WHERE {row} AND owner = {owner} FOR SHARE");
+        let lock = match self.engine() {
+            Engine::Postgres => "FOR SHARE",
+            Engine::MySql => "LOCK IN SHARE MODE",
+        };
+        let sql = format!("SELECT 1 FROM {OFFSETS} WHERE {row} AND owner = {owner} {lock}");
         if self.query(&sql).await?.is_empty() { Err(fenced(partition)) } else { Ok(()) }
     }
 
@@ -251,6 +257,7 @@ impl Target {
                 ))
                 .await?;
             }
+
             let old = self.claim(partition).await?;
             moved.insert(
                 partition.clone(),
@@ -261,6 +268,7 @@ impl Target {
         self.execute("BEGIN").await?;
         // A running snapshot may now miss records, so it must not delete rows.
         self.void_snapshots().await?;
+
         // A reset forgets which tables were written, but keeps the warnings about incomplete
         // copies.
         if wanted.values().any(Option::is_none) {
@@ -330,8 +338,10 @@ impl Target {
     pub(crate) async fn remember(
         &mut self,
         table: &TableName,
-        (server, source): &(String, String),
+        origin: &(String, String),
     ) -> Result<()> {
+        let (server, source) = origin;
+
         let name = literal(&table.to_string());
         let texts = [server.as_str(), source.as_str()];
         if self.prefetched_rows(&name).is_some_and(|rows| self.own_text(rows).is_some()) {

@@ -196,6 +196,7 @@ impl Target {
         let list = |item: fn(&Binding) -> String| {
             cleanup.tables.iter().map(|binding| item(binding)).collect::<Vec<_>>().join(", ")
         };
+
         // The lock keeps others from adding a foreign key or a trigger meanwhile.
         let locked = list(|binding| binding.rows.clone());
         self.execute(format!("LOCK TABLE {locked} IN ROW EXCLUSIVE MODE")).await?;
@@ -238,6 +239,7 @@ impl Target {
             let count = count.saturating_sub(before.get(table).copied().unwrap_or(0));
             if table.is_empty() { !cleanup.empties && count > rows } else { count > 0 }
         });
+
         // A lock that the transaction already holds cannot show that a trigger or rule took it again.
         let holds_lock = before.keys().any(|name| name.starts_with("lock on "));
         // A statement-level trigger also fires if no row is removed.
@@ -246,7 +248,9 @@ impl Target {
         let unmeasured = links.iter().find(is_unmeasured);
         let measured = links.iter().find(|link| changed.contains_key(&link.reaches));
         let indirect = || links.iter().find(|link| link.reaches.is_empty()).or(links.first());
-        match measured.or_else(indirect).filter(|_| !changed.is_empty()).or(unmeasured) {
+        let affected = if changed.is_empty() { None } else { measured.or_else(indirect) };
+
+        match affected.or(unmeasured) {
             Some(link) => self.execute(UNDO).await.map(|_| Outcome::RolledBack(link)),
             None => Ok(Outcome::Removed(rows)),
         }

@@ -129,13 +129,15 @@ impl Target {
         if rows.is_empty() {
             return Ok(());
         }
+
         let json = serde_json::to_string(rows).unwrap_or_default();
         let mut rest = json.as_str();
         let mut number = 0;
         while !rest.is_empty() {
             let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
             self.store_row(&format!("'!{id}.{number:06}'"), part).await?;
-            (rest, number) = (tail, number + 1);
+            rest = tail;
+            number += 1;
         }
         Ok(())
     }

@@ -143,7 +143,9 @@ impl CopyState {
                 if let Some(ended) = self.snapshot.take() {
                     self.lacks_snapshot = false;
                     self = self.after(CopyEvent::RowsAccepted);
-                    self.defect = self.defect.filter(|_| ended == Snapshot::Outdated);
+                    if ended != Snapshot::Outdated {
+                        self.defect = None;
+                    }
                 }
             }
             CopyEvent::RowsAccepted => {

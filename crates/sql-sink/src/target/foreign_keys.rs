@@ -40,6 +40,7 @@ impl Target {
                 )
             }
         };
+
         let kind = if engine == Engine::Postgres { "CONSTRAINT" } else { "FOREIGN KEY" };
         let removal = |row: Vec<String>| {
             let [schema, table, key] = row.try_into().ok()?;

@@ -95,6 +95,7 @@ impl Grants {
                 _ => return true,
             }
         }
+
         // A partial revoke restricts only a global privilege.
         is_global && !is_revoked
     }
@@ -118,9 +119,11 @@ fn identifier(text: &str) -> Option<(Option<String>, &str)> {
     if let Some(rest) = text.strip_prefix('*') {
         return Some((None, rest));
     }
+
     let quote = text.chars().next().filter(|first| matches!(first, '`' | '"'))?;
     let mut parts = Vec::new();
     let mut rest = text;
+
     // A quote inside a name is doubled.
     while let Some(inner) = rest.strip_prefix(quote) {
         let (part, tail) = inner.split_once(quote)?;

@@ -38,7 +38,8 @@ impl Target {
     /// exists.
     fn prefetched_mapping(&self, id: &str) -> Option<&super::Rows> {
         let [first, second] = first_parts(id).map(|name| self.prefetched_rows(&name));
-        first.filter(|_| second.is_some_and(|rows| self.own_text(rows).is_none()))
+        let has_one_part = second.is_some_and(|rows| self.own_text(rows).is_none());
+        if has_one_part { first } else { None }
     }
 
     /// Reads the stored `Mapping` of the source table `id`, or those of all tables if `id` is
@@ -142,6 +143,7 @@ impl Target {
             self.execute(move_created(&self.connector, from, Some(to))).await?;
             self.execute(SnapshotKeys::renaming(self.engine(), &self.connector, from, to)).await?;
         }
+
         let [old, new, connector] =
             [&from.to_string(), &to.to_string(), &self.connector].map(|text| literal(text));
         let source_table = source.map_or("source_table".to_owned(), literal);
@@ -180,6 +182,7 @@ impl Target {
         if self.engine() == Engine::MySql {
             return Ok(None);
         }
+
         let sql = format!(
             "SELECT nspname, relname FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace \
              WHERE c.oid = {}::oid AND to_regclass('{TABLES}')::oid::text = {}",

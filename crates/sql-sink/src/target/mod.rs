@@ -102,6 +102,7 @@ impl Target {
                 ),
             })
         };
+
         let (session, has_url_schema) = watchdog.watch(|| 0, Box::pin(open)).await?;
         let connector = settings.connector.clone();
         let mut target = Self {
@@ -297,6 +298,7 @@ impl Target {
             }
         };
         let ended = self.watchdog.watch(|| 0, Box::pin(work)).await;
+
         // Another user's session cannot be ended. The epoch still fences it.
         ended.or_else(|error| if error.retry == Retry::Never { Ok(()) } else { Err(error) })?;
 

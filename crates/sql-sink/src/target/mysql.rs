@@ -89,9 +89,10 @@ impl MySql {
             grants = Some(Grants::new(lines, folds_case));
         }
 
-        let request_bytes = match allow_several_statements(&mut connection).await? {
-            true => MAX_REQUEST.min(max_packet.saturating_sub(2)),
-            false => 0,
+        let request_bytes = if allow_several_statements(&mut connection).await? {
+            MAX_REQUEST.min(max_packet.saturating_sub(2))
+        } else {
+            0
         };
         connection.timeout = ANSWER_TIMEOUT;
         Ok(Self {
@@ -155,6 +156,7 @@ impl MySql {
                     "raise the limit: SET GLOBAL max_allowed_packet = 1073741824".to_owned();
                 return Err(bad_record(what).with_remedy(remedy));
             }
+
             let outcome = self.execute(&sql, &mut counts).await;
             match (outcome, texts.get(counts.len()..)) {
                 (Err(ClientError::Server(ROW_TOO_LARGE, _)), Some([last]))

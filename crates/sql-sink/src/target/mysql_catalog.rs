@@ -91,6 +91,7 @@ fn column(row: &[String], created: &str) -> Option<Column> {
     let start = format!("  {} {declared}", Engine::MySql.quoted(name));
     let detail = created.lines().find_map(|line| line.strip_prefix(&start));
     let is_generated = !expression.is_empty();
+
     // SHOW CREATE TABLE escapes with backslashes, which this session reads as text.
     let can_widen = !is_generated
         && detail.is_some_and(|detail| !detail.contains('\\') && !detail.contains(NARROWED));
@@ -114,7 +115,7 @@ fn column(row: &[String], created: &str) -> Option<Column> {
 fn exact_text(row: &[String]) -> Option<String> {
     let [name, declared, .., collation] = row else { return None };
     let is_text = declared.starts_with("varchar") || declared.starts_with("char");
-    (is_text && collation.ends_with("_bin")).then(|| name.clone())
+    if is_text && collation.ends_with("_bin") { Some(name.clone()) } else { None }
 }
 
 impl MySql {
@@ -171,25 +172,31 @@ impl MySql {
         let unique_count = keys.len();
         let has_primary =
             parts.first().and_then(|row| row.first()).is_some_and(|it| it == "PRIMARY");
-        let primary = keys.first().filter(|_| has_primary).cloned();
+        let primary = if has_primary { keys.first().cloned() } else { None };
         let comment = Some(fact(3)).filter(|comment| comment.starts_with(MARKER));
+
         // A part that is an expression has no column name.
         keys.retain(|key| key.iter().all(|column| !column.is_empty()));
         let has_triggers = fact(2) == "1";
         let by_keys = self.key_coupling(name, foreign);
         let is_observed =
             has_triggers || fact(4) == "SYSTEM VERSIONED" || self.hides_triggers(name);
+        let coupling = if is_observed {
+            Coupling::Triggers
+        } else if self.checks_foreign_keys {
+            by_keys
+        } else {
+            Coupling::None
+        };
+
         let own_keys = foreign.iter().filter(|key| self.is_table(name, &key.schema, &key.child));
         let reordering = Reordering {
-            coupling: match is_observed {
-                true => Coupling::Triggers,
-                false if self.checks_foreign_keys => by_keys,
-                false => Coupling::None,
-            },
+            coupling,
             parents: own_keys.map(|key| key.parent.clone()).collect(),
             temporal_keys: Vec::new(),
             exact_texts: columns.iter().filter_map(|row| exact_text(row)).collect(),
         };
+
         Ok(Table {
             name: name.clone(),
             columns: columns.iter().filter_map(|row| column(row, created)).collect(),
@@ -218,10 +225,15 @@ impl MySql {
 
     /// Returns the effect of `keys` on writes to a table while they are checked.
     fn key_coupling(&self, name: &TableName, keys: &[ForeignKey]) -> Coupling {
-        let effect = |key: &ForeignKey| match self.is_table(name, &key.parent_schema, &key.parent) {
-            true if key.has_action => Coupling::Actions,
-            false if !self.is_table(name, &key.schema, &key.child) => Coupling::None,
-            _ => Coupling::Checks,
+        let effect = |key: &ForeignKey| {
+            let is_parent = self.is_table(name, &key.parent_schema, &key.parent);
+            if is_parent && key.has_action {
+                Coupling::Actions
+            } else if is_parent || self.is_table(name, &key.schema, &key.child) {
+                Coupling::Checks
+            } else {
+                Coupling::None
+            }
         };
         keys.iter().map(effect).max().unwrap_or_default()
     }
@@ -234,10 +246,14 @@ impl MySql {
         assumption: super::Assumption,
     ) -> Result<Option<String>> {
         let is_about_links = assumption == super::Assumption::Links;
-        let limit = |table: &Table| match is_about_links {
-            true if table.is_linked => Coupling::Triggers,
-            true => Coupling::None,
-            false => table.reordering.coupling,
+        let limit = |table: &Table| {
+            if !is_about_links {
+                table.reordering.coupling
+            } else if table.is_linked {
+                Coupling::Triggers
+            } else {
+                Coupling::None
+            }
         };
         let limited: Vec<_> = tables.iter().filter(|it| limit(it) < Coupling::Triggers).collect();
         if assumption == super::Assumption::Inheritance || limited.is_empty() {
@@ -246,15 +262,18 @@ impl MySql {
 
         let triggers = |table: &&&Table| format!("SELECT 1, 1 FROM {}", own_triggers(&table.name));
         let mut queries: Vec<_> = limited.iter().map(triggers).collect();
-        for table in tables.iter().filter(|_| is_about_links || self.checks_foreign_keys) {
-            let [schema, name] = literals(&table.name);
-            let own = format!("constraint_schema = {schema} AND table_name = {name}");
-            queries.push(format!("{FOREIGN_KEYS} WHERE {own}"));
+        if is_about_links || self.checks_foreign_keys {
+            for table in tables {
+                let [schema, name] = literals(&table.name);
+                let own = format!("constraint_schema = {schema} AND table_name = {name}");
+                queries.push(format!("{FOREIGN_KEYS} WHERE {own}"));
+            }
         }
 
         let mut results = self.results(&queries).await.map_err(classified)?;
         let rows = results.split_off(limited.len().min(results.len())).into_iter().flatten();
         let mut keys: Vec<_> = rows.filter_map(ForeignKey::read).collect();
+
         // A new description might not find a key from another database, and would fail again.
         let is_local = tables.iter().any(|table| table.name.schema.is_none());
         keys.retain(|key| !is_local || key.schema == key.parent_schema);

@@ -275,6 +275,7 @@ impl Postgres {
         let mut counts = Vec::with_capacity(statements.len());
         // In a shared server session, another client may have used a statement's name.
         let texts = if self.is_pooled() { Vec::new() } else { repeated(statements) };
+
         // A failure to prepare aborts the transaction, so a leading SAVEPOINT must exist by then.
         if let [first, rest @ ..] = statements
             && first.arrays.is_empty()
@@ -308,6 +309,7 @@ impl Postgres {
                 _ => Ok(0),
             };
         }
+
         let arrays: Vec<_> = arrays.iter().map(|array| array as &(dyn ToSql + Sync)).collect();
         if let Some(prepared) = prepared {
             return client.execute(prepared, &arrays).await;
@@ -358,6 +360,7 @@ async fn pipelined<T>(
         let _ = futures_util::poll!(&mut answer);
         sent.push(answer);
     }
+
     let mut results = Vec::with_capacity(sent.len());
     for mut answer in sent {
         (&mut answer).await;

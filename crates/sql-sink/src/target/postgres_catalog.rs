@@ -132,6 +132,7 @@ impl FoundTable {
             temporal_keys: self.temporal_keys.unwrap_or_default(),
             exact_texts: exact.map(|column| column.name.clone()).collect(),
         };
+
         let column = |found: FoundColumn| Column {
             kind: ColumnType::parse(Origin::Postgres, &found.declared).kind,
             name: found.name,
@@ -144,6 +145,7 @@ impl FoundTable {
             has_default: found.has_default,
             number: found.number,
         };
+
         let drop = |name: String| format!("DROP CONSTRAINT {}", Engine::Postgres.quoted(&name));
         Ok(Table {
             name: name.clone(),
@@ -188,6 +190,7 @@ impl Postgres {
              FROM {wanted} JOIN pg_catalog.pg_class c ON c.oid = to_regclass(wanted.name)
              LEFT JOIN pg_catalog.pg_constraint k ON k.conrelid = c.oid AND k.contype = 'p') found"
         );
+
         let table = |json: &String| {
             let found = serde_json::from_str::<FoundTable>(json).ok();
             let name = found.as_ref().and_then(|found| names.get(found.place.checked_sub(1)?));
@@ -214,6 +217,7 @@ pub(super) fn changed_tables(tables: &[&Table], assumption: super::Assumption) -
         super::Assumption::Links => format!("NOT is_linked AND ({LINKED})"),
         super::Assumption::Coupling => format!("{} > coupling", coupling()),
     };
+
     format!(
         "SELECT name FROM (VALUES {}) described(name, is_inherited, is_linked, coupling)
          WHERE (SELECT (relkind = 'r' AND relhassubclass) <> is_inherited OR {is_broken}

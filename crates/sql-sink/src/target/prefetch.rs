@@ -49,6 +49,7 @@ impl Target {
             if is_open {
                 self.execute("SAVEPOINT prefetch").await?;
             }
+
             let end = match self.read_catalog(&wanted.tables, &mut prefetched).await {
                 Ok(()) => "RELEASE SAVEPOINT prefetch",
                 // The error is reported when its table is described alone.
@@ -59,6 +60,7 @@ impl Target {
                 self.execute(end).await?;
             }
         }
+
         self.prefetched = Some(prefetched);
         Ok(())
     }
@@ -181,6 +183,7 @@ impl Target {
         let Some(prefetched) = &mut self.prefetched else {
             return self.run(&statements).await.map(drop);
         };
+
         if let Some(rows) = prefetched.rows.get_mut(name) {
             let connector = self.connector.as_str();
             rows.retain(|row| row.first().is_some_and(|other| other != connector));
@@ -188,6 +191,7 @@ impl Target {
                 result.map(|[text, table]| Vec::from([connector, text, table].map(String::from))),
             );
         }
+
         prefetched.queue.extend(statements);
         Ok(())
     }

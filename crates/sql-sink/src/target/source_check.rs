@@ -63,6 +63,7 @@ impl Target {
             let row = self.query("SELECT @@lower_case_table_names, DATABASE()").await?.concat();
             return Ok(vec![row; tables.len()]);
         }
+
         let sql = format!(
             "SELECT current_database(), coalesce((SELECT nspname FROM pg_catalog.pg_class c JOIN \
              pg_catalog.pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass(name)), current_schema()) \
@@ -85,11 +86,14 @@ impl Target {
             }
             Engine::MySql => self.binary_log().await?.has_written(source),
         };
-        Ok(match is_same_server {
-            false => Likeness::OtherServer,
-            true if self.query(&is_used).await?.is_empty() => Likeness::Empty,
-            true => Likeness::Source,
-        })
+
+        if !is_same_server {
+            Ok(Likeness::OtherServer)
+        } else if self.query(&is_used).await?.is_empty() {
+            Ok(Likeness::Empty)
+        } else {
+            Ok(Likeness::Source)
+        }
     }
 
     async fn binary_log(&mut self) -> Result<BinaryLog> {
@@ -98,6 +102,7 @@ impl Target {
             let row = variables.iter().find(|row| row.first().is_some_and(|it| it == name));
             row.and_then(|row| row.last().cloned()).unwrap_or_default()
         };
+
         // Both statements need privileges that the sink's user may lack.
         let optional = |rows: Result<Rows>| match rows {
             Err(error) if error.retry == Retry::Never => Ok(Vec::new()),

@@ -122,11 +122,14 @@ impl Watchdog {
         if let Some((config, address)) = self.secrets.current().await
             && self.config.as_ref() != Some(&config)
         {
-            (self.config, self.address, self.is_rejected) = (Some(config), address, false);
+            self.config = Some(config);
+            self.address = address;
+            self.is_rejected = false;
             self.has_second_try = true;
         }
         if self.is_rejected && self.has_second_try && self.probed.elapsed() >= SECOND_TRY_PAUSE {
-            (self.is_rejected, self.has_second_try) = (false, false);
+            self.is_rejected = false;
+            self.has_second_try = false;
         }
     }
 
@@ -181,6 +184,7 @@ async fn probe_mysql(login: &mysql::Login, owner: &str) -> Activity {
          AND (command <> 'Sleep' OR time < {})",
         INTERVAL.as_secs()
     );
+
     // The session's server may be any of a list, and need no longer be the writable one.
     let mut activity = Activity::Silent;
     for server in login.servers() {

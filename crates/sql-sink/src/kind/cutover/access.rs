@@ -45,16 +45,21 @@ impl SqlCutover<'_> {
         };
 
         let warnings = [present.unrecorded_freeze(&losses), present.unprivileged(&losses)];
-        warnings.iter().flatten().for_each(|warning| self.warn_once(warning));
+        for warning in warnings.iter().flatten() {
+            self.warn_once(warning);
+        }
         for mut loss in losses {
             let is_permanent = self.log.accepts(&loss.revocation());
             // The operator may correct an earlier answer.
             if loss.holdings.iter().all(|own| own.is_revoked) && self.log.accepts(&loss.freeze()) {
-                loss.holdings.iter_mut().for_each(|own| own.is_revoked = false);
+                for own in loss.holdings.iter_mut() {
+                    own.is_revoked = false;
+                }
             }
             if let Some(unrelated) = loss.split_unrelated() {
                 self.warn_once(&unrelated.warning());
             }
+
             if loss.holdings.is_empty() {
                 continue;
             }
@@ -88,6 +93,7 @@ impl SqlCutover<'_> {
         if !is_postgres || !is_set(&pipeline.sink.config, LEVEL, "full") {
             return Ok(());
         }
+
         let mut source = Database::connect(self.source.address(), "source", self.timeout).await?;
         let mut writer = self.target.connect_writable(self.timeout).await?;
         Ok(privileges::close_routines(&mut source, &mut writer).await?)
@@ -127,7 +133,9 @@ impl SqlCutover<'_> {
             previous = fixes;
         }
 
-        failures.iter().for_each(|failure| self.warn_once(failure));
+        for failure in failures.iter() {
+            self.warn_once(failure);
+        }
         if !names.is_empty() && failures.is_empty() {
             self.log
                 .say("access", &format!("{} owners, privileges and settings copied", names.len()));
@@ -146,7 +154,9 @@ impl SqlCutover<'_> {
         let Sides { mut source, mut target, scope } = sides;
         let found =
             behaviour::compare(&mut source, &mut target, &scope.copies, is_sink_stopped).await?;
-        found.notes.iter().for_each(|note| self.warn_once(note));
+        for note in found.notes.iter() {
+            self.warn_once(note);
+        }
         differences.extend(found.differences);
         if source.engine != target.engine {
             self.warn_once("owners, privileges and settings are not copied to another engine");
@@ -154,7 +164,9 @@ impl SqlCutover<'_> {
         }
 
         let plan = privileges::plan(&mut source, &mut target, &scope).await?;
-        plan.notes.iter().for_each(|note| self.warn_once(note));
+        for note in plan.notes.iter() {
+            self.warn_once(note);
+        }
         let is_full = is_set(&pipeline.sink.config, LEVEL, "full");
         for mut fix in plan.fixes.into_iter().chain(plan.unread) {
             if is_full && !is_sink_stopped && self.applies(&fix) {

@@ -59,7 +59,9 @@ fn joined<T>(items: impl IntoIterator<Item = T>, each: impl FnMut(T) -> String) 
 /// Returns the rows of `own` that `other` lacks. A table without a key can have equal rows.
 fn without(own: &[String], other: &[String]) -> Vec<String> {
     let mut counts = BTreeMap::<&String, isize>::new();
-    other.iter().for_each(|row| *counts.entry(row).or_default() += 1);
+    for row in other.iter() {
+        *counts.entry(row).or_default() += 1;
+    }
 
     let mut rest = Vec::new();
     for row in own {
@@ -249,6 +251,7 @@ impl ExtensionCopy<'_> {
         let Some(copy) = copy else {
             return Ok(Err(source.difference("the target lacks that table", Impact::Minor)));
         };
+
         let present = match source.rows(&mut self.target).await {
             Err(error) => return copy.failure(error, WRITING).map(Err),
             Ok(rows) => rows,
@@ -317,6 +320,7 @@ pub(in crate::kind) async fn copy(
     if source.engine != ENGINE {
         return Ok(Vec::new());
     }
+
     let mut source = Database::connect(source.address(), "source", STATEMENT_TIMEOUT).await?;
     let config = &pipeline.source.config;
     let mut omitted = omitted_extension_tables(&mut source, config).await?;
@@ -335,6 +339,7 @@ pub(in crate::kind) async fn copy(
     let copies = ConfigurationTable::list(&mut target).await?;
     let document = Document { name: "extensions", sink: &pipeline.sink.name };
     let earlier: CopiedRows = document.read(&mut target).await?.unwrap_or_default();
+
     let mut run = ExtensionCopy {
         pipeline,
         endpoint,
@@ -351,6 +356,7 @@ pub(in crate::kind) async fn copy(
             Err(difference) => run.differences.push(difference),
         }
     }
+
     for group in
         outdated.chunk_by(|first, second| first.source.extension == second.source.extension)
     {

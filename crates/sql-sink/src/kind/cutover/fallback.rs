@@ -135,7 +135,9 @@ impl SqlCutover<'_> {
 
         let mut tables = selected(&way_back.source.config, &tables)?;
         if old.engine == Engine::MySql {
-            tables.iter_mut().for_each(|table| table.name.schema.clone_from(&old.name));
+            for table in tables.iter_mut() {
+                table.name.schema.clone_from(&old.name);
+            }
         }
         Ok(tables.into_iter().flat_map(|it| it.ancestors.into_iter().chain([it.name])).collect())
     }

@@ -96,6 +96,7 @@ pub(super) async fn copy(
             }
             written += 1;
         }
+
         writer.rows(&batch).await?;
         previous = Some(page);
     }

@@ -28,6 +28,7 @@ pub(super) async fn read_rows<T: DeserializeOwned>(
     {
         return Ok(Vec::new());
     }
+
     let sql = format!("SELECT source_name FROM highwater_tables WHERE {condition}");
     let rows = match target.rows(&sql).await {
         Err(error) if error.cause == Cause::NotFound => Vec::new(),

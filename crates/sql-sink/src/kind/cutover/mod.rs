@@ -156,6 +156,7 @@ impl CutoverTarget for SqlCutover<'_> {
                 Vec::new()
             }
         };
+
         let mut rejected = Vec::new();
         let mut left_out = Vec::new();
         for Omission { reason, kind, name, .. } in omissions {
@@ -199,6 +200,7 @@ impl CutoverTarget for SqlCutover<'_> {
         let definitions = self.definition_differences(pipeline, is_sink_stopped).await?;
         let mut all =
             [definitions, self.access_differences(pipeline, is_sink_stopped).await?].concat();
+
         // On the way back, the target is read-only for the operator's sessions.
         if self.target.part("options").contains(READ_WRITE_OPTION)
             && let Some(first) =
@@ -225,6 +227,7 @@ impl CutoverTarget for SqlCutover<'_> {
             let copy = extension_rows::copy(endpoints, pipeline, &self.narrowing, true);
             self.log.settle(&Box::pin(copy).await?)?;
         }
+
         self.copy_unlogged(pipeline, captured.scope(), options, marker).await?;
         self.run_steps(&captured, options, marker).await
     }
@@ -274,7 +277,9 @@ impl CutoverTarget for SqlCutover<'_> {
         let mut source = self.connect_source().await?;
         let mut target = self.connect_target().await?;
         let unseen = super::definitions::unseen(&mut source, &mut target, Some(&pipeline.sink));
-        unseen.await?.iter().for_each(|sentence| self.log.warn(sentence));
+        for sentence in &unseen.await? {
+            self.log.warn(sentence);
+        }
         Ok(())
     }
 

@@ -51,6 +51,7 @@ impl SqlCutover<'_> {
         let mut statements = vec![format!(
             "GRANT ALTER, REFERENCES, TRIGGER, CREATE VIEW, CREATE ROUTINE ON {database}.* TO {user};"
         )];
+
         // With a binary log, triggers and functions otherwise need the SUPER privilege (error 1419).
         let needs_trust = "SELECT @@log_bin AND NOT @@log_bin_trust_function_creators";
         if target.value(needs_trust).await? == "1" {
@@ -77,8 +78,10 @@ pub(super) fn freezing_postgres(name: &str) -> Vec<String> {
 pub(super) async fn grantee(database: &mut Database) -> Result<String, CommandError> {
     let engine = database.engine;
     let user = database.value("SELECT CURRENT_USER").await?;
-    Ok(match user.rsplit_once('@').filter(|_| engine == Engine::MySql) {
-        Some((user, host)) => format!("{}@{}", engine.quoted(user), engine.quoted(host)),
-        None => engine.quoted(&user),
+    Ok(match user.rsplit_once('@') {
+        Some((user, host)) if engine == Engine::MySql => {
+            format!("{}@{}", engine.quoted(user), engine.quoted(host))
+        }
+        _ => engine.quoted(&user),
     })
 }

@@ -112,9 +112,11 @@ impl RehearsalTarget for SqlCutover<'_> {
             target: self.connect_target().await?,
             writer: self.target.connect_writable(self.timeout).await?,
         };
+
         let wanted: BTreeSet<_> = lineages(scope).map(|name| scope.names.of(name)).collect();
         let existing = sessions.target.tables().await?.into_iter().map(|table| table.name);
         let copies: Vec<_> = existing.filter(|name| wanted.contains(name)).collect();
+
         let open = Unchecked::of(&mut sessions.target, &copies, scope, options).await?;
         let results = [
             self.log.settle(&differences),
@@ -122,6 +124,7 @@ impl RehearsalTarget for SqlCutover<'_> {
             self.check_foreign_keys(&mut sessions.target, &open.foreign_keys, false).await,
             self.refresh_statistics(&mut sessions.writer, &open.tables).await,
         ];
+
         let endpoints = [&self.source, &self.target];
         let accepts = |name: &str| self.log.accepts(name);
         for warning in
@@ -129,6 +132,7 @@ impl RehearsalTarget for SqlCutover<'_> {
         {
             self.warn_once(&warning);
         }
+
         let unlogged = self.unlogged_obstacles(pipeline, options.clone()).await?;
         Ok(results.into_iter().filter_map(Result::err).chain(unlogged).collect())
     }
@@ -140,6 +144,7 @@ impl SqlCutover<'_> {
         if [self.source.engine, self.target.engine] != [Engine::MySql; 2] {
             return Ok(Vec::new());
         }
+
         let configs = [&pipeline.source.config, &pipeline.sink.config];
         let Some(schema) = Schema::of([&self.source, &self.target], configs, &self.narrowing)
         else {
@@ -235,8 +240,10 @@ async fn add_cascades(
                FROM information_schema.referential_constraints \
                WHERE constraint_schema = DATABASE() AND update_rule IN ('RESTRICT', 'NO ACTION')";
     let rules = source.rows(sql).await?;
+
     let acts = |key: &ForeignKey, changes: &Changes| {
         let name = [&key.table.schema, &key.table.table, &key.name];
+
         let rule = rules.iter().find(|row| row.iter().take(3).eq(name)).and_then(|row| row.last());
         let least = match rule.map(String::as_str) {
             Some("RESTRICT" | "NO ACTION") => return false,
@@ -246,6 +253,8 @@ async fn add_cascades(
         };
         !captured.contains(&key.parent) || changes.effect(&key.parent) >= Some(least)
     };
+
+    // An action can trigger another one, so the search repeats until it finds no further table.
     while let Some(key) = keys.iter().find(|it| !changes.is_whole(&it.table) && acts(it, changes)) {
         changes.add_table(&key.table);
     }

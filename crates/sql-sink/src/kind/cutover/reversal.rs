@@ -76,6 +76,7 @@ impl ReversalTarget for SqlCutover<'_> {
             let copy = scope.names.of(name);
             back.of(&copy) != *name || new.engine == Engine::MySql && copy.schema != new.name
         };
+
         if options.folds_names || lineages(scope).any(is_renamed) {
             return Err(refused("--reverse needs the same names in both databases", OMIT));
         }
@@ -92,13 +93,20 @@ impl ReversalTarget for SqlCutover<'_> {
         self.warn_of_unshared(scope, &tables);
 
         let (key, list) = table_list(scope, tables);
-        plan.source_settings.extend((!list.is_empty()).then(|| (key.to_owned(), list.into())));
+        if !list.is_empty() {
+            plan.source_settings.insert(key.to_owned(), list.into());
+        }
+
         let level = Some(pipeline.sink.setting(LEVEL)).filter(|level| !level.is_empty());
         plan.sink_settings.insert(LEVEL.to_owned(), level.as_deref().unwrap_or("none").into());
+
         let merged =
             || refused("--reverse cannot tell apart the roles that were mapped to one", OMIT);
         let roles = role_map(&pipeline.sink)?.inverted().ok_or_else(merged)?;
-        plan.sink_settings.extend((!roles.is_empty()).then(|| (ROLE_MAP.to_owned(), roles.into())));
+        if !roles.is_empty() {
+            plan.sink_settings.insert(ROLE_MAP.to_owned(), roles.into());
+        }
+
         // The old tables have the names, and perhaps the server id, by which a sink knows its source.
         plan.sink_settings.insert("source.check.enabled".to_owned(), "false".into());
         if old.engine == Engine::MySql {
@@ -109,6 +117,7 @@ impl ReversalTarget for SqlCutover<'_> {
                     old.engine.quoted(&name)
                 ));
             }
+
             // Only a full schema copy creates them again. Otherwise the sink's checks name them.
             let mut triggers = old.rows(MYSQL_TRIGGERS).await?;
             triggers.retain(|row| {
@@ -162,6 +171,7 @@ impl ReversalTarget for SqlCutover<'_> {
         if old.server != self.connect_target().await?.server {
             return mysql_guard(&mut old).await;
         }
+
         Ok(vec![format!(
             "-- The server is shared, so REVOKE INSERT, UPDATE, DELETE ON {}.* FROM every user but {}. \
              Grant them again if you go back.",
@@ -187,7 +197,7 @@ impl ReversalTarget for SqlCutover<'_> {
                 "SET GLOBAL read_only = OFF;".to_owned(),
             ),
         };
-        Ok(Vec::from_iter((target.value(is_guarded).await? == "1").then_some(sql)))
+        if target.value(is_guarded).await? == "1" { Ok(vec![sql]) } else { Ok(Vec::new()) }
     }
 }
 
@@ -217,6 +227,7 @@ impl SqlCutover<'_> {
         else {
             return Ok(());
         };
+
         Err(refused(
             &format!("--reverse cannot write to the {}", error.what),
             format!(
@@ -230,12 +241,13 @@ impl SqlCutover<'_> {
 /// Returns the statements that make a MySQL server read-only, except for the session's user.
 async fn mysql_guard(old: &mut Database) -> Result<Vec<String>, CommandError> {
     let user = grantee(old).await?;
-    let mut statements = match old.value("SELECT VERSION()").await?.contains("MariaDB") {
-        true => vec![format!("GRANT READ_ONLY ADMIN ON *.* TO {user};")],
-        false => vec![
+    let mut statements = if old.value("SELECT VERSION()").await?.contains("MariaDB") {
+        vec![format!("GRANT READ_ONLY ADMIN ON *.* TO {user};")]
+    } else {
+        vec![
             "SET GLOBAL super_read_only = OFF;".to_owned(),
             format!("GRANT CONNECTION_ADMIN ON *.* TO {user};"),
-        ],
+        ]
     };
     statements.push("SET GLOBAL read_only = ON; -- applies to the whole server".to_owned());
     Ok(statements)
@@ -258,9 +270,10 @@ fn table_list(scope: Scope<'_>, tables: Vec<TableName>) -> (&'static str, String
     let wanted: BTreeSet<_> = lineages(scope).map(|name| scope.names.of(name)).collect();
     let (copies, others): (Vec<_>, Vec<_>) =
         tables.into_iter().partition(|name| wanted.contains(name));
-    let (key, names) = match scope.is_whole {
-        true => ("table.exclude.list", others),
-        false => ("table.include.list", copies),
+    let (key, names) = if scope.is_whole {
+        ("table.exclude.list", others)
+    } else {
+        ("table.include.list", copies)
     };
     (key, names.iter().map(|name| name_pattern(&name.to_string())).collect::<Vec<_>>().join(","))
 }

@@ -67,6 +67,7 @@ pub(crate) async fn refresh(way_back: &Pipeline, source: &Endpoint) -> Result<()
         triggers.retain(|trigger| tables.iter().any(|it| it.name.table == trigger.table));
         record.triggers = Some(triggers);
     }
+
     if record != StandbyRecord::read(&mut old, sink).await? {
         StandbyRecord::document(sink).store(&target, &record).await?;
     }
@@ -83,6 +84,7 @@ impl SqlCutover<'_> {
         if record.is_rewound {
             return Ok(());
         }
+
         record.is_rewound = true;
         StandbyRecord::document(sink).store(&self.target, &record).await?;
 

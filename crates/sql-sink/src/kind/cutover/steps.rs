@@ -64,6 +64,7 @@ impl SqlCutover<'_> {
         let format = options.base.table_format.as_deref();
         let names = self.connect_target().await?.target_names(&source, format).await?;
         let names = names.folded(options.folds_names);
+
         let own = all.iter().map(|table| &table.name);
         let left_out = own
             .filter(|name| source.engine == Engine::Postgres || name.schema == source.name)
@@ -88,6 +89,7 @@ impl SqlCutover<'_> {
         let scope = captured.scope();
         let mut found =
             definitions::compare(addresses, scope, &options, sink, is_sink_stopped).await?;
+
         // An administrator may have created the publication through which the pipeline reads.
         let own = format!("publication {}", publication(pipeline));
         found.retain(|difference| difference.name != own);
@@ -106,6 +108,7 @@ impl SqlCutover<'_> {
             target: self.connect_target().await?,
             writer: self.target.connect_writable(self.timeout).await?,
         };
+
         if !left_out.is_empty() {
             self.log.warn(&format!("the pipeline does not copy {}", listed(left_out)));
         }
@@ -142,6 +145,7 @@ impl SqlCutover<'_> {
             Engine::Postgres => "SELECT, UPDATE ON SEQUENCE",
             Engine::MySql => "SELECT, INSERT, ALTER ON",
         };
+
         for gap in counter_gaps(source, target, scope).await? {
             match gap {
                 CounterGap::Behind { object, statement, .. } => match writer.rows(&statement).await
@@ -258,6 +262,7 @@ impl SqlCutover<'_> {
                 ),
             ));
         }
+
         self.log.say("foreign keys", &format!("{} checked", keys.len()));
         Ok(())
     }
@@ -280,6 +285,7 @@ impl SqlCutover<'_> {
                 ),
                 Engine::MySql => format!("ANALYZE TABLE {name}"),
             };
+
             let rows = writer.rows(&sql).await?;
             if rows.iter().flatten().any(|field| field.eq_ignore_ascii_case("error")) {
                 skipped.push(table);
@@ -298,6 +304,8 @@ impl SqlCutover<'_> {
 fn listed(tables: &[&TableName]) -> String {
     let mut names: Vec<_> = tables.iter().take(NAMED_TABLES).map(ToString::to_string).collect();
     let others = tables.len() - names.len();
-    names.extend((others > 0).then(|| format!("and {others} more tables")));
+    if others > 0 {
+        names.push(format!("and {others} more tables"));
+    }
     printable(names.join(", ").as_bytes())
 }

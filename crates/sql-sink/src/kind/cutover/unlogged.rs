@@ -123,8 +123,12 @@ impl Table {
         let names = self.columns.iter().map(|column| &*column.name);
         let names: Vec<_> =
             names.filter(|it| proven.is_none_or(|all| !all.contains(*it))).collect();
+        if names.is_empty() {
+            return None;
+        }
+
         let name = format!("values of {} ({})", self.name, names.join(", "));
-        (!names.is_empty()).then(|| printable(name.as_bytes()))
+        Some(printable(name.as_bytes()))
     }
 
     /// Returns the statement for a copy that the schema level has not created.
@@ -141,9 +145,12 @@ impl Table {
                 if is_text { collation } else { "" }
             )
         };
+
         let mut parts: Vec<_> = self.columns.iter().map(definition).collect();
         let key: Vec<_> = key.iter().map(|column| engine.quoted(&column.name)).collect();
-        parts.extend((!key.is_empty()).then(|| format!("PRIMARY KEY ({})", key.join(", "))));
+        if !key.is_empty() {
+            parts.push(format!("PRIMARY KEY ({})", key.join(", ")));
+        }
         let kind = if engine == Engine::Postgres { "UNLOGGED TABLE" } else { "TABLE" };
         format!("CREATE {kind} {} ({})", self.copy.quoted(engine), parts.join(", "))
     }
@@ -159,6 +166,7 @@ impl Table {
         let list = |part: &dyn Fn(&Column) -> String| {
             self.columns.iter().map(part).collect::<Vec<_>>().join(", ")
         };
+
         let selection = list(&|it| it.selection(engine));
         let from = self.name.quoted(Engine::Postgres);
         reader.rows(&format!("DECLARE unlogged NO SCROLL CURSOR WITH HOLD FOR SELECT {selection} FROM ONLY {from}")).await?;
@@ -168,6 +176,7 @@ impl Table {
             list(&|it| engine.quoted(&it.name)),
             if engine == Engine::Postgres { "OVERRIDING SYSTEM VALUE " } else { "" }
         );
+
         loop {
             let mut statements = Vec::<String>::new();
             let mut add = |row: Fields| {
@@ -179,6 +188,7 @@ impl Table {
                     None => statements.push(format!("{start}({values})")),
                 }
             };
+
             reader.each(&format!("FETCH {PAGE_ROWS} FROM unlogged"), &mut add).await?;
             if statements.is_empty() {
                 return reader.rows("CLOSE unlogged").await.map(drop);
@@ -204,6 +214,7 @@ fn rules_of(connector: &Connector, table: &TableName) -> Result<ColumnRules, Com
             ),
         )
     };
+
     let mut config = Config::default();
     for (key, value) in connector.config.as_object().into_iter().flatten() {
         let value = plain(value);
@@ -216,6 +227,7 @@ fn rules_of(connector: &Connector, table: &TableName) -> Result<ColumnRules, Com
             config = config.with(key, &value);
         }
     }
+
     ColumnRules::read(&config)
         .map_err(|it| refusal(format!("has a column rule that {}", it.message)))
 }
@@ -233,11 +245,16 @@ async fn columns(
          SELECT nspname || '.' || relname, relkind = 'p' OR id = {id} FROM up JOIN pg_class c ON c.oid = id
          JOIN pg_namespace n ON n.oid = relnamespace"
     );
+
     let mut names = Vec::new();
     let mut related = Vec::new();
     for [name, is_own] in source.rows(&parents).await?.into_iter().flat_map(<[String; 2]>::try_from)
     {
-        if is_own == "t" { &mut names } else { &mut related }.push(name);
+        if is_own == "t" {
+            names.push(name);
+        } else {
+            related.push(name);
+        }
     }
 
     let sql = format!(
@@ -245,6 +262,7 @@ async fn columns(
          LEFT JOIN pg_constraint ON conrelid = attrelid AND contype = 'p'
          WHERE attrelid = {id} AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum"
     );
+
     let mut columns = Vec::new();
     let mut has_whole_key = true;
     for [name, declared, key] in
@@ -261,6 +279,7 @@ async fn columns(
             rules.apply_any(&names, &related, &mut column, length);
             column
         });
+
         let is_left_out = own.is_excluded
             || of_sink.is_excluded
             || match own.mask {
@@ -280,7 +299,13 @@ async fn columns(
             columns.push(Column { name, parsed, key: key.parse().ok(), mask: own.mask });
         }
     }
-    columns.iter_mut().for_each(|column| column.key = column.key.filter(|_| has_whole_key));
+
+    // A part of a key does not identify rows.
+    if !has_whole_key {
+        for column in &mut columns {
+            column.key = None;
+        }
+    }
     Ok(columns)
 }
 
@@ -294,6 +319,7 @@ impl SqlCutover<'_> {
         let mut hides_columns = !pipeline.sink.setting("field.exclude.list").is_empty();
         let mut hides_tables = false;
         let Some(first) = tables.first() else { return Ok(()) };
+
         for connector in [&pipeline.source, &pipeline.sink] {
             hides_columns |= !rules_of(connector, &first.name)?.is_empty();
             hides_tables |= EXCLUSIONS.iter().any(|key| !connector.setting(key).is_empty());
@@ -309,6 +335,7 @@ impl SqlCutover<'_> {
             .filter_map(|table| table.unproven(proven.get(&table.name)))
             .filter(|name| !self.log.accepts(name))
             .collect();
+
         if doubts.is_empty() {
             return Ok(());
         }
@@ -337,6 +364,7 @@ impl SqlCutover<'_> {
         let engine = target.engine;
         let condition = format!("target_table = {ROW} AND connector = {}", engine.literal(sink));
         let claimed = marker::read_rows::<Vec<String>>(&mut target, &condition).await?.concat();
+
         let mut filled = Vec::new();
         for Table { copy, .. } in tables {
             let name = copy.quoted(engine);
@@ -363,9 +391,11 @@ impl SqlCutover<'_> {
         names.retain(|name| scope.tables.iter().any(|table| table.name == *name));
         let Some(first) = names.first() else { return Ok(Vec::new()) };
         let rules = [rules_of(&pipeline.source, first)?, rules_of(&pipeline.sink, first)?];
+
         let existing = self.connect_target().await?.tables().await?;
         let exists = |copy: &TableName| existing.iter().any(|table| table.name == *copy);
         let mut tables = Vec::new();
+
         for name in names {
             let copy = scope.names.of(&name);
             if !exists(&copy)
@@ -376,7 +406,9 @@ impl SqlCutover<'_> {
                 return Err(refused(&what, format!("alter it with SET LOGGED, then {RETRY}")));
             }
             let columns = columns(&mut source, &name, &rules, options).await?;
-            tables.extend((!columns.is_empty()).then_some(Table { name, copy, columns }));
+            if !columns.is_empty() {
+                tables.push(Table { name, copy, columns });
+            }
         }
         Ok(tables)
     }
@@ -408,6 +440,7 @@ impl SqlCutover<'_> {
             Ok(tables) => tables,
             Err(error) => return Ok(vec![error]),
         };
+
         let existing = self.connect_target().await?.tables().await?;
         let results = [
             self.refuse_renames(pipeline, &tables).await,
@@ -432,10 +465,13 @@ impl SqlCutover<'_> {
 
         let existing = self.connect_target().await?.tables().await?;
         let exists = |copy: &TableName| existing.iter().any(|table| table.name == *copy);
+
         self.refuse_renames(pipeline, &tables).await?;
         self.refuse_foreign_rows(&marker.sink, &tables, &existing).await?;
+
         let claims: Vec<_> = tables.iter().map(|it| it.copy.quoted(self.target.engine)).collect();
         marker::store_row(&self.target, ROW, &marker.sink, &claims).await?;
+
         let mut source = self.connect_source().await?;
         for Table { name, .. } in &tables {
             marker.unlogged_tables.insert(name.to_string(), row_versions(&mut source, name).await?);
@@ -445,6 +481,7 @@ impl SqlCutover<'_> {
         let mut writer = self.target.connect_writable(self.timeout).await?;
         let mut prefix = "";
         let mut collation = "";
+
         if engine == Engine::MySql {
             writer.rows("SET sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO', foreign_key_checks = 0").await?;
             let is_mariadb =
@@ -468,9 +505,11 @@ impl SqlCutover<'_> {
             if engine == Engine::Postgres && !writer.rows(&absence).await?.is_empty() {
                 writer.rows(&format!("CREATE SCHEMA {schema}")).await?;
             }
-            let sql = match exists(&table.copy) {
-                true => format!("{prefix}DELETE FROM {only}{}", table.copy.quoted(engine)),
-                false => table.creation(engine, collation),
+
+            let sql = if exists(&table.copy) {
+                format!("{prefix}DELETE FROM {only}{}", table.copy.quoted(engine))
+            } else {
+                table.creation(engine, collation)
             };
             writer.rows(&sql).await?;
         }

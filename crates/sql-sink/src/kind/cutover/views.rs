@@ -41,6 +41,7 @@ impl SqlCutover<'_> {
         if [self.source.engine, self.target.engine] != [Engine::Postgres; 2] {
             return Ok(Vec::new());
         }
+
         let mut source = Database::connect(self.source.address(), "source", self.timeout).await?;
         let rows = source.rows(POPULATED).await?.into_iter().flat_map(<[String; 2]>::try_from);
         let mut views: Vec<_> =
@@ -93,6 +94,7 @@ impl SqlCutover<'_> {
                     Ok(_) => {}
                 }
             }
+
             if failures.len() == waiting.len() {
                 return Ok(failures
                     .iter()

@@ -84,13 +84,14 @@ fn other_design(source: &Table, wanted: &Table, actual: &Table) -> Option<String
     if let Some(column) = actual.columns.iter().find(differs) {
         return Some(format!("column {}", column.name));
     }
+
     if actual.key != wanted.key {
         return Some("the primary key".to_owned());
     }
 
     let has_own_partitions = actual.partitioning == source.partitioning
         && actual.partitions.iter().any(|own| !source.partitions.contains(own));
-    has_own_partitions.then(|| "the partitions".to_owned())
+    if has_own_partitions { Some("the partitions".to_owned()) } else { None }
 }
 
 fn shared_parts(editor: Editor<'_>, source: &Table, wanted: &Table) -> Created {

@@ -45,7 +45,9 @@ impl Gap<'_> {
 fn columns_by_table(items: &[Item]) -> BTreeMap<&TableName, Vec<&Item>> {
     let mut tables = BTreeMap::<_, Vec<_>>::new();
     for column in items.iter().filter(|item| item.class() == Class::Column) {
-        column.relation.iter().for_each(|table| tables.entry(table).or_default().push(column));
+        if let Some(table) = &column.relation {
+            tables.entry(table).or_default().push(column);
+        }
     }
     tables
 }
@@ -65,6 +67,7 @@ impl Survey {
         let unlogged = source.items.iter().filter(|item| item.is_unlogged && !self.copies_all());
         let mut unlogged: BTreeSet<_> = unlogged.filter_map(|item| item.relation.clone()).collect();
         unlogged.retain(|name| names.get(name).is_none_or(|copy| !existing.contains(copy)));
+
         for mut item in std::mem::take(&mut source.items) {
             let is_excluded = item.root.as_ref().is_some_and(|root| {
                 !names.contains_key(root)
@@ -74,7 +77,11 @@ impl Survey {
             for name in item.root.iter_mut().chain(&mut item.relation) {
                 *name = names.get(name).unwrap_or(name).clone();
             }
-            if is_excluded { &mut self.excluded } else { &mut source.items }.push(item);
+            if is_excluded {
+                self.excluded.push(item);
+            } else {
+                source.items.push(item);
+            }
         }
         self.source = source;
     }
@@ -132,11 +139,14 @@ impl Survey {
 
         let spelled = |item: &Item| {
             let mut tokens = tokens(&item.content, self.engine == Engine::MySql);
-            if let Some(alias) = only_alias(&tokens).filter(|_| class == Class::View) {
+            if let Some(alias) = only_alias(&tokens)
+                && class == Class::View
+            {
                 tokens = unqualified(&tokens, |name| name == alias);
             }
             canonical(&if self.is_relocated() { self.restored(&tokens) } else { tokens })
         };
+
         // These contents are not SQL that the server has printed, so that a space can matter.
         let is_verbatim = || {
             matches!(
@@ -144,6 +154,7 @@ impl Survey {
                 Class::Routine | Class::Type | Class::Detail | Class::Name | Class::Other
             ) && !self.is_relocated()
         };
+
         !(source.is_unreadable || target.is_unreadable)
             && (source.content == target.content
                 || self.ledger.has_spelling(source, target)
@@ -157,6 +168,7 @@ impl Survey {
             self.target.items.iter().map(|item| (item.key(), item)).collect();
         let moved = self.moved_keys();
         let mut gaps = Vec::new();
+
         for source in &self.source.items {
             let key = source.key();
             match unpaired.remove(moved.get(&key).unwrap_or(&key)) {
@@ -179,6 +191,7 @@ impl Survey {
             None => self.extent.is_whole || self.owns(item),
         };
         gaps.extend(unpaired.into_values().filter(is_relevant).map(Gap::Surplus));
+
         let lone = gaps.iter().filter(|gap| !matches!(gap, Gap::Changed { .. }));
         let lone: BTreeSet<_> = lone.map(|gap| gap.item().key()).collect();
         gaps.retain(|gap| {
@@ -189,6 +202,7 @@ impl Survey {
         if self.source.is_mariadb != self.target.is_mariadb {
             gaps.retain(|gap| !gap.may_be_translation());
         }
+
         gaps.extend(self.column_orders());
         gaps
     }
@@ -198,6 +212,7 @@ impl Survey {
         if !self.is_relocated() {
             return BTreeMap::new();
         }
+
         let keys = |side: &Inventory| {
             let keys = side.items.iter().filter(|it| it.relation.is_none()).map(Item::key);
             let pair = |key: String| (self.restored(&tokens(&key, false)).join(" "), key.clone());

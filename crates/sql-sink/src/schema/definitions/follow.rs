@@ -85,8 +85,9 @@ impl Pass {
     /// Corrects the reason why a MySQL table has no partitions, if the cut-over adds them.
     pub(in crate::schema) fn postpone_partitioning(&self, omissions: &mut [Omission]) {
         if self.survey.engine == Engine::MySql && self.survey.copies_all() {
-            let own = omissions.iter_mut().filter(|own| own.kind == "partitioning");
-            own.for_each(|own| own.reason = Reason::AtCutover);
+            for own in omissions.iter_mut().filter(|own| own.kind == "partitioning") {
+                own.reason = Reason::AtCutover;
+            }
         }
     }
 
@@ -107,6 +108,7 @@ impl Pass {
         let mut gaps = self.survey.gaps();
         gaps.retain(|gap| planner.moment(gap) <= moment);
         gaps.sort_by_key(|gap| !matches!(gap, Gap::Surplus(_)));
+
         let mut rewritten = Vec::new();
         let mut mappings = Vec::new();
         if moment == Moment::Stopped && self.survey.engine == Engine::MySql {
@@ -137,11 +139,14 @@ impl Pass {
                     failure.get_or_insert_with(|| omission(item, error.what.clone(), sql));
                     continue;
                 }
+
                 failure = None;
                 planner.gone.extend(attempt.dropped);
                 if is_changed {
                     self.repaired.insert(item.key());
-                    rewritten.extend(is_respelled(item).then(|| item.clone()));
+                    if is_respelled(item) {
+                        rewritten.push(item.clone());
+                    }
                 }
                 break;
             }

@@ -117,6 +117,7 @@ impl Item {
         for start in [COMMENT, "state of ", "version of "] {
             keys.extend(own.strip_prefix(start).map(str::to_owned));
         }
+
         if let Some(relation) = &self.relation {
             keys.extend(RELATIONS.map(|kind| format!("{kind} {relation}")));
             keys.extend(self.column.iter().map(|name| format!("column {name} of {relation}")));

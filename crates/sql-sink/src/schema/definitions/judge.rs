@@ -35,6 +35,7 @@ impl Survey {
                 Gap::Surplus(_) => "exists only in the target",
                 Gap::Changed { .. } => "differs from the source's",
             };
+
             let is_pending =
                 || self.is_created_later(gap) || !planner.plan(gap).attempts.is_empty();
             differences.push(if !is_finished && is_pending() {
@@ -46,6 +47,7 @@ impl Survey {
                 Difference::new(&key, state, impact).with_sql(self.remedy(gap))
             });
         }
+
         differences.sort_by(|first, second| first.name.cmp(&second.name));
         differences
     }
@@ -181,6 +183,7 @@ impl Survey {
             }
             Gap::Changed { source, target } => vec![target.subject.clone() + &source.alteration],
         };
+
         // A line break would be printed as an escape.
         if statements.iter().any(|sql| sql.is_empty() || sql.contains(char::is_control)) {
             return Vec::new();

@@ -165,6 +165,7 @@ pub(crate) async fn differences(
         let sql = Records::query(&engine.literal(sink));
         rows = target.rows(&sql).await.map_err(unreadable_catalog)?;
     }
+
     let mut survey = Survey::new(engine, extent, Records::parse(rows));
     let inventory = survey.read(&mut source, &survey.extent.names, &survey.extent.roles).await?;
     survey.read_target(&mut target).await?;

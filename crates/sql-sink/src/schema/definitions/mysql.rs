@@ -28,16 +28,22 @@ pub(super) async fn read(
     let mut schemas: Vec<_> = names.keys().filter_map(|name| name.schema.as_deref()).collect();
     schemas.dedup();
     let schemas: String = schemas.iter().map(|name| reader.literal(name) + ", ").collect();
+
     let sql = format!(
         "SELECT table_schema, table_name, table_type, engine, table_collation, table_comment, create_options
          FROM information_schema.tables WHERE table_schema IN ({schemas}DATABASE())
          AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')"
     );
+
     // Such a server lists a table under another name than the one that it was given.
+
     let ignores_case = reader.rows("SELECT @@lower_case_table_names").await?.concat() != ["0"];
     let folded = |name: &TableName| name.to_string().to_lowercase();
-    let given: BTreeMap<_, _> =
-        names.keys().filter(|_| ignores_case).map(|name| (folded(name), name)).collect();
+    let mut given = BTreeMap::new();
+    if ignores_case {
+        given.extend(names.keys().map(|name| (folded(name), name)));
+    }
+
     let mut items = Vec::new();
     for row in reader.rows(&sql).await? {
         let [schema, table, facts @ ..] = &row[..] else { continue };
@@ -58,6 +64,7 @@ pub(super) async fn read(
     let others = reader.others().await?;
     items.extend(others.into_iter().map(|it| other(it, &catalog.default_schema, destination)));
     items.extend(trigger_orders(reader).await?);
+
     let grants = Grants::new(reader.rows("SHOW GRANTS").await?.concat(), ignores_case);
     let hidden = grants.hidden_kinds(&catalog.default_schema);
     let hidden_kinds = hidden.flat_map(|own| own.kinds).copied().collect();
@@ -125,7 +132,10 @@ impl Parts<'_> {
             let Some((name, value)) = option.split_once('=') else { continue };
             items.push(self.set_by(option, self.item("option", &name.to_lowercase(), value)));
         }
-        items.extend((kind != "BASE TABLE").then(|| self.item("versioning", "", "")));
+
+        if kind != "BASE TABLE" {
+            items.push(self.item("versioning", "", ""));
+        }
         items
     }
 
@@ -145,6 +155,7 @@ impl Parts<'_> {
             ("clauses of column", clauses.join(" ")),
             ("comment on column", comment),
         ];
+
         let clause = format!("MODIFY {}", column.definition(ENGINE));
         let item = |(kind, content): &(&str, String)| Item {
             column: Some(column.name.clone()),
@@ -213,6 +224,7 @@ fn other(other: Other, database: &str, destination: &str) -> Item {
     let own = unqualified(&tokens(&definition, true), |it| identifier(it) == database);
     let modes = sql_mode.iter().flat_map(|modes| modes.split(','));
     let modes = modes.filter(|mode| *mode != "NO_AUTO_CREATE_USER");
+
     let content = modes.chain(own).collect::<Vec<_>>().join(" ");
     let creation = moved_definition(&definition, database, destination).unwrap_or_default();
     let alteration = match kind.as_str() {
@@ -223,6 +235,7 @@ fn other(other: Other, database: &str, destination: &str) -> Item {
         }
         _ => String::new(),
     };
+
     Item {
         removal: format!("DROP {} {}", kind.to_uppercase(), ENGINE.quoted(&name)),
         is_unreadable: definition.is_empty(),

@@ -180,6 +180,7 @@ impl<'a> Planner<'a> {
         if !(self.may_change(target) || is_own_partitioning) || may_be_hidden {
             return;
         }
+
         if !target.removal.is_empty() {
             self.after_dependents(target, &[&target.removal], plan);
         } else if *engine == Engine::MySql && target.column.is_some() {
@@ -266,6 +267,7 @@ impl<'a> Planner<'a> {
             if !seen.insert(dependent.clone()) {
                 continue;
             }
+
             let Some(&item) = self.objects.get(dependent.as_str()) else {
                 // An implicit object, such as an array type, goes with its owner.
                 self.release(dependent, seen, attempt)?;
@@ -289,6 +291,7 @@ impl<'a> Planner<'a> {
                 _ if self.survey.owns(item) && !item.removal.is_empty() => item.removal.clone(),
                 _ => return Err(item),
             };
+
             self.release(dependent, seen, attempt)?;
             attempt.statements.push(sql);
             attempt.dropped.push(item.id());

@@ -132,6 +132,7 @@ impl<'a> LinkedColumn<'a> {
         if !matches!(kind, SqlType::Integer(_)) {
             new.identity.clear();
         }
+
         if !holds(kind, kind_of(engine, &self.original)) {
             new.other_clauses = format!("{NARROWED}{}'", self.original.declared);
         } else if unnarrowed(self.actual).is_some() {

@@ -16,7 +16,7 @@ impl<'a> PartitionList<'a> {
         method.retain(|word| !word.starts_with("/*!") && *word != "*/");
         let list = method.pop().filter(|list| list.starts_with("(PARTITION "))?;
         let has_bounds = matches!(method[..], [_, _, "RANGE" | "LIST", ..]);
-        has_bounds.then(|| Self { method, partitions: items(list) })
+        if has_bounds { Some(Self { method, partitions: items(list) }) } else { None }
     }
 
     /// Parses two clauses that differ only in their partitions.
@@ -34,7 +34,11 @@ impl<'a> PartitionList<'a> {
 }
 
 fn addition(partitions: &[&str]) -> Option<String> {
-    (!partitions.is_empty()).then(|| format!("ADD PARTITION ({})", partitions.join(", ")))
+    if partitions.is_empty() {
+        return None;
+    }
+
+    Some(format!("ADD PARTITION ({})", partitions.join(", ")))
 }
 
 /// Returns the clause that adds the `wanted` partitions which follow the last `actual` one.

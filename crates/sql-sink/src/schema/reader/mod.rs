@@ -62,16 +62,16 @@ impl Reader<'_> {
             Self::Own(target, _) => target.query(sql).await?,
         };
         let [default_schema, version] = <[String; 2]>::try_from(facts.concat()).unwrap_or_default();
-        let (tables, prerequisites, collations) = Default::default();
         let is_mariadb = version.contains("MariaDB");
+
         Ok(Catalog {
             engine,
             foreign: None,
             is_mariadb,
             default_schema,
-            tables,
-            prerequisites,
-            collations,
+            tables: Vec::new(),
+            prerequisites: Vec::new(),
+            collations: Vec::new(),
             unread: Vec::new(),
             has_unread_constraints: false,
         })

@@ -38,10 +38,12 @@ pub(super) async fn tables(
         let Some(mut table) = created.get(1).and_then(|text| parse(name, text)) else { continue };
         let [schema, own] = [name.schema.as_deref().unwrap_or_default(), name.table.as_str()]
             .map(|part| reader.literal(part));
+
         let sql = format!(
             "SELECT column_name, collation_name FROM information_schema.columns
              WHERE table_schema = {schema} AND table_name = {own} AND collation_name IS NOT NULL"
         );
+
         for row in reader.rows(&sql).await? {
             let [name, collation] = &row[..] else { continue };
             if let Some(column) = table.columns.iter_mut().find(|column| column.name == *name) {
@@ -134,6 +136,7 @@ fn column(line: &str, parts: &[&str]) -> Option<Column> {
         };
         rest = &rest[used..];
     }
+
     column.other_clauses = others.join(" ");
     Some(column)
 }
@@ -141,7 +144,10 @@ fn column(line: &str, parts: &[&str]) -> Option<Column> {
 /// Returns the column names in a parenthesized list, or nothing if the list has an expression.
 fn column_list(list: &str) -> Vec<String> {
     let name = |item: &str| {
-        item.rfind('`').filter(|_| item.starts_with('`')).map(|end| identifier(&item[..=end]))
+        if !item.starts_with('`') {
+            return None;
+        }
+        item.rfind('`').map(|end| identifier(&item[..=end]))
     };
     items(list).into_iter().map(name).collect::<Option<_>>().unwrap_or_default()
 }
@@ -154,6 +160,7 @@ fn object(table: &TableName, line: &str, parts: &[&str]) -> Option<Object> {
         columns,
         ..Object::default()
     };
+
     Some(match parts {
         ["KEY", name, list, ..] => named(ObjectKind::Index, name, column_list(list)),
         ["UNIQUE", "KEY", name, list, ..] => named(ObjectKind::Unique, name, column_list(list)),
@@ -200,6 +207,7 @@ pub(super) async fn others(reader: &mut Reader<'_>) -> Result<Vec<Other>> {
          WHERE trigger_schema = DATABASE() ORDER BY event_object_table, action_order",
         "SELECT 'event', event_name, '', DATABASE() FROM information_schema.events WHERE event_schema = DATABASE()",
     ];
+
     let mut others = Vec::new();
     for sql in queries {
         for row in reader.rows(sql).await? {
@@ -210,6 +218,7 @@ pub(super) async fn others(reader: &mut Reader<'_>) -> Result<Vec<Other>> {
                 "event" => (created.get(1), created.get(3)),
                 _ => (created.get(1), created.get(2)),
             };
+
             let definition = definition.cloned().unwrap_or_default();
             // The target may lack the definer, and only an administrator may name another user.
             let definer =
@@ -218,7 +227,11 @@ pub(super) async fn others(reader: &mut Reader<'_>) -> Result<Vec<Other>> {
                 || definition.clone(),
                 |word| definition.replacen(&format!(" {word}"), "", 1),
             );
-            let table = (!table.is_empty()).then_some(TableName { schema: Some(schema), table });
+            let table = if table.is_empty() {
+                None
+            } else {
+                Some(TableName { schema: Some(schema), table })
+            };
             others.push(Other { kind, name, table, definition, sql_mode: sql_mode.cloned() });
         }
     }

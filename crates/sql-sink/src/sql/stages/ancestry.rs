@@ -236,7 +236,7 @@ fn record_key(binding: &Binding) -> Option<TableColumns> {
     let own = &binding.shape.key;
     let is_own = |column: &Column| own.iter().any(|at| binding.column(*at) == Some(column));
     let is_same = own.len() == key.columns.len() && key.columns.iter().all(is_own);
-    is_same.then_some(key)
+    if is_same { Some(key) } else { None }
 }
 
 /// Returns the values of `columns` in a record's row, with `None` for NULL.
@@ -244,7 +244,7 @@ fn values(binding: &Binding, row: &Row, columns: &TableColumns) -> Option<Vec<Op
     let value = |column: &Column| {
         let is_column = |at: &usize| binding.column(*at).is_some_and(|it| it.name == column.name);
         let cell = row.get(binding.written().find(is_column)?)?;
-        (!cell.is_missing()).then(|| cell.text().map(str::to_owned))
+        if cell.is_missing() { None } else { Some(cell.text().map(str::to_owned)) }
     };
     columns.columns.iter().map(value).collect()
 }
@@ -259,5 +259,5 @@ fn fold(column: &Column, text: &str) -> Option<String> {
         SqlType::Text(_) => !Spelling::of(text).has_other,
         _ => false,
     };
-    is_decidable.then_some(folded)
+    if is_decidable { Some(folded) } else { None }
 }

@@ -136,6 +136,7 @@ pub(crate) fn stages(
             candidates.push(stages.len());
             stages.push(Vec::new());
         }
+
         let stage = candidates[first];
         stages[stage].push(index);
 

@@ -146,7 +146,7 @@ impl SqlCutover<'_> {
             let [schema, table, name, bytes] = row.try_into().ok()?;
             let step =
                 RemainingStep { name: format!("{kind} {name}"), time: time_for(&bytes, rate) };
-            copied.contains(&TableName { schema, table }).then_some(step)
+            if copied.contains(&TableName { schema, table }) { Some(step) } else { None }
         };
 
         let unlogged = source.rows(UNLOGGED).await?.into_iter();

@@ -72,10 +72,12 @@ impl Pass {
         let planner = Planner::new(&self.survey);
         let mut gaps = self.survey.gaps();
         gaps.retain(may_rebuild);
+
         // Partitions need the final keys and types.
         gaps.sort_by_key(|gap| {
             (!matches!(gap, Gap::Surplus(_)), gap.item().class() == Class::Partitioning)
         });
+
         // Under column rules, a missing column may be an excluded one.
         let has_all_columns = !self.survey.ledger.copies_partitions;
         let lagging: BTreeSet<_> = gaps
@@ -91,6 +93,7 @@ impl Pass {
             let Some(table) = item.relation.as_ref().filter(|it| !lagging.contains(it)) else {
                 continue;
             };
+
             let attempts = planner.plan(gap).attempts;
             if attempts.is_empty() || !self.is_unchanged(source, table).await? {
                 continue;
@@ -106,7 +109,9 @@ impl Pass {
                         record_order(runner, table).await?;
                     }
                     altered.insert(table.clone());
-                    rewritten.extend(is_respelled(item).then(|| item.clone()));
+                    if is_respelled(item) {
+                        rewritten.push(item.clone());
+                    }
                     break;
                 }
             }

@@ -1,0 +1,65 @@
+//! Decodes the states and mappings that a sink keeps in `highwater_tables`. No I/O.
+//!
+//! The sink may be of another release than the command, so only the needed fields are read.
+
+use highwater_verify::TableName;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::sql::Marker;
+
+/// A part of the sink's `CopyState`.
+#[derive(Deserialize)]
+pub(super) struct StoredCopyState {
+    source: String,
+    pub(super) defect: Option<String>,
+    #[serde(default)]
+    pub(super) is_written: bool,
+}
+
+/// A part of the sink's mapping of a source table to its copy.
+#[derive(Deserialize)]
+struct StoredMapping {
+    /// The source connector's `topic.prefix` and the source table's full name.
+    origin: (String, String),
+    is_dropped: bool,
+    table: StoredCopyName,
+    marker: Option<Marker>,
+}
+
+#[derive(Deserialize)]
+struct StoredCopyName {
+    table: String,
+}
+
+/// A sink's records of its copies.
+pub(super) struct StoredCopies {
+    states: Vec<StoredCopyState>,
+    mappings: Vec<StoredMapping>,
+}
+
+impl StoredCopies {
+    /// Decodes rows that begin with the columns `source_table` and `source_name`.
+    pub(super) fn of(rows: &[Vec<String>]) -> Self {
+        Self { states: decode(rows), mappings: decode(rows) }
+    }
+
+    /// Returns the state of the source table whose full name `is_source` accepts.
+    pub(super) fn state(&self, is_source: impl Fn(&str) -> bool) -> Option<&StoredCopyState> {
+        self.states.iter().find(|state| is_source(&state.source))
+    }
+
+    /// Returns the sink's identification of the target table `copy` of the table `source`.
+    pub(super) fn marker(&self, source: &str, copy: &TableName) -> Option<&Marker> {
+        let mapping = self.mappings.iter().find(|mapping| {
+            mapping.origin.1 == source && !mapping.is_dropped && mapping.table.table == copy.table
+        })?;
+        mapping.marker.as_ref()
+    }
+}
+
+/// A row without a source table has JSON. Rows of other kinds than `T` are left out.
+fn decode<T: DeserializeOwned>(rows: &[Vec<String>]) -> Vec<T> {
+    let documents = rows.iter().filter(|row| row.first().is_some_and(String::is_empty));
+    documents.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect()
+}
