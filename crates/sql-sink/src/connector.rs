@@ -19,7 +19,7 @@ use crate::{confluent, keys};
 /// The JDBC or SQL sink that a connector acts as. This determines its class name, configuration
 /// keys and defaults.
 #[derive(Clone, Copy)]
-enum Class {
+enum SinkClass {
     Highwater,
     Debezium,
     Confluent,
@@ -28,24 +28,24 @@ enum Class {
 /// The SQL sink, under Highwater's class name or under that of Debezium's or Confluent's JDBC sink.
 pub struct SqlSinkConnector {
     definition: ConfigDef,
-    class: Class,
+    class: SinkClass,
 }
 
 impl SqlSinkConnector {
     /// Creates the sink with Highwater's class name and defaults, which keep each target table
     /// equal to its source table.
     pub fn new() -> Self {
-        Self { definition: keys::highwater(), class: Class::Highwater }
+        Self { definition: keys::highwater(), class: SinkClass::Highwater }
     }
 
     /// Returns the sink with the class name, the keys and the defaults of Debezium's JDBC sink.
     pub fn debezium() -> Self {
-        Self { definition: keys::debezium(), class: Class::Debezium }
+        Self { definition: keys::debezium(), class: SinkClass::Debezium }
     }
 
     /// Returns the sink with the class name, the keys and the defaults of Confluent's JDBC sink.
     pub fn confluent() -> Self {
-        Self { definition: keys::confluent(), class: Class::Confluent }
+        Self { definition: keys::confluent(), class: SinkClass::Confluent }
     }
 
     /// Returns the target of one task, without connecting.
@@ -58,9 +58,9 @@ impl SqlSinkConnector {
 
     fn checked(&self, config: &Config) -> Result<Settings, Problem> {
         match self.class {
-            Class::Highwater => Settings::new(config, false),
-            Class::Debezium => Settings::new(config, true),
-            Class::Confluent => confluent::settings(&self.definition, config),
+            SinkClass::Highwater => Settings::new(config, false),
+            SinkClass::Debezium => Settings::new(config, true),
+            SinkClass::Confluent => confluent::settings(&self.definition, config),
         }
     }
 
@@ -83,11 +83,11 @@ impl Default for SqlSinkConnector {
 impl SinkConnector for SqlSinkConnector {
     fn classes(&self) -> &'static [&'static str] {
         match self.class {
-            Class::Confluent => &["io.confluent.connect.jdbc.JdbcSinkConnector"],
-            Class::Debezium => {
+            SinkClass::Confluent => &["io.confluent.connect.jdbc.JdbcSinkConnector"],
+            SinkClass::Debezium => {
                 &["io.debezium.connector.jdbc.JdbcSinkConnector", "JdbcSinkConnector", "JdbcSink"]
             }
-            Class::Highwater => {
+            SinkClass::Highwater => {
                 &["io.highwater.sql.SqlSinkConnector", "SqlSinkConnector", "SqlSink", "sql-sink"]
             }
         }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
-use super::mapping::{ColumnState, Mapping, set_aside};
+use super::mapping::{MappedColumnState, Mapping, set_aside};
 use crate::record::TableName;
 use crate::sql::{Dialect as _, Table};
 use crate::types::Engine;
@@ -79,7 +79,7 @@ impl Mapping {
         for column in &self.columns {
             if let Some(source) = &column.holds
                 && source.is_adopted
-                && source.state == ColumnState::Obsolete
+                && source.state == MappedColumnState::Obsolete
             {
                 drops.push(self.held_drop(Some(column.name.clone()), &source.id));
             }

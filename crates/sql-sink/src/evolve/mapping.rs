@@ -98,17 +98,17 @@ pub(crate) struct MappedColumn {
     pub(super) declared: String,
     /// The source column whose values this target column holds. `None` for a column that exists
     /// only in the target.
-    pub(super) holds: Option<SourceColumn>,
+    pub(super) holds: Option<MappedSourceColumn>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct SourceColumn {
+pub(super) struct MappedSourceColumn {
     pub(super) id: String,
     /// The target column name that is derived from the source column's name.
     pub(super) name: String,
     /// The target column type that is derived from the source column's type.
     pub(super) declared: String,
-    pub(super) state: ColumnState,
+    pub(super) state: MappedColumnState,
     /// The source column's original id, if the source connector has since assigned a new id.
     ///
     /// The connector does so when it cannot prove that the column is still the same one. Later
@@ -122,7 +122,7 @@ pub(super) struct SourceColumn {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum ColumnState {
+pub(super) enum MappedColumnState {
     Delivered,
     /// The change records no longer contain the column, but the source table may still have it.
     Withheld,
@@ -226,7 +226,8 @@ impl Mapping {
     /// Returns the target column that stores the source column `id`. Returns `None` if change
     /// records no longer contain that source column.
     pub(crate) fn delivered_column(&self, id: &str) -> Option<&MappedColumn> {
-        let is_delivered = |source: &SourceColumn| source.state == ColumnState::Delivered;
+        let is_delivered =
+            |source: &MappedSourceColumn| source.state == MappedColumnState::Delivered;
         self.column(id).filter(|column| column.holds.as_ref().is_some_and(is_delivered))
     }
 
@@ -235,7 +236,7 @@ impl Mapping {
     pub(crate) fn column_named(&self, name: &str) -> Option<(&str, &str)> {
         self.columns.iter().find_map(|column| {
             let source = column.holds.as_ref()?;
-            if source.state == ColumnState::Delivered && source.name == name {
+            if source.state == MappedColumnState::Delivered && source.name == name {
                 Some((source.id.as_str(), column.name.as_str()))
             } else {
                 None
@@ -247,7 +248,7 @@ impl Mapping {
     pub(crate) fn withheld_columns(&self) -> Vec<String> {
         let is_withheld = |column: &&MappedColumn| {
             column.holds.as_ref().is_some_and(|source| {
-                source.state == ColumnState::Withheld || self.excluded.contains(&source.id)
+                source.state == MappedColumnState::Withheld || self.excluded.contains(&source.id)
             })
         };
         self.columns.iter().filter(is_withheld).map(|column| column.name.clone()).collect()

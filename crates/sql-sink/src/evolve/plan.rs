@@ -3,7 +3,9 @@
 
 use highwater_connector::remedy::{Action, RESTART};
 
-use super::mapping::{ColumnState, MappedColumn, Mapping, SourceColumn, new_name, set_aside};
+use super::mapping::{
+    MappedColumn, MappedColumnState, MappedSourceColumn, Mapping, new_name, set_aside,
+};
 use super::step::Step;
 use crate::error::{Result, code, stop};
 use crate::record::{Identity, Membership, Shape, ShapeColumn};
@@ -67,9 +69,9 @@ impl Planner<'_> {
     /// The confirmation can arrive some time after the column disappears from the change records.
     pub(crate) fn late_drop(&self, mapping: &mut Mapping) -> Option<Step> {
         let sources = mapping.columns.iter_mut().filter_map(|column| column.holds.as_mut());
-        for source in sources.filter(|source| source.state == ColumnState::Withheld) {
+        for source in sources.filter(|source| source.state == MappedColumnState::Withheld) {
             if self.identity.dropped.contains(&source.id) {
-                source.state = ColumnState::Obsolete;
+                source.state = MappedColumnState::Obsolete;
             }
         }
         if self.settings.evolution == Evolution::Follow { self.drop_column(mapping) } else { None }
@@ -98,13 +100,13 @@ impl Planner<'_> {
         self.shape.columns.iter().enumerate().filter(|(_, column)| is_new(column)).collect()
     }
 
-    fn source_column(&self, at: usize) -> SourceColumn {
+    fn source_column(&self, at: usize) -> MappedSourceColumn {
         let ShapeColumn { id, name, .. } = &self.shape.columns[at];
-        SourceColumn {
+        MappedSourceColumn {
             id: id.clone().unwrap_or_default(),
             name: name.clone(),
             declared: declared_type(self.settings.engine(), self.shape, at),
-            state: ColumnState::Delivered,
+            state: MappedColumnState::Delivered,
             former_id: None,
             is_adopted: false,
         }
@@ -140,7 +142,7 @@ impl Planner<'_> {
                 None => source.is_adopted = is_first && mapping.is_adopted,
                 // The source could not prove that this is the same column, so it reads the table again.
                 Some(old)
-                    if old.state == ColumnState::Delivered
+                    if old.state == MappedColumnState::Delivered
                         && self.shape.column_by_id(&old.id).is_none()
                         && (!dropped.contains(&old.id) || old.former_id == wanted.id)
                         && !excluded.contains(&old.id) =>
@@ -177,15 +179,15 @@ impl Planner<'_> {
                     {
                         source.name.clone_from(&wanted.name);
                     }
-                    ColumnState::Delivered
+                    MappedColumnState::Delivered
                 }
-                None if is_surplus || dropped.contains(&source.id) => ColumnState::Obsolete,
-                None if source.state == ColumnState::Delivered => ColumnState::Withheld,
+                None if is_surplus || dropped.contains(&source.id) => MappedColumnState::Obsolete,
+                None if source.state == MappedColumnState::Delivered => MappedColumnState::Withheld,
                 None => source.state,
             };
 
             // No snapshot fills a column whose drop waits for consent.
-            if source.is_adopted && source.state == ColumnState::Obsolete {
+            if source.is_adopted && source.state == MappedColumnState::Obsolete {
                 mapping.unfilled.retain(|id| *id != source.id);
             }
         }
@@ -215,7 +217,7 @@ impl Planner<'_> {
             (mapping.is_surplus(&column.name)
                 || column.id().is_some_and(|id| self.identity.dropped.iter().any(|own| own == id)))
                 && column.holds.as_ref().is_some_and(|source| {
-                    source.state == ColumnState::Obsolete && !source.is_adopted
+                    source.state == MappedColumnState::Obsolete && !source.is_adopted
                 })
         };
 
@@ -333,7 +335,7 @@ impl Planner<'_> {
                 && mapping.key.contains(&source.id)
                 && !key.contains(&source.id);
             let is_excluded = self.identity.excluded.contains(&source.id);
-            (has_left_key || is_excluded || source.state != ColumnState::Delivered)
+            (has_left_key || is_excluded || source.state != MappedColumnState::Delivered)
                 && !(column.is_nullable || column.has_default || self.is_primary(&column.name))
         };
         let column = mapping.columns.iter().find(blocks)?;
@@ -381,7 +383,7 @@ impl Planner<'_> {
         let is_obsolete = |column: &MappedColumn| {
             self.settings.is_exact_copy()
                 && column.holds.as_ref().is_some_and(|source| {
-                    source.state == ColumnState::Obsolete && !source.is_adopted
+                    source.state == MappedColumnState::Obsolete && !source.is_adopted
                 })
         };
 

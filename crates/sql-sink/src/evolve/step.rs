@@ -1,7 +1,7 @@
 //! Defines the steps of a schema change on a target table, the SQL of each step, and its effect on
 //! the stored `Mapping`.
 
-use super::mapping::{ColumnState, Mapping};
+use super::mapping::{MappedColumnState, Mapping};
 use super::plan::Planner;
 use crate::sql::Column;
 use crate::sql::Dialect as _;
@@ -114,7 +114,7 @@ impl Step {
             (Self::Copy { to, .. }, Some(source)) => {
                 let moved = source.clone();
                 source.id = format!("~{name}");
-                source.state = ColumnState::Obsolete;
+                source.state = MappedColumnState::Obsolete;
                 if let Some(target) = columns.iter_mut().find(|column| column.name == *to) {
                     target.holds = Some(moved);
                 }

@@ -14,16 +14,16 @@ use highwater_database::Address;
 use highwater_verify::{Cause, CopyOptions, Database, Engine, Listed, TargetNames};
 
 use super::config::configure_comparison;
-use super::document::Document;
+use super::document::StoredDocument;
 use super::schema::LEVEL;
-use crate::privileges::freeze::{self, Holding, Loss};
-use crate::privileges::{self, ROLE_MAP, RoleMap, Scope};
+use crate::privileges::freeze::{self, HeldPrivileges, Loss};
+use crate::privileges::{self, PrivilegeScope, ROLE_MAP, RoleMap};
 
 /// The two databases, and the pipeline's part of them.
-pub(super) struct Sides {
+pub(super) struct AccessSides {
     pub(super) source: Database,
     pub(super) target: Database,
-    pub(super) scope: Scope,
+    pub(super) scope: PrivilegeScope,
 }
 
 /// Returns true if a cut-over of the sink copies access.
@@ -53,11 +53,11 @@ pub(super) async fn check_role_map(
     Ok(())
 }
 
-const fn holdings_of(sink: &str) -> Document<'_> {
-    Document { name: "grants", sink }
+const fn holdings_of(sink: &str) -> StoredDocument<'_> {
+    StoredDocument { name: "grants", sink }
 }
 
-impl Sides {
+impl AccessSides {
     /// Connects to both databases, and selects no tables yet.
     pub(super) async fn connect(
         [source, target]: [&Address; 2],
@@ -67,7 +67,7 @@ impl Sides {
         Ok(Self {
             source: Database::connect(source, "source", timeout).await?,
             target: Database::connect(target, "target", timeout).await?,
-            scope: Scope { has_own_path, ..Scope::default() },
+            scope: PrivilegeScope { has_own_path, ..PrivilegeScope::default() },
         })
     }
 
@@ -131,7 +131,7 @@ impl Sides {
         &mut self,
         sink: &str,
     ) -> Result<Option<(Vec<Loss>, freeze::Holdings)>, CommandError> {
-        let earlier = holdings_of(sink).read::<Vec<Holding>>(&mut self.target).await?;
+        let earlier = holdings_of(sink).read::<Vec<HeldPrivileges>>(&mut self.target).await?;
         let Some(earlier) = earlier else { return Ok(None) };
         let present = freeze::read(&mut self.source, &self.scope).await?;
         Ok(present.map(|present| (present.losses(&earlier), present)))
@@ -152,14 +152,15 @@ pub(super) async fn record_privileges(
         return Ok(Vec::new());
     }
 
-    let mut sides = Sides::connect(endpoints.map(Endpoint::address), STATEMENT_TIMEOUT).await?;
+    let mut sides =
+        AccessSides::connect(endpoints.map(Endpoint::address), STATEMENT_TIMEOUT).await?;
     sides.select_pipeline(pipeline, narrowing).await?;
     let Some(mut present) = freeze::read(&mut sides.source, &sides.scope).await? else {
         return Ok(Vec::new());
     };
 
     let document = holdings_of(&pipeline.sink.name);
-    let stored = document.read::<Vec<Holding>>(&mut sides.target).await?;
+    let stored = document.read::<Vec<HeldPrivileges>>(&mut sides.target).await?;
     let earlier = if is_new { None } else { stored };
     let mut warnings = Vec::new();
     for mut loss in present.losses(earlier.as_deref().unwrap_or_default()) {

@@ -19,7 +19,7 @@ use super::copies::remove_written;
 use super::cutover::unlogged;
 use super::earlier_copy::{self, Differences, Pair};
 use super::folded_names;
-use super::obstacles::{self, Features, Obstacle, listed};
+use super::obstacles::{self, Features, TargetObstacle, listed};
 use super::overwrite::OverwriteGuard;
 use super::replaced::{any_row, find_rows};
 
@@ -32,7 +32,7 @@ pub(super) const MYSQL_USER: &str =
     QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', -1)))";
 
 /// The planned pipeline's settings, as input to the checks of the target database.
-pub(super) struct Setup<'a> {
+pub(super) struct CheckSetup<'a> {
     /// The source connector's configuration.
     pub(super) config: &'a Value,
     /// The source connector's configuration from an earlier run. It shows which target tables the
@@ -61,7 +61,7 @@ pub(super) struct Setup<'a> {
 
 /// The information collected by a successful check of the target database.
 #[derive(Default)]
-pub(super) struct Checked {
+pub(super) struct CheckedTarget {
     /// The settings that a new sink needs for this target.
     pub(super) sink_settings: Vec<(&'static str, &'static str)>,
     /// The differences from an earlier copy, if a new sink overwrites one.
@@ -120,9 +120,9 @@ pub(super) async fn target(
     source: &mut Database,
     target: &mut Database,
     tables: &[Listed],
-    setup: &Setup<'_>,
+    setup: &CheckSetup<'_>,
     guard: &mut OverwriteGuard,
-) -> Result<Checked, CommandError> {
+) -> Result<CheckedTarget, CommandError> {
     let names = target.target_names(source, setup.format).await?.folded(setup.folds_names);
     let earlier_names = setup.earlier_narrowing.rename(names.clone());
     let names = setup.narrowing.rename(names);
@@ -228,7 +228,7 @@ fn check_new_name(
     old: &TableName,
     new: &TableName,
     existing: &BTreeSet<TableName>,
-    setup: &Setup<'_>,
+    setup: &CheckSetup<'_>,
 ) -> Result<(), CommandError> {
     if old == new || !existing.contains(old) {
         return Ok(());
@@ -250,9 +250,9 @@ fn check_new_name(
 /// prepared tables that are `joining` its copy, as a new sink would.
 async fn joining_suspension(
     target: &mut Database,
-    setup: &Setup<'_>,
+    setup: &CheckSetup<'_>,
     joining: &[&TableName],
-    found: &mut Vec<Obstacle>,
+    found: &mut Vec<TargetObstacle>,
 ) -> Result<Option<(&'static str, &'static str)>, CommandError> {
     let Some(sink) = setup.growing_sink else { return Ok(None) };
     let features = Features::read(target, &joining.iter().copied().collect()).await?;
@@ -265,20 +265,20 @@ async fn joining_suspension(
 /// if `found` contains a problem, or if choosing the settings reveals one.
 pub(super) async fn conclude(
     target: &mut Database,
-    setup: &Setup<'_>,
+    setup: &CheckSetup<'_>,
     features: &Features,
-    mut found: Vec<Obstacle>,
-) -> Result<Checked, CommandError> {
+    mut found: Vec<TargetObstacle>,
+) -> Result<CheckedTarget, CommandError> {
     let mut sink_settings = Vec::new();
     if let Some(sink) = setup.new_sink {
         sink_settings.extend(obstacles::NEW_SINK);
         sink_settings.extend(features.suspension(target, sink, &mut found).await?);
     }
 
-    obstacles::report(&found).map(|()| Checked { sink_settings, ..Checked::default() })
+    obstacles::report(&found).map(|()| CheckedTarget { sink_settings, ..CheckedTarget::default() })
 }
 
-/// Checks that the target `tables` are empty, and returns an `Obstacle` that names those with rows.
+/// Checks that the target `tables` are empty, and returns an `TargetObstacle` that names those with rows.
 ///
 /// If `can_read` is false, tables that the user may not read are skipped, because the missing
 /// privilege is reported separately.
@@ -286,7 +286,7 @@ pub(super) async fn filled_tables(
     target: &mut Database,
     tables: Vec<&TableName>,
     can_read: bool,
-) -> Result<Option<Obstacle>, CommandError> {
+) -> Result<Option<TargetObstacle>, CommandError> {
     let mut filled = Vec::new();
     let queries: Vec<_> = tables.iter().map(|table| any_row(target.engine, table, false)).collect();
     for (table, has_rows) in tables.into_iter().zip(find_rows(target, &queries).await) {
@@ -305,7 +305,7 @@ pub(super) async fn filled_tables(
         [table] => format!("table {table} already has"),
         _ => format!("tables {} already have", listed(&filled)),
     };
-    Ok(Some(Obstacle {
+    Ok(Some(TargetObstacle {
         exit: Exit::Refused,
         what: format!("the target's {subject} rows, which the sink would replace or delete"),
         advice: remedy!["check that the source URL comes first; to replace the rows, ", OVERWRITE],
@@ -333,13 +333,13 @@ async fn is_standby_of(source: &mut Database, target: &mut Database) -> bool {
     standby.ok().zip(target.value(sql).await.ok()).is_some_and(|(standby, other)| standby == other)
 }
 
-/// Returns an `Obstacle` if the target database's user lacks the privileges to write the existing
+/// Returns an `TargetObstacle` if the target database's user lacks the privileges to write the existing
 /// tables or to create the missing ones. Fails if the target is read-only.
 pub(super) async fn missing_privileges(
     target: &mut Database,
     tables: impl Iterator<Item = (&TableName, bool)>,
-    setup: &Setup<'_>,
-) -> Result<Option<Obstacle>, CommandError> {
+    setup: &CheckSetup<'_>,
+) -> Result<Option<TargetObstacle>, CommandError> {
     let (is_read_only, user) = match target.engine {
         Engine::Postgres => (
             "SELECT (pg_is_in_recovery() OR current_setting('default_transaction_read_only')::bool)::int",
@@ -383,7 +383,7 @@ pub(super) async fn missing_privileges(
         return Ok(None);
     }
 
-    Ok(Some(Obstacle {
+    Ok(Some(TargetObstacle {
         exit: Exit::Denied,
         what: format!("user {user} cannot create or write the tables of the target"),
         advice: Remedy::default(),

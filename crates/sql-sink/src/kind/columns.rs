@@ -24,7 +24,7 @@ use crate::types::{ColumnType, Engine, Origin, SqlType, declare};
 
 /// How many of a source column's values a target column can store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Capacity {
+enum ColumnCapacity {
     All,
     Some,
     None,
@@ -292,10 +292,10 @@ impl ColumnCheck<'_> {
         let pair = format!("{label} ({source_type} into {declared})");
         let remedy = FitRemedy::of(source.kind, kind_of(declared), key_columns > 0);
         match capacity(source.kind, kind_of(declared)) {
-            Capacity::All => {}
-            Capacity::Some if remedy.is_chosen(settings) => {}
-            Capacity::Some => self.narrow.entry(remedy).or_default().push(pair),
-            Capacity::None => self.certain.push(format!("no value fits {pair}")),
+            ColumnCapacity::All => {}
+            ColumnCapacity::Some if remedy.is_chosen(settings) => {}
+            ColumnCapacity::Some => self.narrow.entry(remedy).or_default().push(pair),
+            ColumnCapacity::None => self.certain.push(format!("no value fits {pair}")),
         }
     }
 
@@ -327,7 +327,7 @@ const fn is_temporal(kind: SqlType) -> bool {
 }
 
 /// Compares two types. A pair whose values only the target can judge counts as fitting.
-fn capacity(source: SqlType, target: SqlType) -> Capacity {
+fn capacity(source: SqlType, target: SqlType) -> ColumnCapacity {
     let family = |kind: SqlType| match kind {
         _ if kind.is_numeric() => Some(SqlType::Decimal(None)),
         _ if is_temporal(kind) => Some(SqlType::Date),
@@ -337,12 +337,14 @@ fn capacity(source: SqlType, target: SqlType) -> Capacity {
 
     match (source, target) {
         _ if family(source).zip(family(target)).is_some_and(|(own, other)| own != other) => {
-            Capacity::None
+            ColumnCapacity::None
         }
-        (SqlType::Text(_), _) if family(target).is_some() => Capacity::Some,
-        (SqlType::ZonedTimestamp(own), SqlType::Timestamp(most)) if own > most => Capacity::Some,
-        _ if target.union(source).is_some_and(|both| both != target) => Capacity::Some,
-        _ => Capacity::All,
+        (SqlType::Text(_), _) if family(target).is_some() => ColumnCapacity::Some,
+        (SqlType::ZonedTimestamp(own), SqlType::Timestamp(most)) if own > most => {
+            ColumnCapacity::Some
+        }
+        _ if target.union(source).is_some_and(|both| both != target) => ColumnCapacity::Some,
+        _ => ColumnCapacity::All,
     }
 }
 
@@ -368,14 +370,14 @@ mod tests {
     #[test]
     fn only_unrelated_types_can_never_fit() {
         for (source, target, expected) in [
-            ("uuid", "bigint", Capacity::None),
-            ("integer", "date", Capacity::None),
-            ("text", "integer", Capacity::Some),
-            ("numeric(70,2)", "numeric(65,30)", Capacity::Some),
-            ("timestamp with time zone", "timestamp(3)", Capacity::Some),
-            ("integer", "numeric(12,2)", Capacity::All),
-            ("uuid", "character(36)", Capacity::All),
-            ("some_domain", "integer", Capacity::All),
+            ("uuid", "bigint", ColumnCapacity::None),
+            ("integer", "date", ColumnCapacity::None),
+            ("text", "integer", ColumnCapacity::Some),
+            ("numeric(70,2)", "numeric(65,30)", ColumnCapacity::Some),
+            ("timestamp with time zone", "timestamp(3)", ColumnCapacity::Some),
+            ("integer", "numeric(12,2)", ColumnCapacity::All),
+            ("uuid", "character(36)", ColumnCapacity::All),
+            ("some_domain", "integer", ColumnCapacity::All),
         ] {
             let [from, to] =
                 [source, target].map(|it| ColumnType::parse(Origin::Postgres, it).kind);

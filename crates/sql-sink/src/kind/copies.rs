@@ -27,7 +27,7 @@ use super::checks::{OFFSETS, root_of};
 use super::config::table_format;
 use super::evolution;
 use super::overwrite::refuse_resumption;
-use super::replaced::{Content, any_row, contents, delivers_all_rows, find_rows, is_set_aside};
+use super::replaced::{CopyContent, any_row, contents, delivers_all_rows, find_rows, is_set_aside};
 use super::stored_copies::StoredCopies;
 use crate::target::OMISSION;
 
@@ -59,7 +59,7 @@ const WAITING_TIMEOUT: Duration = Duration::from_secs(15);
 /// A source table that the target should have.
 struct Expected {
     table: String,
-    presence: Presence,
+    presence: CopyPresence,
     /// Whether the sink has recorded in `highwater_tables` that it has written this table.
     is_written: bool,
     /// The reason why the target table differs from the source table, as recorded by the sink.
@@ -68,7 +68,7 @@ struct Expected {
 
 /// The result of looking for a source table's copy in the target database.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Presence {
+enum CopyPresence {
     Present,
     /// The target table is gone, or was replaced or emptied by somebody else.
     Missing,
@@ -79,7 +79,7 @@ enum Presence {
 impl Expected {
     /// Returns true if the target table exists, but lacks some of the source's changes.
     fn is_stale(&self) -> bool {
-        self.presence != Presence::Missing
+        self.presence != CopyPresence::Missing
             && self
                 .defect
                 .as_deref()
@@ -94,7 +94,7 @@ impl Expected {
             _ if self.is_stale() => {
                 "is stale, because some changes could not be applied completely"
             }
-            None if self.presence == Presence::Empty => "is empty, which may be right",
+            None if self.presence == CopyPresence::Empty => "is empty, which may be right",
             _ => "was dropped in the target",
         };
         format!("the copy of {} {problem}", self.table)
@@ -103,7 +103,7 @@ impl Expected {
 
 /// Checks that a pipeline's target database has all expected tables, and requests snapshots to
 /// refill missing ones.
-pub(crate) struct Copies<'a> {
+pub(crate) struct TargetCopies<'a> {
     target: &'a mut Endpoint,
     source_config: &'a Value,
     sink_config: &'a Value,
@@ -116,7 +116,7 @@ pub(crate) struct Copies<'a> {
     waiting_since: Option<Instant>,
 }
 
-impl<'a> Copies<'a> {
+impl<'a> TargetCopies<'a> {
     pub(crate) const fn new(
         target: &'a mut Endpoint,
         source_config: &'a Value,
@@ -159,8 +159,8 @@ impl<'a> Copies<'a> {
         tables.retain(|table| {
             is_lost
                 || table.defect.is_some()
-                || table.presence == Presence::Missing && (table.is_written || may_refill)
-                || table.presence == Presence::Empty && doubts_empty
+                || table.presence == CopyPresence::Missing && (table.is_written || may_refill)
+                || table.presence == CopyPresence::Empty && doubts_empty
         });
         if !is_lost && !self.keep_lasting(&mut tables) {
             return Ok(TargetState::Unsettled);
@@ -169,7 +169,7 @@ impl<'a> Copies<'a> {
         // Without snapshot marks a refill never counts as complete, and repeats rows that have no key.
         let is_archive = skips_deletes && !is_lost && tables.iter().any(|table| table.is_written);
         tables.retain(|table| table.is_written || !is_archive);
-        tables.sort_by_key(|table| table.defect.is_none() && table.presence == Presence::Empty);
+        tables.sort_by_key(|table| table.defect.is_none() && table.presence == CopyPresence::Empty);
         let Some(first) = tables.first() else {
             return Ok(if is_lost { self.refilled() } else { TargetState::Complete });
         };
@@ -348,20 +348,21 @@ impl<'a> Copies<'a> {
                 originals.push((expected.len(), any_row(source.engine, &listed.name, true)));
             }
 
-            let presence = if found == Some(None) { Presence::Missing } else { Presence::Present };
+            let presence =
+                if found == Some(None) { CopyPresence::Missing } else { CopyPresence::Present };
             expected.push(Expected { table, presence, is_written, defect });
         }
 
         let contents = contents(target, &copies, checks_rows).await?;
         for at in lost_copies(source, originals, contents).await {
-            expected[at].presence = Presence::Missing;
+            expected[at].presence = CopyPresence::Missing;
         }
         Ok(expected)
     }
 }
 
 #[async_trait(?Send)]
-impl TargetCheck for Copies<'_> {
+impl TargetCheck for TargetCopies<'_> {
     async fn check(
         &mut self,
         api: &dyn Server,
@@ -431,19 +432,19 @@ impl TargetCheck for Copies<'_> {
 async fn lost_copies(
     source: &mut Database,
     originals: Vec<(usize, String)>,
-    contents: Vec<Content>,
+    contents: Vec<CopyContent>,
 ) -> Vec<usize> {
     let mut lost = Vec::new();
     let mut empty = Vec::new();
     let mut queries = Vec::new();
     for ((at, query), content) in originals.into_iter().zip(contents) {
         match content {
-            Content::Replaced => lost.push(at),
-            Content::Empty => {
+            CopyContent::Replaced => lost.push(at),
+            CopyContent::Empty => {
                 empty.push(at);
                 queries.push(query);
             }
-            Content::Other => {}
+            CopyContent::Other => {}
         }
     }
 
@@ -498,12 +499,12 @@ async fn written_tables(
 
         // A copy that exists only under a placeholder name counts as missing.
         let is_written = rows.iter().any(|row| row.first().is_some_and(|full| is_own(full)));
-        let mut presence = Presence::Present;
+        let mut presence = CopyPresence::Present;
         if let Some((full, Some(copy))) = written {
             copies.push((copy, states.marker(full, copy)));
             places.push(expected.len());
         } else if is_written {
-            presence = Presence::Missing;
+            presence = CopyPresence::Missing;
         }
 
         let defect = states.state(is_own).and_then(|state| state.defect.clone());
@@ -512,9 +513,9 @@ async fn written_tables(
 
     for (at, content) in places.into_iter().zip(contents(target, &copies, true).await?) {
         expected[at].presence = match content {
-            Content::Replaced => Presence::Missing,
-            Content::Empty => Presence::Empty,
-            Content::Other => Presence::Present,
+            CopyContent::Replaced => CopyPresence::Missing,
+            CopyContent::Empty => CopyPresence::Empty,
+            CopyContent::Other => CopyPresence::Present,
         };
     }
     Ok(expected)

@@ -10,10 +10,10 @@ use highwater_verify::{CopyOptions, Database, Engine, NoteKind, Scope};
 use super::schema::{LEVEL, failed, shape_of};
 use crate::privileges::ROLE_MAP;
 use crate::record::TableName;
-use crate::schema::definitions::{Extent, Writer, differences};
+use crate::schema::definitions::{CopiedExtent, TargetWriter, differences};
 use crate::schema::shaped::alters_tables;
 use crate::settings::Level;
-use crate::target::Grants;
+use crate::target::ShownGrants;
 
 /// Returns a sentence for each group of MySQL's definitions that a comparison or a full copy misses.
 pub(super) async fn unseen(
@@ -42,7 +42,7 @@ pub(super) async fn unseen(
     }
 
     if is_one_engine || sink.is_some_and(|sink| sink.setting(LEVEL) == "full") {
-        let grants = Grants::new(source.rows("SHOW GRANTS").await?.concat(), false);
+        let grants = ShownGrants::new(source.rows("SHOW GRANTS").await?.concat(), false);
         let database = source.engine.quoted(&source.name);
         sentences.extend(grants.hidden_kinds(&source.name).map(|hidden| {
             format!(
@@ -87,7 +87,7 @@ pub(super) async fn compare(
         table: name.table,
     };
     let tables = scope.tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
-    let extent = Extent {
+    let extent = CopiedExtent {
         names: tables.map(|name| (own(name.clone()), own(scope.names.of(name)))).collect(),
         default_schema: scope.names.unqualified("").schema,
         roles: sink.and_then(|sink| sink.config[ROLE_MAP].as_str()).unwrap_or_default().to_owned(),
@@ -103,7 +103,7 @@ pub(super) async fn compare(
         let schema = name.schema.clone().unwrap_or_default();
         options.ignores(&highwater_verify::TableName { schema, table: name.table.clone() }, column)
     };
-    let writer = sink.map(|sink| Writer { sink: &sink.name, is_finished });
+    let writer = sink.map(|sink| TargetWriter { sink: &sink.name, is_finished });
     match Box::pin(differences(addresses, extent, writer, is_hidden)).await {
         Err(error) if error.retry == Retry::Never => {
             let what = format!("were not compared, because {}", error.what);

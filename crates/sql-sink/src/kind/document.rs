@@ -12,12 +12,12 @@ use super::stored::{TABLES, has_table};
 const PART_BYTES: usize = 60_000;
 
 /// The rows `=NAME.00000` and so on.
-pub(super) struct Document<'a> {
+pub(super) struct StoredDocument<'a> {
     pub(super) name: &'static str,
     pub(super) sink: &'a str,
 }
 
-impl Document<'_> {
+impl StoredDocument<'_> {
     pub(super) async fn read<T: DeserializeOwned>(
         &self,
         target: &mut Database,

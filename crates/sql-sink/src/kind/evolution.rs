@@ -48,7 +48,7 @@ struct Support {
 
 /// The schema evolution settings that `highwater replicate` adds to the source and sink connectors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Evolution {
+pub(super) struct EvolutionChoice {
     /// Whether to set `schema.evolution=follow` on the sink.
     pub(super) sets_sink: bool,
     /// The value to set for the source connector's [`FOLLOW_IDS_KEY`] setting, if any.
@@ -57,7 +57,7 @@ pub(super) struct Evolution {
     pub(super) applies_defaults: bool,
 }
 
-impl Evolution {
+impl EvolutionChoice {
     pub(super) async fn choose(
         api: &dyn Server,
         configs: &Configs<'_>,
@@ -184,15 +184,18 @@ mod tests {
             };
             let support =
                 Support { sink: is_supported, source: is_supported, defaults: is_supported };
-            let chosen = Evolution::decide(&configs, support).unwrap();
+            let chosen = EvolutionChoice::decide(&configs, support).unwrap();
             let applies_defaults = expected == Some(true);
             assert_eq!(
                 chosen,
-                Evolution { sets_sink, consumers_follow_ids: expected, applies_defaults },
+                EvolutionChoice { sets_sink, consumers_follow_ids: expected, applies_defaults },
                 "{source} {sink}"
             );
             configs.is_source_setting_given = true;
-            assert_eq!(Evolution::decide(&configs, support).is_err(), expected == Some(false));
+            assert_eq!(
+                EvolutionChoice::decide(&configs, support).is_err(),
+                expected == Some(false)
+            );
         }
     }
 }

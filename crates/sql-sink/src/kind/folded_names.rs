@@ -7,7 +7,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_verify::{Database, Engine, Listed, TableName, TargetNames};
 
 use super::earlier_copy::read_columns;
-use super::obstacles::{Obstacle, listed};
+use super::obstacles::{TargetObstacle, listed};
 
 /// Checks the target of a new sink that keeps the case of names.
 pub(super) async fn check(
@@ -15,7 +15,7 @@ pub(super) async fn check(
     target: &mut Database,
     tables: &[Listed],
     names: &TargetNames,
-) -> Result<Option<Obstacle>, CommandError> {
+) -> Result<Option<TargetObstacle>, CommandError> {
     if [source.engine, target.engine] != [Engine::MySql, Engine::Postgres] {
         return Ok(None);
     }
@@ -48,7 +48,7 @@ pub(super) async fn check(
         return Ok(None);
     }
 
-    Ok(Some(Obstacle {
+    Ok(Some(TargetObstacle {
         exit: Exit::Refused,
         what: format!(
             "the target has these names in lower case, so they would get no values: {}",

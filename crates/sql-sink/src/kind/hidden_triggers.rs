@@ -3,9 +3,9 @@
 use highwater_control::error::CommandError;
 use highwater_verify::{Database, TableName};
 
-pub(super) use crate::target::Grants;
+pub(super) use crate::target::ShownGrants;
 
-impl Grants {
+impl ShownGrants {
     /// Reads the user's privileges. Returns `None` if the server hides no triggers from a writer.
     pub(super) async fn read(
         target: &mut Database,

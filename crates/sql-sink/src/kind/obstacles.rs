@@ -12,7 +12,7 @@ use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
 
 use super::checks::MYSQL_USER;
-use super::hidden_triggers::Grants;
+use super::hidden_triggers::ShownGrants;
 
 pub(super) const CHECKS_KEY: &str = "foreign.key.checks";
 pub(super) const SUSPEND_KEY: &str = "foreign.key.suspend.enabled";
@@ -27,7 +27,7 @@ pub(super) const NEW_SINK: [(&str, &str); 2] =
 const LISTED: usize = 20;
 
 /// A problem that prevents replication to the target database, with its remedy.
-pub(super) struct Obstacle {
+pub(super) struct TargetObstacle {
     pub(super) exit: Exit,
     pub(super) what: String,
     /// Instructions that tell the user how to fix the problem. Empty if the statements in `sql` are
@@ -38,7 +38,7 @@ pub(super) struct Obstacle {
 }
 
 /// Fails with one error that reports all obstacles, if there are any.
-pub(super) fn report(obstacles: &[Obstacle]) -> Result<(), CommandError> {
+pub(super) fn report(obstacles: &[TargetObstacle]) -> Result<(), CommandError> {
     let Some(first) = obstacles.first() else { return Ok(()) };
     let shown = |text: &str| printable(text.as_bytes());
     let what = match obstacles.len() {
@@ -100,7 +100,7 @@ const POSTGRES: &str = "WITH named AS (SELECT c.oid AS id FROM json_array_elemen
 
 /// A feature of a target table that affects replication, such as a trigger or a foreign key.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Feature {
+struct TableFeature {
     /// The kind of feature: `storage`, `view`, `policy`, `firing`, `link` or `deferrable`, as the
     /// [`POSTGRES`] query returns it, or `hidden` for a MySQL table whose triggers are not listed.
     kind: String,
@@ -112,7 +112,7 @@ struct Feature {
 /// replication.
 pub(super) struct Features {
     engine: Engine,
-    all: BTreeSet<Feature>,
+    all: BTreeSet<TableFeature>,
 }
 
 impl Features {
@@ -134,12 +134,12 @@ impl Features {
 
         let feature = |row: Vec<String>| {
             let [kind, description, removal] = row.try_into().ok()?;
-            Some(Feature { kind, description, removal })
+            Some(TableFeature { kind, description, removal })
         };
         Ok(Self { engine, all: rows.into_iter().filter_map(feature).collect() })
     }
 
-    fn of(&self, kind: &'static str) -> impl Iterator<Item = &Feature> {
+    fn of(&self, kind: &'static str) -> impl Iterator<Item = &TableFeature> {
         self.all.iter().filter(move |feature| feature.kind == kind)
     }
 
@@ -149,18 +149,18 @@ impl Features {
         listed(&names)
     }
 
-    fn obstacle(&self, kind: &'static str, problem: &str, advice: &str) -> Option<Obstacle> {
+    fn obstacle(&self, kind: &'static str, problem: &str, advice: &str) -> Option<TargetObstacle> {
         self.of(kind).next()?;
         let mut sql: Vec<_> = self.of(kind).map(|feature| feature.removal.clone()).collect();
         sql.dedup();
         sql.retain(|statement| !statement.is_empty());
         let what = format!("{problem}: {}", self.names(kind));
-        Some(Obstacle { exit: Exit::Refused, what, advice: advice.into(), sql })
+        Some(TargetObstacle { exit: Exit::Refused, what, advice: advice.into(), sql })
     }
 
     /// Returns the problems that no sink setting can bypass: unsuitable table storage, views in
     /// place of tables, and row-level security.
-    pub(super) fn unwritable(&self) -> impl Iterator<Item = Obstacle> {
+    pub(super) fn unwritable(&self) -> impl Iterator<Item = TargetObstacle> {
         let obstacles = [
             self.obstacle("storage", "these tables cannot commit with the sink's checkpoint", ""),
             self.obstacle(
@@ -181,7 +181,7 @@ impl Features {
         &self,
         target: &mut Database,
         sink: &Value,
-        obstacles: &mut Vec<Obstacle>,
+        obstacles: &mut Vec<TargetObstacle>,
     ) -> Result<Option<(&'static str, &'static str)>, CommandError> {
         let given = sink[CHECKS_KEY].as_str().map(|text| text.eq_ignore_ascii_case("true"));
         if given == Some(true) {
@@ -210,7 +210,7 @@ impl Features {
             },
         );
 
-        obstacles.extend(hidden.map(|hidden| Obstacle { exit: Exit::Denied, ..hidden }));
+        obstacles.extend(hidden.map(|hidden| TargetObstacle { exit: Exit::Denied, ..hidden }));
 
         let is_needed =
             given.is_some() || self.of("link").chain(self.of("firing")).next().is_some();
@@ -228,7 +228,7 @@ impl Features {
         }))
     }
 
-    async fn role_obstacle(&self, target: &mut Database) -> Result<Obstacle, CommandError> {
+    async fn role_obstacle(&self, target: &mut Database) -> Result<TargetObstacle, CommandError> {
         let user = target.value("SELECT quote_ident(current_user)").await?;
         let mut what = format!(
             "user {user} may not set session_replication_role, which suspends foreign keys and triggers"
@@ -249,7 +249,7 @@ impl Features {
                 ),
             )
         };
-        Ok(Obstacle { exit: Exit::Denied, what, advice: advice.into(), sql: vec![sql] })
+        Ok(TargetObstacle { exit: Exit::Denied, what, advice: advice.into(), sql: vec![sql] })
     }
 }
 
@@ -282,7 +282,7 @@ async fn mysql_features(
     let mut features = Vec::new();
     let folds_case = target.value("SELECT @@lower_case_table_names").await? != "0";
     let folded = |name: &str| if folds_case { name.to_lowercase() } else { name.to_owned() };
-    let grants = Grants::read(target, folds_case).await?;
+    let grants = ShownGrants::read(target, folds_case).await?;
     let user = target.value(MYSQL_USER).await?;
 
     for schema in tables.iter().map(|name| &name.schema).collect::<BTreeSet<_>>() {
@@ -325,7 +325,7 @@ async fn mysql_features(
                     ),
                     "hidden" => {
                         let name = TableName { schema: schema.clone(), table };
-                        let is_shown = |grants: &Grants| grants.show_triggers(&name);
+                        let is_shown = |grants: &ShownGrants| grants.show_triggers(&name);
                         if name.table.starts_with("highwater_")
                             || grants.as_ref().is_none_or(is_shown)
                         {

@@ -42,7 +42,7 @@ pub(super) async fn find_rows(
 
 /// The state of a target table that the sink has written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Content {
+pub(super) enum CopyContent {
     /// The table is not the one that the sink last wrote under that name.
     Replaced,
     Empty,
@@ -56,7 +56,7 @@ pub(super) async fn contents(
     target: &mut Database,
     copies: &[(&TableName, Option<&Marker>)],
     checks_rows: bool,
-) -> Result<Vec<Content>, CommandError> {
+) -> Result<Vec<CopyContent>, CommandError> {
     let engine = target.engine;
     let queries: Vec<_> =
         copies.iter().map(|(copy, marker)| replacement(engine, copy, *marker)).collect();
@@ -71,9 +71,9 @@ pub(super) async fn contents(
     let mut filled = filled.into_iter();
     let content = |is_replaced: Result<bool, Error>| {
         Ok(match (is_replaced?, filled.next()) {
-            (true, _) => Content::Replaced,
-            (false, Some(Ok(false))) => Content::Empty,
-            (false, _) => Content::Other,
+            (true, _) => CopyContent::Replaced,
+            (false, Some(Ok(false))) => CopyContent::Empty,
+            (false, _) => CopyContent::Other,
         })
     };
     replaced.into_iter().map(content).collect()

@@ -32,11 +32,11 @@ use serde_json::{Map, Value};
 use super::config::{
     SINK_PASSWORD, SINK_URL, TABLE_FORMATS, sink_place, sink_settings, table_format,
 };
-use super::copies::Copies;
+use super::copies::TargetCopies;
 use super::cutover::{SqlCutover, extension_rows, unlogged_names};
-use super::evolution::{self, Evolution};
+use super::evolution::{self, EvolutionChoice};
 use super::overwrite::{self, OverwriteGuard, refuse_resumption};
-use super::schema::{self, Schema};
+use super::schema::{self, SchemaCopySteps};
 use super::verifier::UrlVerifier;
 use super::{access, changed_settings, checks, columns, obstacles, unlisted};
 use crate::privileges;
@@ -50,7 +50,7 @@ pub(super) struct SqlTarget {
     /// Holds the session that watches the source's definitions.
     keeper: SessionKeeper,
     /// `None` until it is chosen. The sink's schema settings depend on the choice.
-    evolution: Option<Evolution>,
+    evolution: Option<EvolutionChoice>,
     /// The settings that a new sink needs for this database. `None` unless it has been examined,
     /// which shows that the operator can log in.
     needed_settings: Option<Vec<(&'static str, &'static str)>>,
@@ -59,7 +59,7 @@ pub(super) struct SqlTarget {
     /// Whether a new sink takes over the target's tables.
     adopts_tables: bool,
     /// `None` if no definitions are copied, or if that is left to the sink.
-    schema: Option<Schema>,
+    schema: Option<SchemaCopySteps>,
     copier: Option<Copier>,
     /// The PostgreSQL source whose routines are copied.
     routine_source: Option<Address>,
@@ -95,11 +95,11 @@ impl SqlTarget {
         }
     }
 
-    fn schema_of(&self, draft: &Draft, configs: [&Value; 2]) -> Option<Schema> {
+    fn schema_of(&self, draft: &Draft, configs: [&Value; 2]) -> Option<SchemaCopySteps> {
         if let Some(reader) = &draft.definitions {
-            return Schema::of_connector(reader, &self.endpoint, configs, &self.narrowing);
+            return SchemaCopySteps::of_connector(reader, &self.endpoint, configs, &self.narrowing);
         }
-        Schema::of([draft.source.as_ref()?, &self.endpoint], configs, &self.narrowing)
+        SchemaCopySteps::of([draft.source.as_ref()?, &self.endpoint], configs, &self.narrowing)
     }
 
     /// Prepares the steps that create the target's schema.
@@ -319,7 +319,7 @@ impl SqlTarget {
         let mut config = Value::from(config);
         let source = draft.source.as_ref();
         if (source.is_some() || draft.definitions.is_some()) && self.evolution.is_some() {
-            let request = schema::Request {
+            let request = schema::SchemaRequest {
                 level: draft.options.schema,
                 is_sink_new: stored.is_none(),
                 may_fold: self.may_fold(draft),
@@ -439,7 +439,7 @@ impl Target for SqlTarget {
         let mut target = self.endpoint.connect(operator, STATEMENT_TIMEOUT).await?;
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;
         access::check_role_map(operator, draft, &mut target).await?;
-        self.evolution = Some(Evolution { sets_sink: true, ..Evolution::default() });
+        self.evolution = Some(EvolutionChoice { sets_sink: true, ..EvolutionChoice::default() });
         let sink = self.config(draft)?;
         self.narrowing = Narrowing::new(&sink, &[])?;
         let sql = match self.schema_of(draft, [&draft.source_config, &sink]) {
@@ -478,7 +478,7 @@ impl Target for SqlTarget {
             is_source_setting_given: draft.source_given.contains_key(FOLLOW_IDS_KEY),
         };
 
-        let chosen = self.evolution.insert(Evolution::choose(api, &configs).await?);
+        let chosen = self.evolution.insert(EvolutionChoice::choose(api, &configs).await?);
         let setting = |follows: bool| (FOLLOW_IDS_KEY.to_owned(), follows.to_string().into());
         let mut settings = Map::from_iter(chosen.consumers_follow_ids.map(setting));
         if chosen.applies_defaults && !draft.source_given.contains_key(defaults::KEY) {
@@ -525,7 +525,7 @@ impl Target for SqlTarget {
         let has_same_names =
             draft.stored_sink.as_ref().is_some_and(|stored| table_format(stored) == format);
         let is_growing = draft.stored_sink.is_some() && !api.operator().is_local();
-        let setup = checks::Setup {
+        let setup = checks::CheckSetup {
             config: &draft.source_config,
             earlier: if has_same_names { draft.stored_source.as_ref() } else { None },
             earlier_narrowing: &earlier_narrowing,
@@ -540,7 +540,7 @@ impl Target for SqlTarget {
             growing_sink: if is_growing { Some(&sink) } else { None },
         };
 
-        let selection = unlisted::Selection {
+        let selection = unlisted::WriteScope {
             tables: &draft.named_tables,
             is_unchanged: setup.earlier.is_some()
                 && !draft.has_other_tables
@@ -667,7 +667,8 @@ impl Target for SqlTarget {
     }
 
     fn copies<'a>(&'a mut self, draft: &'a Draft) -> Box<dyn TargetCheck + 'a> {
-        let copies = Copies::new(&mut self.endpoint, &draft.source_config, &draft.sink_config);
+        let copies =
+            TargetCopies::new(&mut self.endpoint, &draft.source_config, &draft.sink_config);
         Box::new(copies.of_new_sink(draft.stored_sink.is_none()))
     }
 

@@ -31,7 +31,7 @@ use super::pg_dump::PgDump;
 use super::replaced::is_set_aside;
 use crate::record;
 use crate::schema::CATALOG_TIMEOUT;
-use crate::schema::counters::{self, Written};
+use crate::schema::counters::{self, WrittenTable};
 use crate::schema::shaped::alters_tables;
 use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage, definitions};
 
@@ -77,7 +77,7 @@ fn conflict(source: &Value, sink: &Value, may_fold: bool) -> Option<&'static str
 }
 
 /// The inputs from which the sink's schema-copying settings are chosen.
-pub(super) struct Request<'a> {
+pub(super) struct SchemaRequest<'a> {
     /// The value of `--schema`.
     pub(super) level: Option<SchemaLevel>,
     pub(super) is_sink_new: bool,
@@ -94,7 +94,7 @@ pub(super) struct Request<'a> {
     pub(super) given: &'a Map<String, Value>,
 }
 
-impl Request<'_> {
+impl SchemaRequest<'_> {
     /// Adds the schema-copying settings to a sink's configuration. An existing sink gets them only
     /// if `--schema` is given. Settings from `--sink-set` are not overwritten.
     pub(super) fn configure(&self, sink: &mut Value) -> Result<(), CommandError> {
@@ -194,15 +194,15 @@ pub(super) fn note_conflict(operator: &dyn Operator, source: &Value, sink: &Valu
 }
 
 /// The way to a source's catalog.
-enum Origin {
+enum CatalogAccess {
     Database(Box<Address>),
     Connector(DefinitionReader),
 }
 
 /// Copies the source database's schema objects to the target database of one pipeline. Connects
 /// with the credentials from the command line.
-pub(crate) struct Schema {
-    source: Origin,
+pub(crate) struct SchemaCopySteps {
+    source: CatalogAccess,
     source_config: Value,
     narrowing: Narrowing,
     sink_config: BTreeMap<String, String>,
@@ -216,7 +216,7 @@ pub(crate) struct Schema {
     grant: Option<String>,
 }
 
-impl Schema {
+impl SchemaCopySteps {
     /// Creates the schema copier for a pipeline. Returns `None` if the sink is configured to create
     /// only columns and primary keys.
     pub(crate) fn of(
@@ -225,7 +225,7 @@ impl Schema {
         narrowing: &Narrowing,
     ) -> Option<Self> {
         let mut schema = Self::new(
-            Origin::Database(Box::new(source.address().clone())),
+            CatalogAccess::Database(Box::new(source.address().clone())),
             target,
             [config, sink],
         )?;
@@ -269,11 +269,11 @@ impl Schema {
         configs: [&Value; 2],
         narrowing: &Narrowing,
     ) -> Option<Self> {
-        let schema = Self::new(Origin::Connector(reader.clone()), target, configs)?;
+        let schema = Self::new(CatalogAccess::Connector(reader.clone()), target, configs)?;
         Some(Self { narrowing: narrowing.clone(), ..schema })
     }
 
-    fn new(source: Origin, target: &Endpoint, [config, sink]: [&Value; 2]) -> Option<Self> {
+    fn new(source: CatalogAccess, target: &Endpoint, [config, sink]: [&Value; 2]) -> Option<Self> {
         if !is_copied(sink) {
             return None;
         }
@@ -308,8 +308,8 @@ impl Schema {
     /// neither database.
     pub(super) async fn copier(&self, operator: &dyn Operator) -> Result<Copier, CommandError> {
         let reader = match &self.source {
-            Origin::Database(address) => return self.copier_of(address).await,
-            Origin::Connector(reader) => reader,
+            CatalogAccess::Database(address) => return self.copier_of(address).await,
+            CatalogAccess::Connector(reader) => reader,
         };
 
         let mut definitions =
@@ -477,7 +477,7 @@ impl Schema {
     }
 
     fn report(&self, operator: &dyn Operator, copier: &Copier, mut omissions: Vec<Omission>) {
-        let is_by_hand = matches!(self.source, Origin::Connector(_));
+        let is_by_hand = matches!(self.source, CatalogAccess::Connector(_));
         for sentence in BTreeSet::from_iter(copier.unread()) {
             operator.warn(&printable(sentence.as_bytes()));
         }
@@ -599,7 +599,7 @@ pub(super) async fn counter_statements(
     let written = |row: Vec<String>| {
         let [connector, source, target] = <[String; 3]>::try_from(row).ok()?;
         let is_wanted = sink.is_none_or(|name| name == connector) && !is_set_aside(&target);
-        if is_wanted { Some(Written { source, target }) } else { None }
+        if is_wanted { Some(WrittenTable { source, target }) } else { None }
     };
     let written: Vec<_> = rows.into_iter().filter_map(written).collect();
     let statements = counters::statements(target.address(), source, &written).await;

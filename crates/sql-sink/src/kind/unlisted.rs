@@ -8,14 +8,16 @@ use highwater_control::remedy;
 use highwater_control::remedy::OVERWRITE;
 use highwater_verify::{Database, Engine, TableName};
 
-use super::checks::{Checked, OFFSETS, Setup, conclude, filled_tables, missing_privileges};
+use super::checks::{
+    CheckSetup, CheckedTarget, OFFSETS, conclude, filled_tables, missing_privileges,
+};
 use super::copies::remove_written;
 use super::earlier_copy::Differences;
-use super::obstacles::{Features, Obstacle};
+use super::obstacles::{Features, TargetObstacle};
 use super::overwrite::OverwriteGuard;
 
 /// The pipeline settings that determine which target tables the sink might write.
-pub(super) struct Selection<'a> {
+pub(super) struct WriteScope<'a> {
     /// The value of `--tables`. Empty if any table may be captured.
     pub(super) tables: &'a [String],
     /// Whether the sink already exists and this run does not change the source connector's table
@@ -27,10 +29,10 @@ pub(super) struct Selection<'a> {
 /// database.
 pub(super) async fn target(
     target: &mut Database,
-    setup: &Setup<'_>,
-    selection: &Selection<'_>,
+    setup: &CheckSetup<'_>,
+    selection: &WriteScope<'_>,
     guard: &mut OverwriteGuard,
-) -> Result<Checked, CommandError> {
+) -> Result<CheckedTarget, CommandError> {
     let schema = match target.engine {
         Engine::Postgres => target.value("SELECT current_schema()").await?,
         Engine::MySql => target.name.clone(),
@@ -70,7 +72,7 @@ pub(super) async fn target(
 
     if !setup.may_overwrite {
         let filled = filled_tables(target, copies, found.is_empty()).await?;
-        found.extend(filled.map(|obstacle| Obstacle {
+        found.extend(filled.map(|obstacle| TargetObstacle {
             what: format!("{} if the source has a table of that name", obstacle.what),
             advice: remedy![
                 "name the source's tables with --tables; or, to discard those rows, ",

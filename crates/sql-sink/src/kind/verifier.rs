@@ -17,7 +17,7 @@ use highwater_database::conversion::Rules;
 use highwater_verify::{CopyOptions, Database, Engine, RowTarget, Scope, TableName, compare_copy};
 use serde_json::{Map, Value};
 
-use super::access::Sides;
+use super::access::AccessSides;
 use super::config::{configure_comparison, table_format, target_settings, uses_url_schema};
 use super::cutover::marker::is_released;
 use super::definitions;
@@ -237,7 +237,7 @@ async fn compare_tables(
 
     if is_one_engine {
         let timeout = options.base.statement_timeout;
-        let mut sides = Sides::connect([address, target_address], timeout).await?;
+        let mut sides = AccessSides::connect([address, target_address], timeout).await?;
         comparison.remarks =
             definitions::unseen(&mut sides.source, &mut sides.target, sink).await?;
         sides.select(tables, &names, sink).await?;

@@ -6,9 +6,9 @@ use highwater_verify::{Cause, Database, Error, TableName};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::Scope;
+use super::PrivilegeScope;
 
-/// The JSON of a [`Grant`], from the row `a` of `aclexplode`.
+/// The JSON of a [`ObjectGrant`], from the row `a` of `aclexplode`.
 const GRANT: &str = "json_build_object('grantee', CASE WHEN a.grantee <> 0 THEN pg_get_userbyid(a.grantee) END,
     'grantor', pg_get_userbyid(a.grantor), 'privilege', a.privilege_type, 'column', attname, 'is_grantable', a.is_grantable)";
 
@@ -42,7 +42,7 @@ const DATABASE: &str = "
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Catalog {
+pub(super) struct PrivilegeCatalog {
     pub(super) name: String,
     /// The user in the URL.
     pub(super) user: String,
@@ -50,20 +50,20 @@ pub(super) struct Catalog {
     /// Whether the server knows the privilege MAINTAIN.
     pub(super) has_maintain: bool,
     pub(super) locale: String,
-    pub(super) roles: BTreeMap<String, Role>,
+    pub(super) roles: BTreeMap<String, CatalogRole>,
     pub(super) extension_owners: BTreeMap<String, String>,
-    pub(super) settings: Vec<Setting>,
+    pub(super) settings: Vec<RoleSetting>,
     /// The values at login of the settings that any user may change.
     pub(super) session: BTreeMap<String, String>,
     /// The OIDs of Highwater's own tables, as the text of an array.
     pub(super) own_tables: String,
-    pub(super) objects: Vec<Object>,
+    pub(super) objects: Vec<OwnedObject>,
     pub(super) defaults: Vec<Defaults>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Role {
+pub(super) struct CatalogRole {
     pub(super) is_superuser: bool,
     pub(super) can_log_in: bool,
     pub(super) inherits: bool,
@@ -79,7 +79,7 @@ pub(super) struct Role {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Setting {
+pub(super) struct RoleSetting {
     /// Empty for a setting of all roles.
     pub(super) role: String,
     /// Whether the setting applies only to this database.
@@ -91,7 +91,7 @@ pub(super) struct Setting {
 /// Anything that has an owner.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Object {
+pub(super) struct OwnedObject {
     /// The keywords that follow `ALTER`.
     pub(super) kind: String,
     /// The qualified name, as SQL.
@@ -111,11 +111,11 @@ pub(super) struct Object {
     pub(super) has_row_security: bool,
     pub(super) policy_roles: Vec<String>,
     pub(super) columns: Vec<String>,
-    pub(super) grants: Vec<Grant>,
+    pub(super) grants: Vec<ObjectGrant>,
 }
 
-impl Object {
-    pub(super) fn is_copied(&self, scope: &Scope) -> bool {
+impl OwnedObject {
+    pub(super) fn is_copied(&self, scope: &PrivilegeScope) -> bool {
         let name = TableName { schema: self.schema.clone(), table: self.name.clone() };
         !self.is_of_table || self.is_built_in || scope.copies.contains_key(&name)
     }
@@ -129,14 +129,14 @@ pub(super) struct Defaults {
     /// Empty for all schemas.
     pub(super) schema: String,
     pub(super) kind: String,
-    pub(super) grants: Vec<Grant>,
+    pub(super) grants: Vec<ObjectGrant>,
     /// The privileges that apply without this entry.
-    pub(super) initial: Vec<Grant>,
+    pub(super) initial: Vec<ObjectGrant>,
 }
 
 #[derive(Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Grant {
+pub(super) struct ObjectGrant {
     /// Empty for PUBLIC.
     pub(super) grantee: String,
     pub(super) grantor: String,
@@ -151,7 +151,7 @@ pub(super) async fn read(
     database: &mut Database,
     all_built_in: bool,
     large_objects: bool,
-) -> Result<Catalog, Error> {
+) -> Result<PrivilegeCatalog, Error> {
     let objects = include_str!("objects.sql")
         .replace("{all_built_in}", &all_built_in.to_string())
         .replace("{large_objects}", &large_objects.to_string());
@@ -159,7 +159,7 @@ pub(super) async fn read(
         WHERE relname IN ('highwater_offsets', 'highwater_tables', 'highwater_snapshot_keys')
           AND relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('highwater_tables'))
         ORDER BY oid)";
-    Ok(Catalog {
+    Ok(PrivilegeCatalog {
         own_tables: database.value(own_tables).await?,
         objects: parsed(database, &objects).await?,
         defaults: parsed(database, DEFAULTS).await?,

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use highwater_control::kind::Impact;
 use highwater_verify::{Database, Engine, Error};
 
-use super::mysql::Account;
-use super::{Fix, Plan, ROLE_MAP, RoleMap};
+use super::mysql::MySqlAccount;
+use super::{Fix, PrivilegePlan, ROLE_MAP, RoleMap};
 
 const ENGINE: Engine = Engine::MySql;
 
@@ -27,7 +27,7 @@ const OBJECTS: [&str; 3] = [
 struct Defined {
     keyword: String,
     name: String,
-    definer: Account,
+    definer: MySqlAccount,
     group: String,
     /// The collation that the database had when the object was created. Empty for a view.
     collation: String,
@@ -45,7 +45,7 @@ async fn read(database: &mut Database) -> Result<Vec<Defined>, Error> {
             objects.push(Defined {
                 keyword,
                 name,
-                definer: Account::parse(&definer),
+                definer: MySqlAccount::parse(&definer),
                 group,
                 collation,
                 literals,
@@ -61,14 +61,14 @@ pub(super) async fn compare(
     source: &mut Database,
     target: &mut Database,
     roles: &RoleMap,
-    accounts: Option<&BTreeSet<Account>>,
+    accounts: Option<&BTreeSet<MySqlAccount>>,
     collation: &str,
-    plan: &mut Plan,
+    plan: &mut PrivilegePlan,
 ) -> Result<(), Error> {
     let originals = read(source).await?;
     let copies = read(target).await?;
-    let login = Account::parse(&source.value("SELECT CURRENT_USER()").await?);
-    let user = Account::parse(&target.value("SELECT CURRENT_USER()").await?);
+    let login = MySqlAccount::parse(&source.value("SELECT CURRENT_USER()").await?);
+    let user = MySqlAccount::parse(&target.value("SELECT CURRENT_USER()").await?);
     let may_choose = target.rows("SHOW GRANTS").await?.concat().iter().any(|line| {
         let privileges = line.split_once(" ON *.* ").unwrap_or_default().0;
         let needed = ["ALL PRIVILEGES", "SUPER", "SET USER", "SET_USER_ID", "SET_ANY_DEFINER"];
@@ -139,7 +139,7 @@ fn literals_note(own: &Defined, copy: &Defined) -> Option<String> {
 async fn recreate(
     target: &mut Database,
     group: &[Defined],
-    definer: impl Fn(&Defined) -> Account,
+    definer: impl Fn(&Defined) -> MySqlAccount,
     fix: &mut Fix,
 ) -> Result<(), Error> {
     for copy in group {
@@ -152,7 +152,7 @@ async fn recreate(
 }
 
 /// Returns the statements that create an object again, from its row of `SHOW CREATE`.
-fn recreation(object: &Defined, shown: &[String], definer: &Account) -> Vec<String> {
+fn recreation(object: &Defined, shown: &[String], definer: &MySqlAccount) -> Vec<String> {
     let [old, new] = [&object.definer, definer].map(|own| format!(" DEFINER={} ", own.quoted()));
     match (object.keyword.as_str(), shown) {
         ("VIEW", [_, sql, ..]) => vec![
@@ -181,7 +181,7 @@ mod tests {
         let function = |literals: &str| Defined {
             keyword: "FUNCTION".into(),
             name: "f".into(),
-            definer: Account::parse("app@%"),
+            definer: MySqlAccount::parse("app@%"),
             group: "function f".into(),
             collation: String::new(),
             literals: literals.into(),

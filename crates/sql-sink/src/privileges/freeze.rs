@@ -10,9 +10,9 @@ use highwater_control::text::shell_word;
 use highwater_verify::{Database, Engine, Error};
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{self, Catalog, Grant, Object};
+use super::catalog::{self, ObjectGrant, OwnedObject, PrivilegeCatalog};
 use super::objects::label;
-use super::{Scope, mysql};
+use super::{PrivilegeScope, mysql};
 
 const WRITES: [&str; 3] = ["INSERT", "UPDATE", "DELETE"];
 
@@ -32,7 +32,7 @@ const LOCAL_USERS: &str = "SELECT rolname FROM pg_roles r
 
 /// Something on which privileges are granted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
-pub(super) struct Subject {
+pub(super) struct GrantSubject {
     pub(super) name: String,
     /// Tells the object from a later one of the same name.
     pub(super) id: String,
@@ -42,10 +42,10 @@ pub(super) struct Subject {
 
 /// The privileges of one of the source's roles on one subject.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Holding {
+pub(crate) struct HeldPrivileges {
     /// Empty for PUBLIC.
     pub(super) role: String,
-    pub(super) subject: Subject,
+    pub(super) subject: GrantSubject,
     pub(super) is_of_rows: bool,
     /// Whether the subject is a PostgreSQL database or schema.
     pub(super) is_of_container: bool,
@@ -55,7 +55,7 @@ pub(crate) struct Holding {
     pub(crate) is_revoked: bool,
 }
 
-impl Holding {
+impl HeldPrivileges {
     fn has_any(&self, names: &[&str]) -> bool {
         // MySQL's privilege can be followed by a column.
         self.privileges.iter().any(|own| names.contains(&own.split(" (").next().unwrap_or(own)))
@@ -82,9 +82,9 @@ impl Holding {
 /// The present privileges in a source.
 #[derive(Default)]
 pub(crate) struct Holdings {
-    pub(crate) holdings: Vec<Holding>,
+    pub(crate) holdings: Vec<HeldPrivileges>,
     pub(super) roles: BTreeSet<String>,
-    pub(super) subjects: BTreeSet<Subject>,
+    pub(super) subjects: BTreeSet<GrantSubject>,
     /// The ordinary users that have no group, and no privilege in another database.
     pub(super) local_users: Vec<String>,
 }
@@ -92,7 +92,7 @@ pub(crate) struct Holdings {
 /// The privileges that were revoked from one role, which can write less since.
 pub(crate) struct Loss {
     role: String,
-    pub(crate) holdings: Vec<Holding>,
+    pub(crate) holdings: Vec<HeldPrivileges>,
     /// Whether the role has lost all its writes to some table, or the entry to a database or a schema.
     pub(crate) is_total: bool,
 }
@@ -140,7 +140,7 @@ impl Holdings {
         ))
     }
 
-    pub(crate) fn losses(&self, earlier: &[Holding]) -> Vec<Loss> {
+    pub(crate) fn losses(&self, earlier: &[HeldPrivileges]) -> Vec<Loss> {
         let present: BTreeMap<_, _> =
             self.holdings.iter().map(|own| ((&own.role, &own.subject), &own.privileges)).collect();
         let mut lost = BTreeMap::<&str, Vec<_>>::new();
@@ -195,7 +195,7 @@ impl Loss {
     }
 
     fn list(&self) -> String {
-        let text = |Holding { subject, privileges, .. }: &Holding| {
+        let text = |HeldPrivileges { subject, privileges, .. }: &HeldPrivileges| {
             let privileges = Vec::from_iter(privileges.iter().cloned()).join(", ");
             match &*subject.column {
                 "" => format!("{privileges} on {}", subject.name),
@@ -230,7 +230,10 @@ impl Loss {
 }
 
 /// Reads the privileges on what is copied. Returns `None` if the user may not read them.
-pub(crate) async fn read(source: &mut Database, scope: &Scope) -> Result<Option<Holdings>, Error> {
+pub(crate) async fn read(
+    source: &mut Database,
+    scope: &PrivilegeScope,
+) -> Result<Option<Holdings>, Error> {
     match source.engine {
         Engine::MySql => mysql::holdings(source, scope).await,
         Engine::Postgres => {
@@ -240,16 +243,16 @@ pub(crate) async fn read(source: &mut Database, scope: &Scope) -> Result<Option<
     }
 }
 
-impl Object {
-    fn subject(&self, column: &str) -> Subject {
+impl OwnedObject {
+    fn subject(&self, column: &str) -> GrantSubject {
         // A new owner takes over the privileges of the former one.
         let id = format!("{} {}", self.oid, self.owner);
-        Subject { name: label(self), id, column: column.to_owned() }
+        GrantSubject { name: label(self), id, column: column.to_owned() }
     }
 }
 
-impl Catalog {
-    pub(super) fn holdings(&self, scope: &Scope) -> Holdings {
+impl PrivilegeCatalog {
+    pub(super) fn holdings(&self, scope: &PrivilegeScope) -> Holdings {
         let ordinary = self.roles.iter().filter(|(_, role)| !role.is_superuser);
         let roles = ordinary.map(|(name, _)| name.clone()).chain([String::new()]).collect();
         let mut result = Holdings { roles, ..Holdings::default() };
@@ -262,24 +265,26 @@ impl Catalog {
                 list.insert(grant.privilege.clone());
             }
 
-            result.holdings.extend(lists.into_iter().map(|((role, column), privileges)| Holding {
-                role: role.clone(),
-                subject: object.subject(column),
-                is_of_rows: object.kind == "TABLE",
-                is_of_container: matches!(&*object.kind, "DATABASE" | "SCHEMA"),
-                privileges,
-                is_revoked: false,
+            result.holdings.extend(lists.into_iter().map(|((role, column), privileges)| {
+                HeldPrivileges {
+                    role: role.clone(),
+                    subject: object.subject(column),
+                    is_of_rows: object.kind == "TABLE",
+                    is_of_container: matches!(&*object.kind, "DATABASE" | "SCHEMA"),
+                    privileges,
+                    is_revoked: false,
+                }
             }));
         }
         result
     }
 
     /// Adds the privileges that the source had before its freeze.
-    pub(super) fn restore(&mut self, holdings: &[Holding]) {
+    pub(super) fn restore(&mut self, holdings: &[HeldPrivileges]) {
         for object in &mut self.objects {
-            let Subject { name, id, .. } = object.subject("");
+            let GrantSubject { name, id, .. } = object.subject("");
             for own in holdings.iter().filter(|it| it.subject.id == id && it.subject.name == name) {
-                object.grants.extend(own.privileges.iter().map(|privilege| Grant {
+                object.grants.extend(own.privileges.iter().map(|privilege| ObjectGrant {
                     grantee: own.role.clone(),
                     grantor: object.owner.clone(),
                     privilege: privilege.clone(),

@@ -34,7 +34,7 @@ const BATCH: usize = 50;
 
 /// The part of a source that a pipeline copies.
 #[derive(Default)]
-pub(crate) struct Scope {
+pub(crate) struct PrivilegeScope {
     /// The target's name of each copied table.
     pub(crate) copies: BTreeMap<TableName, TableName>,
     /// The target's schemas that have somebody else's tables.
@@ -45,10 +45,10 @@ pub(crate) struct Scope {
     /// Whether large objects are compared. There can be millions, so only a cut-over does that.
     pub(crate) has_large_objects: bool,
     /// The privileges that count as the source's, because they were revoked only to freeze it.
-    pub(crate) restored: Vec<freeze::Holding>,
+    pub(crate) restored: Vec<freeze::HeldPrivileges>,
 }
 
-impl Scope {
+impl PrivilegeScope {
     /// Returns true if a change of the whole database could affect another application.
     fn is_shared(&self) -> bool {
         !self.shared_schemas.is_empty()
@@ -89,7 +89,7 @@ impl Fix {
 
 /// The result of a comparison.
 #[derive(Default)]
-pub(crate) struct Plan {
+pub(crate) struct PrivilegePlan {
     /// The fixes, in the order in which they must run.
     pub(crate) fixes: Vec<Fix>,
     /// The difference that replaces the grants, if a user may not read them.
@@ -102,8 +102,8 @@ pub(crate) struct Plan {
 pub(crate) async fn plan(
     source: &mut Database,
     target: &mut Database,
-    scope: &Scope,
-) -> Result<Plan, Error> {
+    scope: &PrivilegeScope,
+) -> Result<PrivilegePlan, Error> {
     if source.engine == Engine::MySql {
         return mysql::plan(source, target, scope).await;
     }
@@ -118,7 +118,11 @@ pub(crate) async fn plan(
     ))
 }
 
-fn compare(source: &catalog::Catalog, target: &catalog::Catalog, scope: &Scope) -> Plan {
+fn compare(
+    source: &catalog::PrivilegeCatalog,
+    target: &catalog::PrivilegeCatalog,
+    scope: &PrivilegeScope,
+) -> PrivilegePlan {
     let roles = roles::Roles::new(source, target, &scope.roles);
     let pairs = objects::pairs(&roles, scope);
     let involved = roles.involved(scope);
@@ -130,7 +134,7 @@ fn compare(source: &catalog::Catalog, target: &catalog::Catalog, scope: &Scope) 
     // One missing membership can prevent the transfer of many objects.
     let mut seen = BTreeSet::new();
     fixes.retain(|fix| seen.insert(fix.difference.text()));
-    Plan { fixes, unread: None, notes: roles.notes(&involved) }
+    PrivilegePlan { fixes, unread: None, notes: roles.notes(&involved) }
 }
 
 /// Runs the statements of `fixes`, and returns a sentence for each fix that the target rejects.

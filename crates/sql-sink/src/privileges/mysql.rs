@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_control::kind::Impact;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 
-use super::freeze::{Holding, Holdings, Subject};
-use super::{Fix, Plan, ROLE_MAP, RoleMap, Scope, definers};
+use super::freeze::{GrantSubject, HeldPrivileges, Holdings};
+use super::{Fix, PrivilegePlan, PrivilegeScope, ROLE_MAP, RoleMap, definers};
 
 const ENGINE: Engine = Engine::MySql;
 
-/// Each row has a grantee, the [`Level`], the object, a column, privileges and the grant option.
+/// Each row has a grantee, the [`GrantLevel`], the object, a column, privileges and the grant option.
 const GRANTS: [&str; 5] = [
     "SELECT grantee, 'server', '', '', privilege_type, 'NO' FROM information_schema.user_privileges
      WHERE privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE', 'EXECUTE')",
@@ -42,12 +42,12 @@ const OTHERS: [&str; 2] = [
 
 /// A user or a role. MariaDB's roles have no host.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(super) struct Account {
+pub(super) struct MySqlAccount {
     user: String,
     host: String,
 }
 
-impl Account {
+impl MySqlAccount {
     /// Parses `USER@HOST` or `'USER'@'HOST'`.
     pub(super) fn parse(text: &str) -> Self {
         let inner = text.strip_prefix('\'').and_then(|text| text.strip_suffix('\''));
@@ -79,7 +79,7 @@ impl Account {
     }
 }
 
-impl std::fmt::Display for Account {
+impl std::fmt::Display for MySqlAccount {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.host.as_str() {
             "" => f.write_str(&self.user),
@@ -89,61 +89,62 @@ impl std::fmt::Display for Account {
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Level {
+enum GrantLevel {
     Server,
     Database,
     Object { keyword: String, name: String },
 }
 
-impl Level {
-    fn subject(&self) -> Subject {
+impl GrantLevel {
+    fn subject(&self) -> GrantSubject {
         let name = match self {
             Self::Server => "the server".to_owned(),
             Self::Database => "the database".to_owned(),
             Self::Object { keyword, name } => format!("{} {name}", keyword.to_lowercase()),
         };
-        Subject { name, ..Subject::default() }
+        GrantSubject { name, ..GrantSubject::default() }
     }
 }
 
 /// An account's privileges on each object, as SQL.
-type Grants = BTreeMap<Level, BTreeSet<String>>;
+type AccountGrants = BTreeMap<GrantLevel, BTreeSet<String>>;
 
 #[derive(Default)]
-struct Catalog {
-    user: Account,
+struct AccountCatalog {
+    user: MySqlAccount,
     is_mariadb: bool,
     /// The database's name as a `GRANT` must spell it, so that it matches no other database.
     pattern: String,
     name: String,
     /// The pattern of each account's existing grants on the database.
-    patterns: BTreeMap<Account, String>,
-    accounts: BTreeSet<Account>,
-    grants: BTreeMap<Account, Grants>,
+    patterns: BTreeMap<MySqlAccount, String>,
+    accounts: BTreeSet<MySqlAccount>,
+    grants: BTreeMap<MySqlAccount, AccountGrants>,
     /// Each member with its role.
-    memberships: BTreeSet<[Account; 2]>,
+    memberships: BTreeSet<[MySqlAccount; 2]>,
     /// Each account with a role that is active at its login.
-    default_roles: BTreeSet<[Account; 2]>,
+    default_roles: BTreeSet<[MySqlAccount; 2]>,
     others: BTreeSet<String>,
 }
 
-impl Catalog {
+impl AccountCatalog {
     /// Lists the levels at which a privilege can apply to what is copied.
-    fn levels(&self, scope: &Scope) -> BTreeMap<Subject, Level> {
-        let mut levels = vec![Level::Server, Level::Database];
+    fn levels(&self, scope: &PrivilegeScope) -> BTreeMap<GrantSubject, GrantLevel> {
+        let mut levels = vec![GrantLevel::Server, GrantLevel::Database];
         for name in scope.copies.keys().map(|name| &name.table).chain(&self.others) {
-            let object = |it: &str| Level::Object { keyword: it.to_owned(), name: name.clone() };
+            let object =
+                |it: &str| GrantLevel::Object { keyword: it.to_owned(), name: name.clone() };
             levels.extend(["TABLE", "FUNCTION", "PROCEDURE"].map(object));
         }
         levels.into_iter().map(|level| (level.subject(), level)).collect()
     }
 
     /// Adds the privileges that the source had before its freeze.
-    fn restored(mut self, scope: &Scope) -> Self {
+    fn restored(mut self, scope: &PrivilegeScope) -> Self {
         let levels = self.levels(scope);
         for holding in &scope.restored {
             let Some(level) = levels.get(&holding.subject) else { continue };
-            let grants = self.grants.entry(Account::parse(&holding.role)).or_default();
+            let grants = self.grants.entry(MySqlAccount::parse(&holding.role)).or_default();
             grants.entry(level.clone()).or_default().extend(holding.privileges.clone());
         }
         self
@@ -152,13 +153,13 @@ impl Catalog {
 
 pub(super) async fn holdings(
     source: &mut Database,
-    scope: &Scope,
+    scope: &PrivilegeScope,
 ) -> Result<Option<Holdings>, Error> {
     let Some(catalog) = read(source).await? else { return Ok(None) };
     let subjects: BTreeSet<_> = catalog.levels(scope).into_keys().collect();
     let mut holdings = Vec::new();
     for (account, grants) in catalog.grants {
-        holdings.extend(grants.into_iter().map(|(level, privileges)| Holding {
+        holdings.extend(grants.into_iter().map(|(level, privileges)| HeldPrivileges {
             role: account.to_string(),
             subject: level.subject(),
             is_of_rows: true,
@@ -169,9 +170,9 @@ pub(super) async fn holdings(
     }
 
     holdings.retain(|holding| subjects.contains(&holding.subject));
-    let roles = catalog.accounts.iter().map(Account::to_string).collect();
+    let roles = catalog.accounts.iter().map(MySqlAccount::to_string).collect();
     let users = source.rows(LOCAL_USERS).await?.concat();
-    let users = users.iter().map(|text| Account::parse(text)).filter(|user| {
+    let users = users.iter().map(|text| MySqlAccount::parse(text)).filter(|user| {
         !user.is_built_in() && catalog.memberships.iter().all(|pair| !pair.contains(user))
     });
     let local_users = users.map(|user| user.to_string()).collect();
@@ -180,18 +181,18 @@ pub(super) async fn holdings(
 
 /// Returns `None` if the user may not read the grant tables. `information_schema` would then
 /// silently list only the user's own grants.
-async fn read(database: &mut Database) -> Result<Option<Catalog>, Error> {
+async fn read(database: &mut Database) -> Result<Option<AccountCatalog>, Error> {
     match read_all(database).await {
         Err(error) if error.cause == Cause::Denied => Ok(None),
         read => read.map(Some),
     }
 }
 
-async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
+async fn read_all(database: &mut Database) -> Result<AccountCatalog, Error> {
     let accounts = database.rows("SELECT CONCAT(user, '@', host) FROM mysql.user").await?.concat();
     let literal = "SHOW VARIABLES WHERE variable_name = 'partial_revokes' AND value = 'ON'";
-    let mut catalog = Catalog {
-        user: Account::parse(&database.value("SELECT CURRENT_USER()").await?),
+    let mut catalog = AccountCatalog {
+        user: MySqlAccount::parse(&database.value("SELECT CURRENT_USER()").await?),
         is_mariadb: database.value("SELECT VERSION()").await?.contains("MariaDB"),
         pattern: if database.rows(literal).await?.is_empty() {
             database.name.replace('\\', r"\\").replace('_', r"\_").replace('%', r"\%")
@@ -199,8 +200,8 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
             database.name.clone()
         },
         name: database.name.clone(),
-        accounts: accounts.iter().map(|text| Account::parse(text)).collect(),
-        ..Catalog::default()
+        accounts: accounts.iter().map(|text| MySqlAccount::parse(text)).collect(),
+        ..AccountCatalog::default()
     };
     for sql in GRANTS {
         let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 6]>::try_from);
@@ -209,18 +210,18 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
         rows.sort_by_key(|[_, _, name, ..]| Reverse((literal_start(name), *name == catalog.name)));
 
         for [grantee, keyword, name, column, privileges, option] in rows {
-            let account = Account::parse(&grantee);
+            let account = MySqlAccount::parse(&grantee);
             let level = match keyword.as_str() {
-                "server" => Level::Server,
+                "server" => GrantLevel::Server,
                 "database" => {
                     if *catalog.patterns.entry(account.clone()).or_insert_with(|| name.clone())
                         != name
                     {
                         continue;
                     }
-                    Level::Database
+                    GrantLevel::Database
                 }
-                _ => Level::Object { keyword, name },
+                _ => GrantLevel::Object { keyword, name },
             };
 
             let list = catalog.grants.entry(account).or_default().entry(level).or_default();
@@ -268,18 +269,18 @@ fn literal_start(pattern: &str) -> usize {
 async fn account_pairs(
     database: &mut Database,
     selection: &str,
-) -> Result<BTreeSet<[Account; 2]>, Error> {
+) -> Result<BTreeSet<[MySqlAccount; 2]>, Error> {
     let rows = database.rows(&format!("SELECT {selection}")).await?;
     let rows = rows.into_iter().flat_map(<[String; 2]>::try_from);
-    Ok(rows.map(|row| row.map(|text| Account::parse(&text))).collect())
+    Ok(rows.map(|row| row.map(|text| MySqlAccount::parse(&text))).collect())
 }
 
 pub(super) async fn plan(
     source: &mut Database,
     target: &mut Database,
-    scope: &Scope,
-) -> Result<Plan, Error> {
-    let mut plan = Plan::default();
+    scope: &PrivilegeScope,
+) -> Result<PrivilegePlan, Error> {
+    let mut plan = PrivilegePlan::default();
     let collation = compare_settings(source, target, scope, &mut plan).await?;
     let original = read(source).await?.map(|catalog| catalog.restored(scope));
     let copy = read(target).await?;
@@ -294,7 +295,7 @@ pub(super) async fn plan(
 
     let has_grants = original.as_ref().is_some_and(|source| {
         let others = source.grants.iter().filter(|(account, _)| **account != source.user);
-        others.flat_map(|(_, grants)| grants.keys()).any(|level| *level != Level::Server)
+        others.flat_map(|(_, grants)| grants.keys()).any(|level| *level != GrantLevel::Server)
     });
     let side = if original.is_none() { "source" } else { "target" };
     let what = format!(
@@ -309,8 +310,8 @@ pub(super) async fn plan(
 async fn compare_settings(
     source: &mut Database,
     target: &mut Database,
-    scope: &Scope,
-    plan: &mut Plan,
+    scope: &PrivilegeScope,
+    plan: &mut PrivilegePlan,
 ) -> Result<String, Error> {
     let zone = "IF(@@GLOBAL.time_zone = 'SYSTEM', @@system_time_zone, @@GLOBAL.time_zone)";
     let collation =
@@ -348,12 +349,16 @@ async fn compare_settings(
 }
 
 /// Returns the source's grants on what is copied, with the target's names.
-fn translated(source: &Catalog, target: &Catalog, scope: &Scope) -> BTreeMap<Account, Grants> {
-    let mut wanted = BTreeMap::<Account, Grants>::new();
+fn translated(
+    source: &AccountCatalog,
+    target: &AccountCatalog,
+    scope: &PrivilegeScope,
+) -> BTreeMap<MySqlAccount, AccountGrants> {
+    let mut wanted = BTreeMap::<MySqlAccount, AccountGrants>::new();
     for (account, grants) in &source.grants {
         for (level, privileges) in grants {
             let mut level = level.clone();
-            if let Level::Object { keyword, name } = &mut level {
+            if let GrantLevel::Object { keyword, name } = &mut level {
                 let table = TableName { schema: source.name.clone(), table: name.clone() };
                 let copy = if keyword == "TABLE" { scope.copies.get(&table) } else { None };
                 match copy {
@@ -374,17 +379,17 @@ fn translated(source: &Catalog, target: &Catalog, scope: &Scope) -> BTreeMap<Acc
     wanted
 }
 
-fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
+fn compare(source: &AccountCatalog, target: &AccountCatalog, scope: &PrivilegeScope) -> Vec<Fix> {
     let mut wanted = translated(source, target, scope);
     let login = source.user.mapped(&scope.roles);
     // The rights of administrators on the whole server say nothing about this database.
 
     wanted.retain(|account, grants| {
-        let is_local = grants.keys().any(|level| *level != Level::Server);
+        let is_local = grants.keys().any(|level| *level != GrantLevel::Server);
         is_local || !account.is_built_in() && *account != login
     });
 
-    let mapped = |pair: &[Account; 2]| pair.each_ref().map(|own| own.mapped(&scope.roles));
+    let mapped = |pair: &[MySqlAccount; 2]| pair.each_ref().map(|own| own.mapped(&scope.roles));
     let mut members: BTreeSet<_> = source.memberships.iter().map(mapped).collect();
     members.retain(|[member, _]| !member.is_built_in() && *member != login);
 
@@ -393,7 +398,7 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
         .iter()
         .find(|[member, role]| wanted.contains_key(role) && !wanted.contains_key(member))
     {
-        wanted.insert(member.clone(), Grants::new());
+        wanted.insert(member.clone(), AccountGrants::new());
     }
 
     let mut fixes = Vec::new();
@@ -407,7 +412,7 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
             )
         };
 
-        let is_minor = *account == login || grants.keys().eq([&Level::Server]);
+        let is_minor = *account == login || grants.keys().eq([&GrantLevel::Server]);
         let what = format!(
             "does not exist in the target, so its privileges cannot be copied (the sink's {ROLE_MAP} can name another)"
         );
@@ -422,7 +427,7 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
         }
 
         let is_more_open = !members.contains(pair);
-        let [to, of] = [member, role].map(Account::quoted);
+        let [to, of] = [member, role].map(MySqlAccount::quoted);
         let (side, sql) = if is_more_open {
             ("target", format!("REVOKE {of} FROM {to};"))
         } else {
@@ -437,7 +442,7 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
     defaults.retain(|pair| members.contains(pair) && wanted.contains_key(&pair[1]));
     // The target's other roles belong to other databases, or differ in their membership.
     let is_other =
-        |pair: &&[Account; 2]| !(members.contains(*pair) && wanted.contains_key(&pair[1]));
+        |pair: &&[MySqlAccount; 2]| !(members.contains(*pair) && wanted.contains_key(&pair[1]));
     defaults.extend(target.default_roles.iter().filter(is_other).cloned());
     fixes.extend(wanted.keys().filter_map(|account| default_role_fix(target, account, &defaults)));
 
@@ -449,11 +454,11 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
 
 /// Reports an account whose sessions begin with other roles than in the source.
 fn default_role_fix(
-    target: &Catalog,
-    account: &Account,
-    wanted: &BTreeSet<[Account; 2]>,
+    target: &AccountCatalog,
+    account: &MySqlAccount,
+    wanted: &BTreeSet<[MySqlAccount; 2]>,
 ) -> Option<Fix> {
-    let is_own = |[member, _]: &&[Account; 2]| member == account;
+    let is_own = |[member, _]: &&[MySqlAccount; 2]| member == account;
     let missing = wanted.difference(&target.default_roles).find(is_own);
     let surplus = target.default_roles.difference(wanted).find(is_own);
     let [_, role] = missing.or(surplus)?;
@@ -474,14 +479,15 @@ fn default_role_fix(
 
 /// Compares the privileges of one of the target's accounts.
 fn grant_fixes(
-    target: &Catalog,
-    scope: &Scope,
-    account: &Account,
-    wanted: Option<&Grants>,
+    target: &AccountCatalog,
+    scope: &PrivilegeScope,
+    account: &MySqlAccount,
+    wanted: Option<&AccountGrants>,
 ) -> Vec<Fix> {
     let actual = target.grants.get(account);
     let mut fixes = Vec::new();
-    let levels: BTreeSet<_> = wanted.into_iter().chain(actual).flat_map(Grants::keys).collect();
+    let levels: BTreeSet<_> =
+        wanted.into_iter().chain(actual).flat_map(AccountGrants::keys).collect();
     for level in levels {
         let is_copy = |name: &String| {
             target.others.contains(name) || scope.copies.values().any(|copy| copy.table == *name)
@@ -491,19 +497,19 @@ fn grant_fixes(
         // Another pattern also matches other databases.
         let own_pattern = pattern.filter(|own| **own == target.name).unwrap_or(&target.pattern);
         let subject = |pattern: &str| match level {
-            Level::Server => "*.*".to_owned(),
-            Level::Database => format!("{}.*", ENGINE.quoted(pattern)),
-            Level::Object { keyword, name } => {
+            GrantLevel::Server => "*.*".to_owned(),
+            GrantLevel::Database => format!("{}.*", ENGINE.quoted(pattern)),
+            GrantLevel::Object { keyword, name } => {
                 format!("{keyword} {}.{}", ENGINE.quoted(&target.name), ENGINE.quoted(name))
             }
         };
 
         let (label, is_allowed) = match level {
-            Level::Server if wanted.is_none() || account.is_built_in() => continue,
-            Level::Server => ("the server", false),
-            Level::Database => ("the database", !scope.is_shared()),
-            Level::Object { name, .. } if is_copy(name) => (name.as_str(), true),
-            Level::Object { .. } => continue,
+            GrantLevel::Server if wanted.is_none() || account.is_built_in() => continue,
+            GrantLevel::Server => ("the server", false),
+            GrantLevel::Database => ("the database", !scope.is_shared()),
+            GrantLevel::Object { name, .. } if is_copy(name) => (name.as_str(), true),
+            GrantLevel::Object { .. } => continue,
         };
 
         let [own, other] =

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_control::kind::Impact;
 use highwater_verify::{Engine, TableName};
 
-use super::catalog::{Grant, Object};
+use super::catalog::{ObjectGrant, OwnedObject};
 use super::roles::{Roles, is_superuser, quoted};
-use super::{Fix, Scope};
+use super::{Fix, PrivilegeScope};
 
 /// An object of the target, or one of its lists of default privileges, beside the source's.
 #[derive(Default)]
-pub(super) struct Pair<'a> {
+pub(super) struct ObjectPair<'a> {
     /// The name of a difference in the privileges.
     name: String,
     /// The text before `GRANT` and `REVOKE`.
@@ -19,20 +19,20 @@ pub(super) struct Pair<'a> {
     /// The text after `ON`.
     subject: String,
     /// The source's object and its copy. `None` for default privileges.
-    objects: Option<[&'a Object; 2]>,
+    objects: Option<[&'a OwnedObject; 2]>,
     /// The present owner in the target.
     owner: String,
-    wanted: Vec<Grant>,
-    actual: Vec<Grant>,
+    wanted: Vec<ObjectGrant>,
+    actual: Vec<ObjectGrant>,
     /// Whether a change could affect another application.
     is_shared: bool,
 }
 
 /// Finds the copy of each object. Objects that only one side has are a matter of definitions.
-pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
+pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<ObjectPair<'a>> {
     let schemas: BTreeMap<_, _> =
         scope.copies.iter().map(|(from, to)| (&*from.schema, &*to.schema)).collect();
-    let key = |object: &Object, schema: &str, name: &str| {
+    let key = |object: &OwnedObject, schema: &str, name: &str| {
         [&*object.kind, schema, name, &object.numbered_column].map(str::to_owned)
     };
 
@@ -44,7 +44,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
 
     let mut pairs = Vec::new();
     for object in &roles.source.objects {
-        let Object { schema, name, .. } = object;
+        let OwnedObject { schema, name, .. } = object;
         let place = if object.is_built_in {
             key(object, schema, name)
         } else if object.is_of_table {
@@ -66,7 +66,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
             wanted.extend(own.cloned());
         }
 
-        pairs.push(Pair {
+        pairs.push(ObjectPair {
             name: format!("privileges on {}", label(copy)),
             prefix: String::new(),
             subject: format!("{keyword} {}", copy.identity),
@@ -83,7 +83,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
         });
     }
 
-    let is_schema = |copy: &&Object| copy.kind == "SCHEMA";
+    let is_schema = |copy: &&OwnedObject| copy.kind == "SCHEMA";
     let copied = pairs.iter().filter_map(|pair| Some(pair.objects?[1])).filter(is_schema);
     let copied: BTreeSet<_> = copied.map(|copy| copy.schema.as_str()).chain([""]).collect();
     let defaults = default_pairs(roles, &schemas).into_iter();
@@ -96,7 +96,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
             prefix += &format!("IN SCHEMA {} ", Engine::Postgres.quoted(&schema));
             is_shared = scope.shared_schemas.contains(&schema);
         }
-        pairs.push(Pair { name, prefix, subject: kind, owner, is_shared, ..pair });
+        pairs.push(ObjectPair { name, prefix, subject: kind, owner, is_shared, ..pair });
     }
     pairs
 }
@@ -105,31 +105,38 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &Scope) -> Vec<Pair<'a>> {
 fn default_pairs<'a>(
     roles: &Roles<'a>,
     schemas: &BTreeMap<&str, &str>,
-) -> BTreeMap<[String; 3], Pair<'a>> {
+) -> BTreeMap<[String; 3], ObjectPair<'a>> {
     let mut pairs = BTreeMap::new();
     for own in roles.source.defaults.iter().filter(|own| roles.exists(roles.mapped(&own.owner))) {
         let owners = [&*own.owner, roles.mapped(&own.owner)];
         let schema = schemas.get(&*own.schema).copied().unwrap_or(&own.schema);
-        let unset = || Pair { actual: translated(roles, &own.initial, owners), ..Pair::default() };
+        let unset = || ObjectPair {
+            actual: translated(roles, &own.initial, owners),
+            ..ObjectPair::default()
+        };
         let pair = pairs.entry([owners[1], schema, &own.kind].map(str::to_owned));
         pair.or_insert_with(unset).wanted.extend(translated(roles, &own.grants, owners));
     }
 
     for own in &roles.target.defaults {
-        let unset = || Pair { wanted: own.initial.clone(), ..Pair::default() };
+        let unset = || ObjectPair { wanted: own.initial.clone(), ..ObjectPair::default() };
         let pair = pairs.entry([&own.owner, &own.schema, &own.kind].map(String::clone));
         pair.or_insert_with(unset).actual.clone_from(&own.grants);
     }
     pairs
 }
 
-pub(super) fn label(object: &Object) -> String {
+pub(super) fn label(object: &OwnedObject) -> String {
     format!("{} {}", object.kind.to_lowercase(), object.identity)
 }
 
 /// Returns the source's grants with the target's roles. The owner's own privileges go to whoever
 /// owns the copy now, because `ALTER … OWNER` passes them on.
-fn translated(roles: &Roles<'_>, grants: &[Grant], [owner, present]: [&str; 2]) -> Vec<Grant> {
+fn translated(
+    roles: &Roles<'_>,
+    grants: &[ObjectGrant],
+    [owner, present]: [&str; 2],
+) -> Vec<ObjectGrant> {
     let mapped = |name: &str| if name == owner { present } else { roles.mapped(name) }.to_owned();
     let mut result = Vec::new();
     for grant in grants {
@@ -140,11 +147,11 @@ fn translated(roles: &Roles<'_>, grants: &[Grant], [owner, present]: [&str; 2]) 
         }
 
         let grantor = if roles.controls(&grantor) { grantor } else { present.to_owned() };
-        let new = Grant { grantee, grantor, ..grant.clone() };
+        let new = ObjectGrant { grantee, grantor, ..grant.clone() };
         // Before PostgreSQL 17, an owner needed no privilege to maintain a table.
         let gains_maintain = roles.target.has_maintain && !roles.source.has_maintain;
         if gains_maintain && grant.grantee == owner && grant.privilege == "TRUNCATE" {
-            result.push(Grant { privilege: "MAINTAIN".to_owned(), ..new.clone() });
+            result.push(ObjectGrant { privilege: "MAINTAIN".to_owned(), ..new.clone() });
         }
         result.push(new);
     }
@@ -152,8 +159,8 @@ fn translated(roles: &Roles<'_>, grants: &[Grant], [owner, present]: [&str; 2]) 
 }
 
 /// Returns the grants of `these` that allow something that `others` do not, whoever gave them.
-fn beyond<'g>(these: &'g [Grant], others: &[Grant]) -> Vec<&'g Grant> {
-    let covers = |other: &Grant, own: &Grant| {
+fn beyond<'g>(these: &'g [ObjectGrant], others: &[ObjectGrant]) -> Vec<&'g ObjectGrant> {
+    let covers = |other: &ObjectGrant, own: &ObjectGrant| {
         other.grantee == own.grantee
             && other.privilege == own.privilege
             && other.column == own.column
@@ -163,15 +170,15 @@ fn beyond<'g>(these: &'g [Grant], others: &[Grant]) -> Vec<&'g Grant> {
 }
 
 /// Returns true if one statement can give both privileges.
-fn are_together(first: &&Grant, second: &&Grant) -> bool {
+fn are_together(first: &&ObjectGrant, second: &&ObjectGrant) -> bool {
     first.grantee == second.grantee
         && first.grantor == second.grantor
         && first.is_grantable == second.is_grantable
 }
 
 /// Returns `PRIVILEGES{on} TO GRANTEE` for grants that [`are_together`].
-fn clause(group: &[&Grant], on: &str) -> String {
-    let privilege = |Grant { privilege, column, .. }: &&Grant| {
+fn clause(group: &[&ObjectGrant], on: &str) -> String {
+    let privilege = |ObjectGrant { privilege, column, .. }: &&ObjectGrant| {
         if column.is_empty() {
             privilege.clone()
         } else {
@@ -183,7 +190,7 @@ fn clause(group: &[&Grant], on: &str) -> String {
     format!("{}{on} TO {}{option}", privileges.join(", "), quoted(&group[0].grantee))
 }
 
-impl Pair<'_> {
+impl ObjectPair<'_> {
     pub(super) fn privileges(&self, roles: &Roles<'_>) -> Option<Fix> {
         let missing = beyond(&self.wanted, &self.actual);
         let surplus = beyond(&self.actual, &self.wanted);
@@ -237,12 +244,12 @@ impl Pair<'_> {
     }
 
     /// Returns the wanted grants, each after the one that entitles its grantor.
-    fn in_order(&self) -> Vec<&Grant> {
-        let mut done = Vec::<&Grant>::new();
+    fn in_order(&self) -> Vec<&ObjectGrant> {
+        let mut done = Vec::<&ObjectGrant>::new();
         let mut waiting = Vec::from_iter(&self.wanted);
         while !waiting.is_empty() {
-            let is_ready = |grant: &&Grant| {
-                let entitles = |it: &&Grant| {
+            let is_ready = |grant: &&ObjectGrant| {
+                let entitles = |it: &&ObjectGrant| {
                     it.is_grantable
                         && it.grantee == grant.grantor
                         && it.privilege == grant.privilege

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use highwater_control::kind::Impact;
 use highwater_verify::Engine;
 
-use super::catalog::{Catalog, Role};
-use super::{Fix, ROLE_MAP, RoleMap, Scope};
+use super::catalog::{CatalogRole, PrivilegeCatalog};
+use super::{Fix, PrivilegeScope, ROLE_MAP, RoleMap};
 
 /// The predefined roles whose members need no grant.
 const ALL_DATA: [&str; 2] = ["pg_read_all_data", "pg_write_all_data"];
@@ -22,8 +22,8 @@ pub(super) fn quoted(role: &str) -> String {
 
 /// Two databases, and the correspondence of their roles.
 pub(super) struct Roles<'a> {
-    pub(super) source: &'a Catalog,
-    pub(super) target: &'a Catalog,
+    pub(super) source: &'a PrivilegeCatalog,
+    pub(super) target: &'a PrivilegeCatalog,
     map: &'a RoleMap,
     /// Whether the target's user takes the place of the source's.
     replaces_user: bool,
@@ -36,7 +36,11 @@ pub(super) struct Involved<'a> {
 }
 
 impl<'a> Roles<'a> {
-    pub(super) fn new(source: &'a Catalog, target: &'a Catalog, map: &'a RoleMap) -> Self {
+    pub(super) fn new(
+        source: &'a PrivilegeCatalog,
+        target: &'a PrivilegeCatalog,
+        map: &'a RoleMap,
+    ) -> Self {
         let mut roles = Self { source, target, map, replaces_user: false };
         // Hosted services choose the name of a database's owner. A superuser never replaces an
         // ordinary role, because the role's views and routines would get its rights.
@@ -67,7 +71,7 @@ impl<'a> Roles<'a> {
         self.target.roles.get(name).is_some_and(|role| role.is_controlled)
     }
 
-    pub(super) fn involved(&self, scope: &Scope) -> Involved<'a> {
+    pub(super) fn involved(&self, scope: &PrivilegeScope) -> Involved<'a> {
         let source = self.source;
         let mut all = BTreeSet::new();
         let mut owners = BTreeSet::new();
@@ -187,13 +191,13 @@ impl<'a> Roles<'a> {
         fixes
     }
 
-    fn fix(&self, name: &str, role: &Role, is_owner: bool) -> Option<Fix> {
+    fn fix(&self, name: &str, role: &CatalogRole, is_owner: bool) -> Option<Fix> {
         let new = self.mapped(name);
         let fix = |what: String, is_minor: bool, sql: String| {
             let impact = if is_minor { Impact::Minor } else { Impact::Essential };
             Fix::manual(&format!("role {new}"), what, impact, vec![sql])
         };
-        let attributes = |role: &Role| {
+        let attributes = |role: &CatalogRole| {
             let words = [
                 (role.can_log_in, "LOGIN", "NOLOGIN"),
                 (role.inherits, "INHERIT", "NOINHERIT"),
@@ -245,7 +249,7 @@ impl<'a> Roles<'a> {
 }
 
 /// Returns true if a role, or one of its groups, reaches data without a grant. Memberships have no cycles.
-fn bypasses_grants(catalog: &Catalog, name: &str) -> bool {
+fn bypasses_grants(catalog: &PrivilegeCatalog, name: &str) -> bool {
     ALL_DATA.contains(&name)
         || SERVER_ACCESS.contains(&name)
         || catalog.roles.get(name).is_some_and(|role| {
@@ -253,6 +257,6 @@ fn bypasses_grants(catalog: &Catalog, name: &str) -> bool {
         })
 }
 
-pub(super) fn is_superuser(catalog: &Catalog, name: &str) -> bool {
+pub(super) fn is_superuser(catalog: &PrivilegeCatalog, name: &str) -> bool {
     catalog.roles.get(name).is_some_and(|role| role.is_superuser)
 }

@@ -6,7 +6,7 @@ use highwater_control::kind::Impact;
 use highwater_verify::Engine;
 
 use super::roles::{Involved, Roles, is_superuser, quoted};
-use super::{Fix, Scope};
+use super::{Fix, PrivilegeScope};
 
 const ENGINE: Engine = Engine::Postgres;
 
@@ -43,25 +43,30 @@ const SEMANTIC: [&str; 14] = [
 
 /// A setting of one of the target's roles, or of all roles if `role` is empty.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Key<'a> {
+struct RoleSettingKey<'a> {
     role: &'a str,
     name: &'a str,
 }
 
-pub(super) fn fixes(roles: &Roles<'_>, involved: &Involved<'_>, scope: &Scope) -> Vec<Fix> {
+pub(super) fn fixes(
+    roles: &Roles<'_>,
+    involved: &Involved<'_>,
+    scope: &PrivilegeScope,
+) -> Vec<Fix> {
     let Roles { source, target, .. } = roles;
-    let mut values = BTreeMap::<Key<'_>, [Option<&str>; 2]>::new();
+    let mut values = BTreeMap::<RoleSettingKey<'_>, [Option<&str>; 2]>::new();
     for own in &source.settings {
         let role = roles.mapped(&own.role);
         if own.role.is_empty() || involved.all.contains(&*own.role) && roles.exists(role) {
             let value = if own.name == "role" { roles.mapped(&own.value) } else { &own.value };
-            values.entry(Key { role, name: &own.name }).or_default()[0] = Some(value);
+            values.entry(RoleSettingKey { role, name: &own.name }).or_default()[0] = Some(value);
         }
     }
 
     let names: BTreeSet<_> = involved.all.iter().map(|it| roles.mapped(it)).chain([""]).collect();
     for own in target.settings.iter().filter(|own| names.contains(&*own.role)) {
-        values.entry(Key { role: &own.role, name: &own.name }).or_default()[1] = Some(&own.value);
+        values.entry(RoleSettingKey { role: &own.role, name: &own.name }).or_default()[1] =
+            Some(&own.value);
     }
 
     let differing = values
@@ -78,7 +83,8 @@ pub(super) fn fixes(roles: &Roles<'_>, involved: &Involved<'_>, scope: &Scope) -
             && !is_set
             && normalized(wanted) != normalized(actual)
         {
-            let mut fix = fix(roles, scope, Key { role: "", name }, [Some(wanted), Some(actual)]);
+            let mut fix =
+                fix(roles, scope, RoleSettingKey { role: "", name }, [Some(wanted), Some(actual)]);
             fix.difference.impact = Impact::Minor;
             fixes.push(fix);
         }
@@ -102,8 +108,13 @@ fn normalized(value: &str) -> String {
     }
 }
 
-fn fix(roles: &Roles<'_>, scope: &Scope, key: Key<'_>, values: [Option<&str>; 2]) -> Fix {
-    let Key { role, name } = key;
+fn fix(
+    roles: &Roles<'_>,
+    scope: &PrivilegeScope,
+    key: RoleSettingKey<'_>,
+    values: [Option<&str>; 2],
+) -> Fix {
+    let RoleSettingKey { role, name } = key;
     let [wanted, actual] = values;
     let target = roles.target;
     let database = ENGINE.quoted(&target.name);

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Returns a database of the superuser `admin`, with these further facts.
-fn database(mut facts: Value) -> catalog::Catalog {
+fn database(mut facts: Value) -> catalog::PrivilegeCatalog {
     facts["name"] = "shop".into();
     facts["user"] = "admin".into();
     facts["roles"]["admin"] = json!({ "is_superuser": true, "is_controlled": true });
@@ -17,7 +17,7 @@ fn view(owner: &str, readers: &[&str]) -> Value {
 }
 
 fn fixes(source: Value, target: Value) -> Vec<Fix> {
-    compare(&database(source), &database(target), &Scope::default()).fixes
+    compare(&database(source), &database(target), &PrivilegeScope::default()).fixes
 }
 
 #[test]
@@ -99,7 +99,8 @@ fn only_the_loss_of_all_writes_to_existing_objects_looks_like_a_freeze() {
         let grant = |name| json!({ "grantee": "web", "privilege": name });
         object["grants"] = privileges.split(' ').map(grant).collect();
         object["oid"] = oid.into();
-        database(json!({ "roles": { "web": {} }, "objects": [object] })).holdings(&Scope::default())
+        database(json!({ "roles": { "web": {} }, "objects": [object] }))
+            .holdings(&PrivilegeScope::default())
     };
     let earlier = holdings("1", "SELECT INSERT DELETE").holdings;
     for (oid, privileges, is_total) in [

@@ -124,7 +124,7 @@ impl SinkRows {
 /// The consent to one overwrite.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Grant {
+struct OverwriteGrant {
     /// Increases with each grant, so that no confirmation code is valid twice.
     serial: u64,
     /// The digest of the cut-overs that the operator knew of.
@@ -138,7 +138,7 @@ pub(crate) struct Protection {
     engine: Engine,
     schema: String,
     sinks: BTreeMap<String, SinkRows>,
-    grant: Grant,
+    grant: OverwriteGrant,
     /// The digest of all cut-overs' markers.
     cutovers: String,
 }
@@ -147,7 +147,7 @@ impl Protection {
     /// Parses the result of [`statements::rows_query`].
     pub(crate) fn parse(engine: Engine, schema: &str, rows: Vec<Vec<String>>) -> Self {
         let mut sinks = BTreeMap::<String, SinkRows>::new();
-        let mut grant = Grant::default();
+        let mut grant = OverwriteGrant::default();
         let mut markers = BTreeSet::new();
 
         for row in rows {

@@ -8,8 +8,8 @@ use std::time::SystemTime;
 use serde::Serialize;
 
 use super::{
-    CUTOVER, EXEMPT, GRANT, GRANT_LIFETIME, Grant, MOVED, OVERWRITE, OwnCutover, Protection,
-    RETAINED, unix_seconds,
+    CUTOVER, EXEMPT, GRANT, GRANT_LIFETIME, MOVED, OVERWRITE, OverwriteGrant, OwnCutover,
+    Protection, RETAINED, unix_seconds,
 };
 use crate::sql::literal;
 use crate::types::Engine;
@@ -122,7 +122,7 @@ impl Protection {
 
     /// Returns the statement that stores a new grant.
     pub(crate) fn granting(&self, now: SystemTime) -> String {
-        let grant = Grant {
+        let grant = OverwriteGrant {
             serial: self.grant.serial.wrapping_add(1),
             covers: self.cutovers.clone(),
             until: unix_seconds(now + GRANT_LIFETIME),
@@ -133,7 +133,7 @@ impl Protection {
     /// Returns the statements with which a sink uses the grant. The grant stays valid until the
     /// last one, so an interruption can be repeated.
     pub(crate) fn use_of_grant(&self, sink: &str) -> Vec<String> {
-        let used = Grant { until: 0, ..self.grant.clone() };
+        let used = OverwriteGrant { until: 0, ..self.grant.clone() };
         let mut statements = vec![self.exempting(sink, &self.cut_over_names())];
         statements.extend(self.release_of_tables());
         statements.extend(self.retirement(sink));

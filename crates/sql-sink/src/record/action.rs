@@ -7,12 +7,16 @@ use highwater_connector::{ColumnStates, LogRecord};
 use jiff::Timestamp;
 
 use super::shape::COORDINATES;
-use super::{Action, Cell, Event, Row, Shape};
+use super::{Action, Cell, DecodedEvent, Row, Shape};
 use crate::error::{Result, SinkError, unreadable};
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 
 /// Replaces the placeholders that the `hw.states` header lists with `Cell::Missing`.
-pub(super) fn remove_placeholders(event: &mut Event, states: &ColumnStates, placeholder: &str) {
+pub(super) fn remove_placeholders(
+    event: &mut DecodedEvent,
+    states: &ColumnStates,
+    placeholder: &str,
+) {
     let images = Images { before: event.before.as_deref_mut(), after: event.after.as_deref_mut() };
     images.remove_placeholders(&event.shape.fields, states, placeholder);
 }
@@ -20,7 +24,7 @@ pub(super) fn remove_placeholders(event: &mut Event, states: &ColumnStates, plac
 /// Converts an event to an action on the target table. Returns `None` if the event has no effect.
 pub(super) fn action(
     settings: &Settings,
-    mut event: Event,
+    mut event: DecodedEvent,
     record: &LogRecord,
     commit_time_us: Option<i64>,
 ) -> Result<Option<Action>> {
@@ -124,8 +128,8 @@ fn mark_deleted(row: &mut Row, is_deleted: bool) {
     }
 }
 
-fn history_row(event: Event, record: &LogRecord, commit_time_us: Option<i64>) -> Row {
-    let Event { shape, operation, mut before, mut after, .. } = event;
+fn history_row(event: DecodedEvent, record: &LogRecord, commit_time_us: Option<i64>) -> Row {
+    let DecodedEvent { shape, operation, mut before, mut after, .. } = event;
     let images = Images { before: before.as_deref_mut(), after: after.as_deref_mut() };
     let entry = HistoryEntry::of(operation, &images, &shape.fields, &shape.record_key);
     let time = commit_time_us.and_then(|micros| Timestamp::from_microsecond(micros).ok());

@@ -7,7 +7,7 @@ use highwater_cdc::apply::{reached_keys, runs_action};
 use highwater_cdc::decode::Operation;
 use highwater_connector::{Cascade, CascadeColumn};
 
-use super::{Cell, Event, Row, Shape};
+use super::{Cell, DecodedEvent, Row, Shape};
 
 /// The foreign keys whose actions, such as `ON DELETE CASCADE`, a change to one source table can
 /// trigger. The source does not log the resulting changes to child rows.
@@ -63,7 +63,7 @@ impl ParentChange {
     ///
     /// `changes_key` is true if the event is the delete half of a primary key change on a per-table
     /// topic.
-    pub(super) fn of(event: &Event, changes_key: bool) -> Option<Box<Self>> {
+    pub(super) fn of(event: &DecodedEvent, changes_key: bool) -> Option<Box<Self>> {
         let shape = &event.shape;
         let cascades = event.shape.cascades.as_ref()?;
         let old = event.before.as_ref()?;

@@ -8,10 +8,10 @@ use highwater_cdc::decode::{Operation, SOURCE_HEADER, TABLE_HEADER};
 use highwater_connector::{Schema, SchemaAndValue, SinkRecord, Type, Value};
 
 use super::connect_value::{column_type, is_placeholder, text};
-use super::naming::SourceNames;
-use super::shape::{COORDINATES, Fields};
+use super::naming::EnvelopeNames;
+use super::shape::{COORDINATES, RecordFields};
 use super::tombstone::TopicTables;
-use super::{Cell, Event, Provenance, Row, Shape};
+use super::{Cell, DecodedEvent, Provenance, Row, Shape};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, SqlType};
@@ -31,10 +31,10 @@ const SIDE_RECORDS: [&str; 5] = [
 ];
 
 /// A field's name, schema and value.
-type Member<'a> = (&'a str, Option<&'a Schema>, &'a Value);
+type ConnectMember<'a> = (&'a str, Option<&'a Schema>, &'a Value);
 
 /// Returns the fields of a struct, or of a map that was read without a schema.
-fn members(value: &Value) -> Option<Vec<Member<'_>>> {
+fn members(value: &Value) -> Option<Vec<ConnectMember<'_>>> {
     match value {
         Value::Struct(row) => Some(
             row.entries()
@@ -50,7 +50,7 @@ fn members(value: &Value) -> Option<Vec<Member<'_>>> {
 
 /// Removes Debezium's logical type from a field's schema, to emulate Confluent's sink, which
 /// ignores these types. A date, for example, is then stored as a number of days.
-fn make_plain(member: &mut Member<'_>) {
+fn make_plain(member: &mut ConnectMember<'_>) {
     static PLAIN: LazyLock<[Schema; 4]> =
         LazyLock::new(|| [Type::Int32, Type::Int64, Type::String, Type::Bytes].map(Schema::new));
 
@@ -85,17 +85,17 @@ pub(super) fn envelope_op(value: &Value) -> Option<&str> {
     as_text(member(value, "op")?)
 }
 
-fn source_names(source: &Value) -> SourceNames {
+fn source_names(source: &Value) -> EnvelopeNames {
     let [connector, name, db, schema, table, pdb] =
         ["connector", "name", "db", "schema", "table", "pdb"].map(|name| {
             member(source, name).and_then(as_text).filter(|it| !it.is_empty()).map(str::to_owned)
         });
-    SourceNames { connector, name, db, schema, table, pdb }
+    EnvelopeNames { connector, name, db, schema, table, pdb }
 }
 
 /// A cached table shape, with the source names and columns from which it was built.
-struct Known {
-    source: SourceNames,
+struct CachedShape {
+    source: EnvelopeNames,
     columns: Vec<(String, Option<Schema>, SqlType)>,
     key_length: usize,
     shape: Arc<Shape>,
@@ -104,7 +104,7 @@ struct Known {
 /// A reader of Kafka Connect records. It caches each topic's table shapes (column layouts).
 #[derive(Default)]
 pub(super) struct ConnectReader {
-    shapes: HashMap<Arc<str>, Vec<Known>>,
+    shapes: HashMap<Arc<str>, Vec<CachedShape>>,
     pub(super) tables: TopicTables,
 }
 
@@ -119,7 +119,7 @@ impl ConnectReader {
         settings: &Settings,
         record: &SinkRecord,
         has_states: bool,
-    ) -> Result<Option<Event>> {
+    ) -> Result<Option<DecodedEvent>> {
         let SchemaAndValue { schema, value } = &record.value;
         let name =
             schema.as_ref().and_then(Schema::name).filter(|it| it.starts_with("io.debezium."));
@@ -178,26 +178,26 @@ impl ConnectReader {
         let is_partial = after
             .as_ref()
             .is_some_and(|row| row[coordinates..shape.fields.len()].contains(&Cell::Missing));
-        Ok(Some(Event { shape, operation, before, after, is_trail, is_partial }))
+        Ok(Some(DecodedEvent { shape, operation, before, after, is_trail, is_partial }))
     }
 
     fn shape(
         &mut self,
         settings: &Settings,
         record: &SinkRecord,
-        source: SourceNames,
-        columns: &[Member<'_>],
+        source: EnvelopeNames,
+        columns: &[ConnectMember<'_>],
         key_length: usize,
         is_complete: bool,
     ) -> Result<Arc<Shape>> {
         let topic = &record.topic;
         let known = self.shapes.entry(Arc::clone(topic)).or_default();
 
-        let is_same = |(old, new): (&(String, Option<Schema>, SqlType), &Member<'_>)| {
+        let is_same = |(old, new): (&(String, Option<Schema>, SqlType), &ConnectMember<'_>)| {
             (&*old.0, old.1.as_ref()) == (new.0, new.1)
                 && (new.1.is_some() || old.2 == column_type(None, new.2).kind)
         };
-        let matches = |it: &Known| {
+        let matches = |it: &CachedShape| {
             (&it.source, it.key_length, it.columns.len(), it.shape.is_complete)
                 == (&source, key_length, columns.len(), is_complete)
                 && it.columns.iter().zip(columns).all(is_same)
@@ -219,20 +219,20 @@ impl ConnectReader {
             let value = member(member(&record.value.value, "source")?, name)?;
             text(None, Some(value).filter(|it| !it.is_null())?)
         });
-        let fields = Fields {
+        let fields = RecordFields {
             source: source.clone(),
             provenance,
             columns: typed,
             key,
             is_complete,
-            ..Fields::default()
+            ..RecordFields::default()
         };
 
         let shape = Shape::new(settings, topic, fields)?;
         if known.len() >= MAX_SHAPES {
             known.clear();
         }
-        known.push(Known { source, columns: facts, key_length, shape: Arc::clone(&shape) });
+        known.push(CachedShape { source, columns: facts, key_length, shape: Arc::clone(&shape) });
         Ok(shape)
     }
 }
@@ -242,8 +242,8 @@ impl ConnectReader {
 fn key_members<'a>(
     settings: &'a Settings,
     record: &'a SinkRecord,
-    row: Option<&Vec<Member<'a>>>,
-) -> Result<Vec<Member<'a>>> {
+    row: Option<&Vec<ConnectMember<'a>>>,
+) -> Result<Vec<ConnectMember<'a>>> {
     let SchemaAndValue { schema, value } = &record.key;
     let of_key = || match (members(value), &settings.key_fields[..]) {
         (Some(members), _) => Ok(members),
@@ -274,7 +274,7 @@ fn key_members<'a>(
 
 fn cells<'a>(
     shape: &Shape,
-    members: impl Iterator<Item = &'a Member<'a>>,
+    members: impl Iterator<Item = &'a ConnectMember<'a>>,
     placeholder: Option<&str>,
 ) -> Result<Row> {
     let mut row = shape.empty_row();

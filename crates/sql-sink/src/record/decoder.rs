@@ -17,16 +17,16 @@ use highwater_connector::{
 use super::action::{action, remove_placeholders};
 use super::connect::{ConnectReader, envelope_op, member};
 use super::connect_value::json;
-use super::pattern::Patterns;
+use super::pattern::RecentPatterns;
 use super::servicenow;
-use super::trail::{self, TrailReader};
-use super::{Change, Event, ParentChange};
+use super::trail::{self, EnvelopeReader};
+use super::{Change, DecodedEvent, ParentChange};
 use crate::error::{Result, unreadable};
 use crate::settings::{Settings, WriteMode};
 
 /// A decoded record: the change to apply to the target, if any.
 #[derive(Default)]
-pub(crate) struct Decoded {
+pub(crate) struct DecodedRecord {
     pub(crate) change: Option<Change>,
     /// Whether the record comes from a trail: a topic that has whole source transactions in order.
     pub(crate) is_trail: bool,
@@ -40,8 +40,8 @@ pub(crate) struct Decoded {
 /// envelopes and Kafka Connect values.
 #[derive(Default)]
 pub(crate) struct Decoder {
-    pub(super) patterns: Patterns,
-    trail: TrailReader,
+    pub(super) patterns: RecentPatterns,
+    trail: EnvelopeReader,
     connect: ConnectReader,
 }
 
@@ -86,14 +86,14 @@ impl Decoder {
         (settings, context): (&Settings, &dyn SinkContext),
         record: &SinkRecord,
         hw: Option<&Hw>,
-    ) -> Result<Decoded> {
+    ) -> Result<DecodedRecord> {
         let original = &record.original;
         let raw_hw = if record.is_raw() { hw } else { None };
         let event = match raw_hw.and_then(|hw| self.patterns.decode(original, hw)) {
             None => self.any_format(settings, context, record, hw).await?,
             matched => matched,
         };
-        let Some(event) = event else { return Ok(Decoded::default()) };
+        let Some(event) = event else { return Ok(DecodedRecord::default()) };
         let shape = Arc::clone(&event.shape);
         let is_trail = event.is_trail;
         let is_partial = event.is_partial && settings.write_mode != WriteMode::History;
@@ -119,7 +119,7 @@ impl Decoder {
         if change.is_none() {
             parent_change = None;
         }
-        Ok(Decoded { change, is_trail, is_delete, parent_change })
+        Ok(DecodedRecord { change, is_trail, is_delete, parent_change })
     }
 
     async fn any_format(
@@ -128,7 +128,7 @@ impl Decoder {
         context: &dyn SinkContext,
         record: &SinkRecord,
         hw: Option<&Hw>,
-    ) -> Result<Option<Event>> {
+    ) -> Result<Option<DecodedEvent>> {
         let is_raw = record.is_raw() && Self::reads_raw(&record.original);
         if servicenow::is_plain_record(&record.original) && record.original.value.is_some() {
             return self.converted(settings, &servicenow::with_named_key(record, is_raw)?, hw);
@@ -154,7 +154,7 @@ impl Decoder {
         context: &dyn SinkContext,
         record: &SinkRecord,
         value: &[u8],
-    ) -> Result<Event> {
+    ) -> Result<DecodedEvent> {
         let LogRecord { from, offset, key, headers, .. } = &record.original;
         let mut event = ChangeEvent::decode(*offset, key.as_deref(), Some(value), headers)
             .map_err(|error| unreadable(error.detail))?;
@@ -163,7 +163,11 @@ impl Decoder {
 
         // The snapshot that follows has the effect of those changes.
         if event.envelope.code.as_deref() == Some(CHANGES_REPLACED) {
-            return Ok(Event { shape: read.shape.bare(), operation: Operation::Ddl, ..read });
+            return Ok(DecodedEvent {
+                shape: read.shape.bare(),
+                operation: Operation::Ddl,
+                ..read
+            });
         }
         if record.is_raw() {
             self.patterns.add(&record.original, &event, &read);
@@ -176,7 +180,7 @@ impl Decoder {
         settings: &Settings,
         record: &SinkRecord,
         hw: Option<&Hw>,
-    ) -> Result<Option<Event>> {
+    ) -> Result<Option<DecodedEvent>> {
         let states = header(&record.original, STATES_HEADER).map(ColumnStates::decode).transpose();
         let states = states.map_err(|_| unreadable("the header hw.states is not readable"))?;
         // A transform may have renamed the columns that the header lists.

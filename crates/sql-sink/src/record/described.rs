@@ -8,8 +8,8 @@ use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::{Cascade, Column, TableDescription, TableIdentity};
 
 use super::identity::{Bound, Identity, Level, Membership, Partition, description_before};
-use super::naming::SourceNames;
-use super::shape::Fields;
+use super::naming::EnvelopeNames;
+use super::shape::RecordFields;
 use super::{Cascades, ForeignKey, Provenance, Shape};
 use crate::error::{Result, SinkError, code, stop};
 use crate::settings::{Evolution, KeyMode, Settings, WriteMode};
@@ -18,10 +18,10 @@ use crate::types::{ColumnType, Engine, Origin, SqlType, dialect_of};
 /// The settings and record metadata that are needed, in addition to a table description, to build a
 /// `Shape`.
 #[derive(Clone)]
-pub(super) struct Described<'a> {
+pub(super) struct ShapeInputs<'a> {
     pub(super) settings: &'a Settings,
     pub(super) topic: &'a str,
-    pub(super) source: SourceNames,
+    pub(super) source: EnvelopeNames,
     pub(super) provenance: Option<Provenance>,
     pub(super) generation: String,
     pub(super) is_trail: bool,
@@ -30,13 +30,17 @@ pub(super) struct Described<'a> {
     pub(super) has_rows: bool,
 }
 
-impl Described<'_> {
+impl ShapeInputs<'_> {
     /// Returns a `Shape` without columns, for a record whose source table has no description in the
     /// schema topic.
     pub(super) fn bare_shape(&self) -> Result<Arc<Shape>> {
         let source = self.source.clone();
         let provenance = self.provenance.clone();
-        Shape::new(self.settings, self.topic, Fields { source, provenance, ..Fields::default() })
+        Shape::new(
+            self.settings,
+            self.topic,
+            RecordFields { source, provenance, ..RecordFields::default() },
+        )
     }
 
     pub(super) fn shape(&self, description: &TableDescription) -> Result<Arc<Shape>> {
@@ -145,13 +149,14 @@ impl Described<'_> {
         Self { source: self.source.with_table(qualified), ..self.clone() }
     }
 
-    fn fields(&self, description: &TableDescription) -> Result<Fields> {
+    fn fields(&self, description: &TableDescription) -> Result<RecordFields> {
         let Self { settings, source, provenance, generation, is_trail, .. } = self;
 
         let origin = source.connector.as_deref().and_then(dialect_of);
         let source = source.clone();
         let provenance = provenance.clone();
-        let mut fields = Fields { source, provenance, is_described: true, ..Fields::default() };
+        let mut fields =
+            RecordFields { source, provenance, is_described: true, ..RecordFields::default() };
 
         for column in &description.columns {
             let is_boolean = settings.rules.tinyint_as_boolean
@@ -195,7 +200,11 @@ impl Described<'_> {
     /// Returns `None` if the table is not a partition, or if its description has no ids. Also
     /// returns `None` unless the record comes from a trail (the single ordered topic of all the
     /// source's changes).
-    fn root(&self, description: &TableDescription, fields: &Fields) -> Result<Option<Arc<Shape>>> {
+    fn root(
+        &self,
+        description: &TableDescription,
+        fields: &RecordFields,
+    ) -> Result<Option<Arc<Shape>>> {
         let parents = &description.identity.parents;
         let (Some(identity), Some(root)) = (&fields.identity, parents.last()) else {
             return Ok(None);
@@ -258,7 +267,8 @@ impl Described<'_> {
             provenance
         });
 
-        let fields = Fields { source, provenance, identity: Some(identity), ..fields.clone() };
+        let fields =
+            RecordFields { source, provenance, identity: Some(identity), ..fields.clone() };
         let shape = Shape::new(self.settings, self.topic, fields)?;
         Ok(Some(match membership {
             Membership::Column => shape.modified(Shape::add_partition_column),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_connector::TableDescription;
 
 use super::Shape;
-use super::described::Described;
+use super::described::ShapeInputs;
 use crate::error::Result;
 use crate::settings::Settings;
 
@@ -31,7 +31,7 @@ impl Shape {
         };
 
         let shape = |description: &TableDescription| {
-            let described = Described {
+            let described = ShapeInputs {
                 settings,
                 topic: trail,
                 source: self.source_names.with_table(&description.table),

@@ -2,7 +2,7 @@
 //!
 //! `trail` decodes Highwater's own format, using the table descriptions in the schema topic, and
 //! `pattern` decodes the records that resemble an earlier one. `connect` decodes Kafka Connect
-//! values. All produce an [`Event`], which `action` converts to an action on the target table
+//! values. All produce an [`DecodedEvent`], which `action` converts to an action on the target table
 //! according to `write.mode`.
 
 mod action;
@@ -97,7 +97,7 @@ pub(crate) struct Change {
 }
 
 /// A decoded change event, before `write.mode` turns it into an action on the target table.
-struct Event {
+struct DecodedEvent {
     shape: Arc<Shape>,
     operation: highwater_cdc::decode::Operation,
     before: Option<Row>,

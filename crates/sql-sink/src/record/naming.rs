@@ -30,7 +30,7 @@ impl fmt::Display for TableName {
 /// The names that identify a record's source table, read from the `source` field of its envelope. A
 /// record without an envelope has none of them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Deserialize)]
-pub(super) struct SourceNames {
+pub(super) struct EnvelopeNames {
     pub(super) connector: Option<String>,
     pub(super) name: Option<String>,
     pub(super) db: Option<String>,
@@ -40,7 +40,7 @@ pub(super) struct SourceNames {
     pub(super) pdb: Option<String>,
 }
 
-impl SourceNames {
+impl EnvelopeNames {
     /// Returns the source connector's name and the source table's qualified name, or `None` if the
     /// record names no table.
     pub(super) fn identity(&self) -> Option<(String, String)> {
@@ -81,7 +81,7 @@ pub(crate) fn source_table(full_name: &str) -> TableName {
 /// placeholders are replaced, so a dot in a substituted name is not a separator.
 #[derive(Clone, Debug)]
 pub(crate) struct NameFormat {
-    parts: Vec<Vec<Piece>>,
+    parts: Vec<Vec<NameFormatPiece>>,
     /// Whether a PostgreSQL target table is placed in a schema named after the source's schema when
     /// `collection.name.format` is empty.
     ///
@@ -90,7 +90,7 @@ pub(crate) struct NameFormat {
 }
 
 #[derive(Clone, Debug)]
-enum Piece {
+enum NameFormatPiece {
     Letter(char),
     /// A placeholder such as `${topic}`, given as its index in [`PLACEHOLDERS`].
     Placeholder(usize),
@@ -108,14 +108,14 @@ impl NameFormat {
                 let known = || {
                     format!("has the placeholder {name}; supported are {}", PLACEHOLDERS.join(", "))
                 };
-                part.push(Piece::Placeholder(index.ok_or_else(known)?));
+                part.push(NameFormatPiece::Placeholder(index.ok_or_else(known)?));
                 rest = tail;
                 continue;
             }
 
             match letter {
                 '.' => parts.push(std::mem::take(&mut part)),
-                _ => part.push(Piece::Letter(letter)),
+                _ => part.push(NameFormatPiece::Letter(letter)),
             }
             rest = &rest[letter.len_utf8()..];
         }
@@ -138,17 +138,18 @@ impl NameFormat {
         &self,
         engine: Engine,
         topic: &str,
-        source: &SourceNames,
+        source: &EnvelopeNames,
     ) -> Result<TableName, &'static str> {
         let topic = topic.replace('.', "_");
         // MySQL's databases are its schemas.
         let schema = source.schema.clone().or_else(|| source.db.clone());
         let values = [&Some(topic.clone()), &source.db, &schema, &source.table, &source.name];
-        let piece = |piece: &Piece| match *piece {
-            Piece::Letter(letter) => Ok(letter.to_string()),
-            Piece::Placeholder(index) => values[index].clone().ok_or(PLACEHOLDERS[index]),
+        let piece = |piece: &NameFormatPiece| match *piece {
+            NameFormatPiece::Letter(letter) => Ok(letter.to_string()),
+            NameFormatPiece::Placeholder(index) => values[index].clone().ok_or(PLACEHOLDERS[index]),
         };
-        let part = |pieces: &Vec<Piece>| pieces.iter().map(piece).collect::<Result<String, _>>();
+        let part =
+            |pieces: &Vec<NameFormatPiece>| pieces.iter().map(piece).collect::<Result<String, _>>();
         let mut parts = self.parts.iter().map(part).collect::<Result<Vec<_>, _>>()?;
         let (schema, table) = match (parts.pop(), source.table.clone(), engine) {
             (Some(table), ..) => (parts.pop(), table),
@@ -172,7 +173,7 @@ mod tests {
     fn named(format: &str, engine: Engine, schema: &str) -> String {
         let schema = Some(schema.to_owned());
         let table = Some("a.b".to_owned());
-        let source = SourceNames { schema, table, ..SourceNames::default() };
+        let source = EnvelopeNames { schema, table, ..EnvelopeNames::default() };
         let name = NameFormat::parse(format).unwrap().apply(engine, "shop.x", &source);
         name.map_or_else(str::to_owned, |name| name.to_string())
     }

@@ -8,11 +8,11 @@ use highwater_cdc::apply::internal::EnvelopePatterns;
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::{Hw, JsonScanner, LogRecord};
 
-use super::{Event, Row, Shape, Text};
+use super::{DecodedEvent, Row, Shape, Text};
 
 /// The patterns of recent records.
 #[derive(Default)]
-pub(super) struct Patterns(EnvelopePatterns<KnownEnvelope>);
+pub(super) struct RecentPatterns(EnvelopePatterns<KnownEnvelope>);
 
 /// The general decoder's result for the text that follows the rows of a record.
 struct KnownEnvelope {
@@ -21,12 +21,12 @@ struct KnownEnvelope {
     is_trail: bool,
 }
 
-impl Patterns {
+impl RecentPatterns {
     /// Decodes a record that matches a pattern.
-    pub(super) fn decode(&mut self, record: &LogRecord, hw: &Hw) -> Option<Event> {
+    pub(super) fn decode(&mut self, record: &LogRecord, hw: &Hw) -> Option<DecodedEvent> {
         let (KnownEnvelope { shape, operation, is_trail }, rows) = self.0.find(record, hw)?;
         let (before, after) = rows.read(|input| row(input, shape))?;
-        Some(Event {
+        Some(DecodedEvent {
             shape: Arc::clone(shape),
             operation: *operation,
             before,
@@ -38,7 +38,12 @@ impl Patterns {
 
     /// Adds the pattern of a record that the general decoder has parsed as `parsed` and decoded as
     /// `event`. Oracle's rows are left to that decoder, which converts their binary values.
-    pub(super) fn add(&mut self, record: &LogRecord, parsed: &ChangeEvent<'_>, event: &Event) {
+    pub(super) fn add(
+        &mut self,
+        record: &LogRecord,
+        parsed: &ChangeEvent<'_>,
+        event: &DecodedEvent,
+    ) {
         if event.shape.is_from_oracle() {
             return;
         }

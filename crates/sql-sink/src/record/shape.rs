@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_cdc::apply::{HISTORY_COLUMNS, key_text};
 
-use super::naming::SourceNames;
+use super::naming::EnvelopeNames;
 use super::{Cell, Identity, Membership, Partition, Provenance, Row, SOURCE_PARTITION, TableName};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
@@ -59,7 +59,7 @@ pub(crate) struct Shape {
     /// The foreign keys whose actions, such as `ON DELETE CASCADE`, a change to this table can
     /// trigger. The source does not log the effects of these actions.
     pub(super) cascades: Option<Arc<super::Cascades>>,
-    pub(super) source_names: SourceNames,
+    pub(super) source_names: EnvelopeNames,
     /// The indexes of the columns that form the record's key. With `write.mode=history`, the target
     /// table has a different key.
     pub(super) record_key: Vec<usize>,
@@ -71,8 +71,8 @@ pub(crate) struct Shape {
 
 /// A record's source table, fields and key, from which a `Shape` is built.
 #[derive(Clone, Default)]
-pub(super) struct Fields {
-    pub(super) source: SourceNames,
+pub(super) struct RecordFields {
+    pub(super) source: EnvelopeNames,
     pub(super) provenance: Option<Provenance>,
     pub(super) columns: Vec<(String, ColumnType)>,
     /// The names of the key fields, taken from the part of the record that `primary.key.mode`
@@ -91,8 +91,8 @@ fn next_id() -> u64 {
 }
 
 impl Shape {
-    pub(super) fn new(settings: &Settings, topic: &str, fields: Fields) -> Result<Arc<Self>> {
-        let Fields {
+    pub(super) fn new(settings: &Settings, topic: &str, fields: RecordFields) -> Result<Arc<Self>> {
+        let RecordFields {
             source,
             provenance,
             mut columns,
@@ -296,13 +296,13 @@ pub(crate) fn target_table(
     let name = Some(topic.to_owned());
     let table = Some(table.table.clone());
     let connector = if origin == Origin::Oracle { Some("oracle".to_owned()) } else { None };
-    table_name(settings, topic, &SourceNames { connector, name, db, schema, table, pdb: None })
+    table_name(settings, topic, &EnvelopeNames { connector, name, db, schema, table, pdb: None })
 }
 
 pub(super) fn table_name(
     settings: &Settings,
     topic: &str,
-    source: &SourceNames,
+    source: &EnvelopeNames,
 ) -> Result<TableName> {
     let renamed = source.qualified().and_then(|table| settings.selection.copy_name(&table));
     let renamed = renamed.map(|name| source.with_table(&name));
@@ -332,7 +332,7 @@ impl Shape {
     /// PostgreSQL type. A `*` before the id marks a key column.
     pub(crate) fn described(settings: &Settings, columns: &str, identity: Identity) -> Arc<Self> {
         let mut fields =
-            Fields { is_complete: true, identity: Some(identity), ..Fields::default() };
+            RecordFields { is_complete: true, identity: Some(identity), ..RecordFields::default() };
         for column in columns.split(", ") {
             let [id, name, declared] = column.split(' ').collect::<Vec<_>>()[..] else {
                 panic!("{column}")
@@ -352,7 +352,7 @@ impl Shape {
         let config = crate::keys::highwater().parse(&values, &[]).unwrap();
         let columns = ["id", "n"].map(|name| (name.to_owned(), SqlType::Integer(32).into())).into();
         let key = vec!["id".to_owned()];
-        let fields = Fields { columns, key, is_complete: true, ..Fields::default() };
+        let fields = RecordFields { columns, key, is_complete: true, ..RecordFields::default() };
         Self::new(&Settings::new(&config, false).unwrap(), table, fields).unwrap()
     }
 }

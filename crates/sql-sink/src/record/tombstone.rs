@@ -8,7 +8,7 @@ use highwater_connector::remedy::Action;
 use highwater_connector::{Generation, Hw, LogRecord, SinkRecord};
 
 use super::decoder::header;
-use super::naming::SourceNames;
+use super::naming::EnvelopeNames;
 use super::shape::table_name;
 use crate::error::{Result, SinkError, bad_record, unreadable};
 use crate::settings::Settings;
@@ -38,7 +38,7 @@ struct Latest {
 
 /// The source tables that the task has seen in each topic.
 #[derive(Default)]
-pub(super) struct TopicTables(HashMap<Arc<str>, HashMap<SourceNames, Latest>>);
+pub(super) struct TopicTables(HashMap<Arc<str>, HashMap<EnvelopeNames, Latest>>);
 
 impl TopicTables {
     /// Notes a record that is not a tombstone.
@@ -46,7 +46,7 @@ impl TopicTables {
         &mut self,
         record: &LogRecord,
         hw: Option<&Hw>,
-        source: &SourceNames,
+        source: &EnvelopeNames,
         is_delete: bool,
     ) {
         let tables = self.0.entry(Arc::clone(&record.from.topic)).or_default();
@@ -70,7 +70,7 @@ impl TopicTables {
         &self,
         settings: &Settings,
         record: &SinkRecord,
-    ) -> Result<Option<SourceNames>> {
+    ) -> Result<Option<EnvelopeNames>> {
         if !settings.deletes {
             return Ok(None);
         }
@@ -96,7 +96,7 @@ impl TopicTables {
         // then removes the header from the converted record.
         let has_envelopes = record.headers.iter().any(|it| &*it.name == SOURCE_HEADER)
             || seen().any(|(source, _)| source.table.is_some())
-            || table_name(settings, &record.topic, &SourceNames::default()).is_err();
+            || table_name(settings, &record.topic, &EnvelopeNames::default()).is_err();
         if let Some(json) = header(original, SOURCE_HEADER)
             && has_envelopes
         {
@@ -117,7 +117,7 @@ impl TopicTables {
         if targets.len() > 1 {
             return Err(ambiguous(targets));
         }
-        Ok(Some(candidates.into_iter().min_by_key(SourceNames::identity).unwrap_or_default()))
+        Ok(Some(candidates.into_iter().min_by_key(EnvelopeNames::identity).unwrap_or_default()))
     }
 }
 

@@ -17,9 +17,9 @@ use serde_json::value::RawValue;
 
 use super::action::remove_placeholders;
 use super::decoder::header;
-use super::described::Described;
-use super::naming::SourceNames;
-use super::{Cell, Event, Provenance, Row, Shape};
+use super::described::ShapeInputs;
+use super::naming::EnvelopeNames;
+use super::{Cell, DecodedEvent, Provenance, Row, Shape};
 use crate::error::{Result, code, stop, unreadable};
 use crate::settings::Settings;
 use crate::types::{Origin, SqlType};
@@ -54,12 +54,12 @@ struct ShapeKey {
 /// A reader of Highwater's own envelopes. It caches the table descriptions from schema topics, and
 /// the target table shapes derived from them.
 #[derive(Default)]
-pub(super) struct TrailReader {
+pub(super) struct EnvelopeReader {
     descriptions: Descriptions,
     shapes: HashMap<ShapeKey, Arc<Shape>>,
 }
 
-impl TrailReader {
+impl EnvelopeReader {
     pub(super) async fn read(
         &mut self,
         settings: &Settings,
@@ -68,7 +68,7 @@ impl TrailReader {
         event: &mut ChangeEvent<'_>,
         is_trail: bool,
         value: &[u8],
-    ) -> Result<Event> {
+    ) -> Result<DecodedEvent> {
         let row_id = row_id(event);
         let format = stated_format(&record.original.headers);
         let version = if is_source_envelope(format, value) { event.hw.table_version } else { None };
@@ -120,7 +120,7 @@ impl TrailReader {
 
         let before = image(event.envelope.before)?;
         let after = image(event.envelope.after)?;
-        let mut read = Event {
+        let mut read = DecodedEvent {
             shape,
             operation: event.operation,
             before,
@@ -143,7 +143,7 @@ impl TrailReader {
     async fn shape(
         &mut self,
         context: &dyn SinkContext,
-        described: &Described<'_>,
+        described: &ShapeInputs<'_>,
         table: &str,
         version: Option<u32>,
     ) -> Result<Arc<Shape>> {
@@ -174,7 +174,7 @@ fn described<'a>(
     event: &ChangeEvent<'_>,
     is_trail: bool,
     value: &[u8],
-) -> Result<Described<'a>> {
+) -> Result<ShapeInputs<'a>> {
     #[derive(Deserialize)]
     struct Envelope {
         source: Value,
@@ -185,10 +185,10 @@ fn described<'a>(
         Value::Number(number) => Some(number.to_string()),
         other => other.as_str().map(str::to_owned),
     });
-    Ok(Described {
+    Ok(ShapeInputs {
         settings,
         topic: &key.topic,
-        source: SourceNames::deserialize(source).map_err(invalid)?,
+        source: EnvelopeNames::deserialize(source).map_err(invalid)?,
         provenance,
         generation: event.hw.generation.to_string(),
         is_trail,
@@ -238,7 +238,7 @@ fn fill(row: &mut Row, shape: &Shape, image: &RawValue) -> Result<()> {
     Ok(())
 }
 
-fn binary_as_hex(event: &mut Event) -> Result<()> {
+fn binary_as_hex(event: &mut DecodedEvent) -> Result<()> {
     let rows = event.before.iter_mut().chain(&mut event.after);
     for (cell, column) in rows.flat_map(|row| row.iter_mut().zip(&event.shape.columns)) {
         if let (Cell::Text(text), SqlType::Binary(_)) = (cell, column.column_type.kind) {

@@ -2,21 +2,21 @@
 
 use highwater_connector::Dialect;
 
-use super::changes::Change;
+use super::changes::DdlChange;
 use super::defaults::next_row_version;
-use super::model::{Catalog, Column, Object, ObjectKind, Table};
+use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};
 use super::text::{distinct_name, words};
-use super::wanted::Translator;
+use super::wanted::TableTranslator;
 use crate::record::TableName;
 use crate::sql::Dialect as _;
 use crate::types::{ColumnType, Engine, SqlType, nearest_collation};
 
 /// Returns true for a MySQL column with `ON UPDATE CURRENT_TIMESTAMP`.
-pub(super) fn is_stamped(column: &Column) -> bool {
+pub(super) fn is_stamped(column: &DefinedColumn) -> bool {
     words(&column.other_clauses).contains(&"UPDATE")
 }
 
-impl Catalog {
+impl DefinitionCatalog {
     /// Gives the columns and indexes of a MySQL source the names that a sink without quotes writes.
     pub(super) fn fold_names(&mut self, keeps_case: bool, target: Engine) {
         if keeps_case || [self.engine, target] != [Engine::MySql, Engine::Postgres] {
@@ -39,7 +39,7 @@ impl Catalog {
     }
 }
 
-impl Translator<'_> {
+impl TableTranslator<'_> {
     /// Returns true if the copy is meant to serve the source's applications.
     fn keeps_behaviour(&self) -> bool {
         self.is_full && self.is_mirror()
@@ -59,7 +59,12 @@ impl Translator<'_> {
 
     /// Makes MySQL's copy of a `citext` column ignore case. Keys stay exact, because a collation
     /// equates more texts than `citext` does, and would merge their rows.
-    pub(super) fn keep_citext(&self, table: &Table, source: &Column, column: &mut Column) {
+    pub(super) fn keep_citext(
+        &self,
+        table: &DefinedTable,
+        source: &DefinedColumn,
+        column: &mut DefinedColumn,
+    ) {
         if self.target.engine == Engine::MySql
             && self.keeps_behaviour()
             && is_citext(source)
@@ -72,7 +77,7 @@ impl Translator<'_> {
 
     /// Moves the clauses of `table`'s columns to where the other flavour of MySQL stores them. The
     /// columns would otherwise differ in every pass, and each pass would rebuild the table.
-    pub(super) fn adapt_clauses(&self, table: &mut Table) {
+    pub(super) fn adapt_clauses(&self, table: &mut DefinedTable) {
         if !self.is_same_engine() || self.source.is_mariadb == self.target.is_mariadb {
             return;
         }
@@ -83,11 +88,11 @@ impl Translator<'_> {
                 let name = helper_name(&table.name, &column.name, "check");
                 let definition =
                     format!("CONSTRAINT {} CHECK {condition}", Engine::MySql.quoted(&name));
-                table.objects.push(Object {
+                table.objects.push(IndexOrConstraint {
                     kind: ObjectKind::Check,
                     name,
                     definition,
-                    ..Object::default()
+                    ..IndexOrConstraint::default()
                 });
                 parts.truncate(parts.len() - 2);
             }
@@ -105,16 +110,23 @@ impl Translator<'_> {
 
     /// Returns a unique index on the lower-case values for each key of `source` that ignores case,
     /// if the target's own index is exact. Searches and foreign keys still need that one.
-    pub(super) fn caseless_indexes(&self, source: &Table, table: &Table) -> Vec<Object> {
+    pub(super) fn caseless_indexes(
+        &self,
+        source: &DefinedTable,
+        table: &DefinedTable,
+    ) -> Vec<IndexOrConstraint> {
         let engine = self.target.engine;
         // MariaDB has no index on an expression, and its long unique keys obey the collation.
         if !self.keeps_behaviour() || self.is_same_engine() || self.target.is_mariadb {
             return Vec::new();
         }
 
-        let primary =
-            Object { name: "pkey".to_owned(), columns: source.key.clone(), ..Object::default() };
-        let index = |key: &Object| {
+        let primary = IndexOrConstraint {
+            name: "pkey".to_owned(),
+            columns: source.key.clone(),
+            ..IndexOrConstraint::default()
+        };
+        let index = |key: &IndexOrConstraint| {
             let mut parts = Vec::new();
             let mut ignores_case = false;
             for name in &key.columns {
@@ -152,7 +164,12 @@ impl Translator<'_> {
             if !ignores_case {
                 return None;
             }
-            Some(Object { kind: ObjectKind::Unique, name, definition, ..Object::default() })
+            Some(IndexOrConstraint {
+                kind: ObjectKind::Unique,
+                name,
+                definition,
+                ..IndexOrConstraint::default()
+            })
         };
         let unique = source.objects.iter().filter(|object| object.kind == ObjectKind::Unique);
         unique.chain([&primary]).filter_map(index).collect()
@@ -166,13 +183,13 @@ impl Translator<'_> {
 
     /// Returns the triggers that replace `ON UPDATE CURRENT_TIMESTAMP`. As in MySQL, an update that
     /// changes nothing or gives the column another value does not set the time.
-    pub(super) fn stamping_triggers(&self) -> Vec<Change> {
+    pub(super) fn stamping_triggers(&self) -> Vec<DdlChange> {
         if !self.stamps_by_trigger() {
             return Vec::new();
         }
 
         let engine = Engine::Postgres;
-        let assignment = |column: &Column| {
+        let assignment = |column: &DefinedColumn| {
             // PostgreSQL would round up to a time that has not come yet.
             let unit = match ColumnType::parse(Dialect::MySql, &column.declared).kind {
                 SqlType::Timestamp(0) | SqlType::ZonedTimestamp(0) => "second",
@@ -185,7 +202,7 @@ impl Translator<'_> {
             )
         };
 
-        let trigger = |table: &Table| {
+        let trigger = |table: &DefinedTable| {
             let steps: String =
                 table.columns.iter().filter(|it| is_stamped(it)).map(assignment).collect();
             if steps.is_empty() {
@@ -199,13 +216,13 @@ impl Translator<'_> {
     }
 
     /// Returns the triggers that renew each `rowversion`, on which optimistic locking relies.
-    pub(super) fn row_version_triggers(&self) -> Vec<Change> {
+    pub(super) fn row_version_triggers(&self) -> Vec<DdlChange> {
         if !self.keeps_behaviour() {
             return Vec::new();
         }
 
         let engine = self.target.engine;
-        let trigger = |table: &Table| {
+        let trigger = |table: &DefinedTable| {
             let column = table.columns.iter().find(|column| column.is_row_version())?;
             let copy = self.names.get(&table.name)?;
             if self.selection.excludes_column(&[table.name.to_string()], &column.name) {
@@ -224,14 +241,14 @@ impl Translator<'_> {
                 engine.qualified(&name),
                 engine.qualified(copy)
             );
-            Some(Change::new("trigger", &format!("on_update of {copy}"), sql))
+            Some(DdlChange::new("trigger", &format!("on_update of {copy}"), sql))
         };
         self.source.tables.iter().filter_map(trigger).collect()
     }
 }
 
 /// Returns a trigger that runs the PL/pgSQL `steps` before each update of a row.
-fn postgres_update_trigger(table: &TableName, steps: &str) -> Change {
+fn postgres_update_trigger(table: &TableName, steps: &str) -> DdlChange {
     let engine = Engine::Postgres;
     let function = TableName { table: helper_name(table, "on", "update"), ..table.clone() };
     let sql = format!(
@@ -241,15 +258,15 @@ fn postgres_update_trigger(table: &TableName, steps: &str) -> Change {
         engine.literal(&format!("BEGIN {steps} RETURN NEW; END")),
         engine.qualified(table)
     );
-    Change::new("trigger", &format!("on_update of {table}"), sql)
+    DdlChange::new("trigger", &format!("on_update of {table}"), sql)
 }
 
-fn is_citext(column: &Column) -> bool {
+fn is_citext(column: &DefinedColumn) -> bool {
     column.declared.ends_with(".citext")
 }
 
 /// Returns the number of characters of `column` that a MySQL index covers, unless it covers all.
-pub(super) fn prefix_length(index: &Object, column: &str) -> Option<u32> {
+pub(super) fn prefix_length(index: &IndexOrConstraint, column: &str) -> Option<u32> {
     let (_, rest) = index.definition.split_once(&format!("{}(", Engine::MySql.quoted(column)))?;
     rest.split_once(')')?.0.parse().ok()
 }

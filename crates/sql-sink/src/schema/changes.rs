@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::model::{Catalog, Column, Object, ObjectKind, Omission, Reason, Table};
+use super::model::{
+    DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind, Omission, Reason,
+};
 use super::wanted::plain;
 use crate::record::TableName;
 use crate::sql::Dialect as _;
@@ -21,7 +23,7 @@ pub(super) struct Created {
     /// The name of the target table. It is used only until the sink has stored a `Mapping` for the
     /// table.
     pub(super) target: TableName,
-    /// The definition of each index and constraint, by [`Object::key`].
+    /// The definition of each index and constraint, by [`IndexOrConstraint::key`].
     pub(super) objects: BTreeMap<String, String>,
     /// The default expressions that Highwater has set, by column name.
     pub(super) defaults: BTreeMap<String, String>,
@@ -50,14 +52,14 @@ pub(super) struct Expression {
 /// A column default or generation expression to record in [`Created`] once its DDL statement has
 /// succeeded.
 #[derive(Clone, Debug)]
-pub(super) enum Effect {
+pub(super) enum CreatedEffect {
     Default { column: String, default: String },
     Generated { column: String, expression: String },
 }
 
 /// A planned DDL statement for the target database.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Change {
+pub(super) struct DdlChange {
     /// The kind of database object that the statement changes, such as `foreign key`. It is
     /// reported if the statement fails.
     pub(super) kind: String,
@@ -66,7 +68,7 @@ pub(super) struct Change {
     /// with other clauses.
     pub(super) start: String,
     pub(super) text: String,
-    pub(super) effect: Option<Effect>,
+    pub(super) effect: Option<CreatedEffect>,
     /// A fallback statement to run if this statement fails, so that the table does not get wrong
     /// values.
     pub(super) otherwise: Option<String>,
@@ -77,7 +79,7 @@ pub(super) struct Change {
     pub(super) sql_mode: Option<String>,
 }
 
-impl Change {
+impl DdlChange {
     pub(super) fn new(kind: &str, name: &str, text: String) -> Self {
         Self { kind: kind.to_owned(), name: name.to_owned(), text, ..Self::default() }
     }
@@ -93,53 +95,55 @@ impl Change {
 
 /// Builds the DDL statements that alter one existing target table.
 #[derive(Clone, Copy)]
-pub(super) struct Editor<'a> {
-    pub(super) target: &'a Catalog,
-    pub(super) table: &'a Table,
+pub(super) struct TableEditor<'a> {
+    pub(super) target: &'a DefinitionCatalog,
+    pub(super) table: &'a DefinedTable,
 }
 
-impl Editor<'_> {
+impl TableEditor<'_> {
     fn quoted(&self) -> String {
         self.target.engine.qualified(&self.table.name)
     }
 
-    fn clause(&self, kind: &str, name: &str, text: String) -> Change {
+    fn clause(&self, kind: &str, name: &str, text: String) -> DdlChange {
         let start = format!("ALTER TABLE {} ", self.quoted());
-        Change { start, ..Change::new(kind, &format!("{name} of {}", self.table.name), text) }
+        DdlChange { start, ..DdlChange::new(kind, &format!("{name} of {}", self.table.name), text) }
     }
 
-    pub(super) fn drop_column(&self, column: &Column) -> Change {
+    pub(super) fn drop_column(&self, column: &DefinedColumn) -> DdlChange {
         let text = format!("DROP COLUMN {}", self.target.engine.quoted(&column.name));
-        Change { column: Some(column.name.clone()), ..self.clause("column", &column.name, text) }
+        DdlChange { column: Some(column.name.clone()), ..self.clause("column", &column.name, text) }
     }
 
     /// Returns the statement that makes a generated column an ordinary one with the same values.
-    pub(super) fn stop_generating(&self, column: &Column) -> Change {
+    pub(super) fn stop_generating(&self, column: &DefinedColumn) -> DdlChange {
         let engine = self.target.engine;
         let text = match engine {
             _ if column.generated.ends_with("VIRTUAL") => return self.drop_column(column),
             Engine::Postgres => format!("ALTER {} DROP EXPRESSION", engine.quoted(&column.name)),
             Engine::MySql => format!(
                 "MODIFY {}",
-                Column { generated: String::new(), ..column.clone() }.definition(engine)
+                DefinedColumn { generated: String::new(), ..column.clone() }.definition(engine)
             ),
         };
         self.clause("column", &column.name, text)
     }
 
     /// Returns the statements that change a column's type, NOT NULL, default and identity.
-    pub(super) fn alter_column(&self, old: &Column, new: &Column) -> Vec<Change> {
+    pub(super) fn alter_column(&self, old: &DefinedColumn, new: &DefinedColumn) -> Vec<DdlChange> {
         let engine = self.target.engine;
         let mut effect = None;
         if old.default != new.default {
-            effect =
-                Some(Effect::Default { column: new.name.clone(), default: new.default.clone() });
+            effect = Some(CreatedEffect::Default {
+                column: new.name.clone(),
+                default: new.default.clone(),
+            });
         }
         let clause = |kind: &str, text: String| self.clause(kind, &old.name, text);
         if engine == Engine::MySql {
             let text = new.definition(engine);
             let change =
-                Change { effect, ..clause("definition of column", format!("MODIFY {text}")) };
+                DdlChange { effect, ..clause("definition of column", format!("MODIFY {text}")) };
             return if text == old.definition(engine) { Vec::new() } else { vec![change] };
         }
 
@@ -152,22 +156,24 @@ impl Editor<'_> {
         }
 
         if !old.default.is_empty() && (new.default.is_empty() || is_retyped) {
-            changes.push(Change {
+            changes.push(DdlChange {
                 effect: if new.default.is_empty() { effect.clone() } else { None },
                 ..alter("default of column", "DROP DEFAULT")
             });
         }
 
         if is_retyped {
-            let Column { declared, collation, .. } = new;
+            let DefinedColumn { declared, collation, .. } = new;
             let using = if old.generated.is_empty() {
                 format!(" USING {name}::text::{declared}")
             } else {
                 String::new()
             };
             let text = format!("TYPE {declared}{collation}{using}");
-            changes
-                .push(Change { column: Some(old.name.clone()), ..alter("type of column", &text) });
+            changes.push(DdlChange {
+                column: Some(old.name.clone()),
+                ..alter("type of column", &text)
+            });
         }
 
         if old.is_nullable != new.is_nullable {
@@ -178,14 +184,14 @@ impl Editor<'_> {
         }
 
         if !new.default.is_empty() && (effect.is_some() || is_retyped) {
-            changes.push(Change {
+            changes.push(DdlChange {
                 effect,
                 ..alter("default of column", &format!("SET DEFAULT {}", new.default))
             });
             if !new.sequence.is_empty() {
                 let sql =
                     format!("ALTER SEQUENCE {} OWNED BY {}.{name}", new.sequence, self.quoted());
-                changes.push(Change::new("owner of sequence", &new.sequence, sql));
+                changes.push(DdlChange::new("owner of sequence", &new.sequence, sql));
             }
         }
 
@@ -196,13 +202,13 @@ impl Editor<'_> {
     }
 
     /// Returns the statement that adds a generated column, or replaces a column with it.
-    fn generate(&self, column: &Column) -> Change {
+    fn generate(&self, column: &DefinedColumn) -> DdlChange {
         let engine = self.target.engine;
         let mut text = format!("ADD COLUMN {}", column.definition(engine));
         let mut otherwise = None;
         if let Some(at) = self.table.columns.iter().position(|own| own.name == column.name) {
             let old = &self.table.columns[at];
-            let is_virtual = |column: &Column| column.generated.ends_with("VIRTUAL");
+            let is_virtual = |column: &DefinedColumn| column.generated.ends_with("VIRTUAL");
             text = match (engine, at.checked_sub(1)) {
                 (Engine::MySql, _) if is_virtual(old) == is_virtual(column) => {
                     format!("MODIFY {}", column.definition(engine))
@@ -219,12 +225,14 @@ impl Editor<'_> {
             }
         }
 
-        let effect =
-            Effect::Generated { column: column.name.clone(), expression: column.generated.clone() };
+        let effect = CreatedEffect::Generated {
+            column: column.name.clone(),
+            expression: column.generated.clone(),
+        };
         let change = self.clause("generated column", &column.name, text);
 
         // The statement stays apart from others, which may still refer to the replaced column.
-        Change {
+        DdlChange {
             text: change.sql(),
             start: String::new(),
             effect: Some(effect),
@@ -234,8 +242,8 @@ impl Editor<'_> {
         }
     }
 
-    pub(super) fn add_object(&self, object: &Object) -> Change {
-        let Object { kind, name, definition, .. } = object;
+    pub(super) fn add_object(&self, object: &IndexOrConstraint) -> DdlChange {
+        let IndexOrConstraint { kind, name, definition, .. } = object;
         let engine = self.target.engine;
         let noun = kind.noun();
         let quoted = engine.quoted(name);
@@ -249,18 +257,18 @@ impl Editor<'_> {
                 let unique = if *kind == ObjectKind::Unique { "UNIQUE " } else { "" };
                 let sql =
                     format!("CREATE {unique}INDEX {quoted} ON {} {definition}", self.quoted());
-                Change { start: String::new(), ..self.clause(noun, name, sql) }
+                DdlChange { start: String::new(), ..self.clause(noun, name, sql) }
             }
         }
     }
 
-    pub(super) fn drop_object(&self, object: &Object) -> Change {
+    pub(super) fn drop_object(&self, object: &IndexOrConstraint) -> DdlChange {
         let engine = self.target.engine;
-        let Object { kind, name, .. } = object;
+        let IndexOrConstraint { kind, name, .. } = object;
         let what = match (engine, kind) {
             (Engine::Postgres, _) if !object.is_constraint => {
                 let index = TableName { table: name.clone(), ..self.table.name.clone() };
-                return Change::new(
+                return DdlChange::new(
                     "removal of index",
                     name,
                     format!("DROP INDEX {}", engine.qualified(&index)),
@@ -280,21 +288,21 @@ impl Editor<'_> {
 }
 
 /// Compares an existing target table with the definition that it should have.
-pub(super) struct Comparison<'a> {
-    pub(super) editor: Editor<'a>,
-    pub(super) wanted: &'a Table,
+pub(super) struct DefinitionComparison<'a> {
+    pub(super) editor: TableEditor<'a>,
+    pub(super) wanted: &'a DefinedTable,
     pub(super) created: &'a Created,
     /// The names of the columns that appear in change records. Renaming and dropping these columns
     /// is left to the sink's schema evolution.
     pub(super) delivered: &'a [String],
 }
 
-impl Comparison<'_> {
+impl DefinitionComparison<'_> {
     /// Returns the DDL statements that relax the target table, so that it accepts every row that
     /// the source accepts. They also make its generated columns compute the source's values.
-    pub(super) fn loosening(&self) -> Vec<Change> {
+    pub(super) fn loosening(&self) -> Vec<DdlChange> {
         let Self { editor, wanted, created, .. } = self;
-        let Editor { target, table } = editor;
+        let TableEditor { target, table } = editor;
         let mut changes = Vec::new();
 
         // A foreign key can depend on an index.
@@ -333,7 +341,7 @@ impl Comparison<'_> {
                     let mut column = if !is_stricter {
                         old.clone()
                     } else if has_more_labels {
-                        Column {
+                        DefinedColumn {
                             declared: new.declared.clone(),
                             collation: new.collation.clone(),
                             ..old.clone()
@@ -355,7 +363,7 @@ impl Comparison<'_> {
 
     /// Returns true if Highwater created this index or constraint in the target, and the source has
     /// since dropped or changed it.
-    fn is_outdated(&self, object: &Object) -> bool {
+    fn is_outdated(&self, object: &IndexOrConstraint) -> bool {
         let Some(applied) = self.created.objects.get(&object.key()) else { return false };
         self.wanted
             .object(&object.key())
@@ -364,9 +372,9 @@ impl Comparison<'_> {
 
     /// Returns true if an index that MySQL may need for an auto-incrementing `column` is about to be
     /// dropped. [`Self::columns`] restores the counter with a new index, if the source still has it.
-    fn loses_counter_index(&self, column: &Column) -> bool {
+    fn loses_counter_index(&self, column: &DefinedColumn) -> bool {
         let table = self.editor.table;
-        let is_its_index = |object: &&Object| {
+        let is_its_index = |object: &&IndexOrConstraint| {
             matches!(object.kind, ObjectKind::Index | ObjectKind::Unique)
                 && object.columns.first() == Some(&column.name)
         };
@@ -375,7 +383,7 @@ impl Comparison<'_> {
     }
 
     /// Returns true if a generated column has the source's expression.
-    fn is_current(&self, old: &Column, new: &Column) -> bool {
+    fn is_current(&self, old: &DefinedColumn, new: &DefinedColumn) -> bool {
         let is_applied = |applied: &Expression| {
             applied.source == new.generated
                 && (applied.target.is_empty() || applied.target == old.generated)
@@ -386,8 +394,8 @@ impl Comparison<'_> {
 
     /// Returns the statement that puts the primary key's columns into the source's order. It differs
     /// after a change of the key, and in a table that was created without the source's catalog.
-    pub(super) fn key_order(&self) -> Option<Change> {
-        let Editor { target, table } = self.editor;
+    pub(super) fn key_order(&self) -> Option<DdlChange> {
+        let TableEditor { target, table } = self.editor;
         let key = &self.wanted.key;
         if table.key == *key || BTreeSet::from_iter(&table.key) != BTreeSet::from_iter(key) {
             return None;
@@ -406,7 +414,7 @@ impl Comparison<'_> {
 
     /// Returns the DDL statements that give the target's columns their final types, NOT NULL
     /// constraints, defaults and generation expressions.
-    pub(super) fn columns(&self) -> Vec<Change> {
+    pub(super) fn columns(&self) -> Vec<DdlChange> {
         let Self { editor, wanted, created, .. } = self;
         let mut changes = Vec::new();
         let mut generated = Vec::new();
@@ -460,9 +468,9 @@ impl Comparison<'_> {
     ///
     /// MySQL requires an index that begins with that column. The missing indexes that precede this
     /// index are returned too, so that the indexes keep their order.
-    fn counter_indexes(&self) -> Vec<&Object> {
-        let Editor { target, table } = self.editor;
-        let is_new_counter = |new: &&Column| {
+    fn counter_indexes(&self) -> Vec<&IndexOrConstraint> {
+        let TableEditor { target, table } = self.editor;
+        let is_new_counter = |new: &&DefinedColumn| {
             target.engine == Engine::MySql
                 && !new.identity.is_empty()
                 && table.key.first() != Some(&new.name)
@@ -473,7 +481,8 @@ impl Comparison<'_> {
             return Vec::new();
         };
 
-        let is_index = |own: &&Object| matches!(own.kind, ObjectKind::Index | ObjectKind::Unique);
+        let is_index =
+            |own: &&IndexOrConstraint| matches!(own.kind, ObjectKind::Index | ObjectKind::Unique);
         let mut indexes: Vec<_> = self.missing_objects().filter(is_index).collect();
         let needed = indexes.iter().position(|own| own.columns.first() == Some(&counter.name));
         indexes.truncate(needed.map_or(0, |at| at + 1));
@@ -481,7 +490,7 @@ impl Comparison<'_> {
     }
 
     /// Returns the wanted indexes and constraints that the table lacks.
-    pub(super) fn missing_objects(&self) -> impl Iterator<Item = &Object> {
+    pub(super) fn missing_objects(&self) -> impl Iterator<Item = &IndexOrConstraint> {
         self.wanted
             .objects
             .iter()
@@ -536,7 +545,7 @@ impl Comparison<'_> {
 impl Created {
     /// Adds an adopted table's constraints to `wanted`, even if the sink's level creates none. They
     /// would otherwise look as if the source had dropped them.
-    pub(super) fn keep_adopted(&self, source: &Table, wanted: &mut Table) {
+    pub(super) fn keep_adopted(&self, source: &DefinedTable, wanted: &mut DefinedTable) {
         if self.adopted_columns.is_empty() {
             return;
         }
@@ -551,12 +560,12 @@ impl Created {
         }
     }
 
-    pub(super) fn record(&mut self, effect: &Effect) {
+    pub(super) fn record(&mut self, effect: &CreatedEffect) {
         match effect {
-            Effect::Default { column, default } => {
+            CreatedEffect::Default { column, default } => {
                 self.defaults.insert(column.clone(), default.clone());
             }
-            Effect::Generated { column, expression } => {
+            CreatedEffect::Generated { column, expression } => {
                 self.generated.insert(
                     column.clone(),
                     Expression { source: expression.clone(), target: String::new() },

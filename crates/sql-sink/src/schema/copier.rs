@@ -10,17 +10,17 @@ use highwater_connector::definitions::Definitions;
 use highwater_control::selection::Narrowing;
 use highwater_database::ReadOnlySession;
 
-use super::changes::{Change, Comparison, Created, Editor};
-use super::definitions::{Extent, Pass};
-use super::dump::{self, Entry, Phase};
-use super::foreign::Converter;
-use super::model::{Catalog, Omission, Reason, Source};
-use super::reader::{Reader, unreadable_catalog};
-use super::reconcile::{Scope, reconcile};
-use super::runner::Runner;
+use super::changes::{Created, DdlChange, DefinitionComparison, TableEditor};
+use super::definitions::{CopiedExtent, CopierPass};
+use super::dump::{self, DumpEntry, DumpPhase};
+use super::foreign::DefinitionConverter;
+use super::model::{DefinitionCatalog, Omission, Reason, SourceObjects};
+use super::reader::{CatalogSession, unreadable_catalog};
+use super::reconcile::{ReconcileScope, reconcile};
+use super::runner::DdlRunner;
 use super::script::Script;
-use super::store::Pipeline;
-use super::wanted::Translator;
+use super::store::SchemaCopyState;
+use super::wanted::TableTranslator;
 use super::{Level, partitions, read_only, shared_engine, target_catalog};
 use crate::error::{Result, code, stop};
 use crate::privileges::ROLE_MAP;
@@ -30,7 +30,7 @@ use crate::target::{Target, Wanted};
 use crate::types::Engine;
 
 /// Lists the routines and views of a PostgreSQL database. Each row has the name, spelled as by
-/// [`Entry::replaceable_name`], and a hash of the definition.
+/// [`DumpEntry::replaceable_name`], and a hash of the definition.
 const ROUTINES_AND_VIEWS: &str = "
     SELECT format('%s.%s(%s)', nspname, proname, oidvectortypes(proargtypes)),
         encode(sha256(convert_to(pg_get_functiondef(p.oid), 'UTF8')), 'hex')
@@ -41,7 +41,7 @@ const ROUTINES_AND_VIEWS: &str = "
     FROM pg_views WHERE schemaname NOT IN ('pg_catalog', 'information_schema')";
 
 /// Lists the views, triggers and policies that are newer than Highwater's tables. Each row has the
-/// [`Entry::key`] and the id for the ledger.
+/// [`DumpEntry::key`] and the id for the ledger.
 const NEWER_OBJECTS: &str = "
     SELECT concat(kind, ' ', nspname, '.', relname, ' ' || name), concat(lower(kind), ' ', class, ':', id, ' ', name)
     FROM (SELECT CASE relkind WHEN 'm' THEN 'MATERIALIZED VIEW' ELSE 'VIEW' END, tableoid, oid, oid, NULL::name
@@ -107,7 +107,7 @@ pub struct Copier {
     /// The value of [`ROLE_MAP`].
     roles: String,
     selection: Selection,
-    entries: Option<Vec<Entry>>,
+    entries: Option<Vec<DumpEntry>>,
     /// The source's definitions, if its connector has read them.
     definitions: Option<Definitions>,
     empties_views: bool,
@@ -188,23 +188,23 @@ impl Copier {
         read_only(self.settings.schema_copy.source.as_ref().ok_or_else(missing)?, "source").await
     }
 
-    async fn source(&self, names: &[TableName]) -> Result<Source> {
+    async fn source(&self, names: &[TableName]) -> Result<SourceObjects> {
         if let Some(definitions) = &self.definitions {
             let target = self.settings.engine();
             let keeps_case = self.settings.keeps_case;
-            let mut source = Converter { definitions, target, keeps_case }.convert();
+            let mut source = DefinitionConverter { definitions, target, keeps_case }.convert();
             source.catalog.apply_shape(&self.settings.selection, !keeps_case);
             return Ok(source);
         }
 
         let mut session = self.source_session().await?;
-        let mut reader = Reader::Separate(&mut session);
+        let mut reader = CatalogSession::Separate(&mut session);
         let mut catalog = reader.empty_catalog().await?;
         reader.fill(&mut catalog, names).await?;
         catalog.apply_shape(&self.settings.selection, false);
         catalog.fold_names(self.settings.keeps_case, self.settings.engine());
         let others = if self.entries.is_some() { Vec::new() } else { reader.others().await? };
-        Ok(Source { catalog, others })
+        Ok(SourceObjects { catalog, others })
     }
 
     /// Plans the DDL script for a new pipeline. Tables in the script have the target names that the
@@ -230,13 +230,17 @@ impl Copier {
         }
 
         let mut session = read_only(&self.settings.address, "target").await?;
-        let mut reader = Reader::Separate(&mut session);
+        let mut reader = CatalogSession::Separate(&mut session);
         let mut target = target_catalog(&self.settings, &mut reader).await?;
         reader.fill(&mut target, &sink_names.values().cloned().collect::<Vec<_>>()).await?;
         let names =
             sink_names.iter().map(|(from, to)| (from.clone(), target.full_name(to))).collect();
-        let translator =
-            Translator::new(&self.settings, [&source.catalog, &target], &names, *has_column_rules);
+        let translator = TableTranslator::new(
+            &self.settings,
+            [&source.catalog, &target],
+            &names,
+            *has_column_rules,
+        );
 
         let mut script = match &self.entries {
             None => Script::of_tables(&translator, &source.others, self.links()),
@@ -246,11 +250,16 @@ impl Copier {
                     source.catalog.tables.iter().filter(|table| target.table(&table.name).is_none())
                 {
                     let created = Created { source: table.name.clone(), ..Created::default() };
-                    let editor = Editor { target: &target, table };
+                    let editor = TableEditor { target: &target, table };
                     let wanted = translator.wanted(table, table).table;
                     script.tables.push(
-                        Comparison { editor, wanted: &wanted, created: &created, delivered: &[] }
-                            .claimed(),
+                        DefinitionComparison {
+                            editor,
+                            wanted: &wanted,
+                            created: &created,
+                            delivered: &[],
+                        }
+                        .claimed(),
                     );
                 }
                 script
@@ -284,7 +293,7 @@ impl Copier {
     /// target rejects is reported as an omission instead.
     pub async fn prepare(&self) -> Result<Preview, ConnectorError> {
         let mut target = Target::connect(&self.settings).await?;
-        let mut runner = Runner::new(&mut target, &self.settings);
+        let mut runner = DdlRunner::new(&mut target, &self.settings);
         runner.lock(true).await?;
         let script = self.script().await?;
         self.store_pipeline(&mut runner).await?;
@@ -313,14 +322,14 @@ impl Copier {
 
     /// Returns the names of the routines and views from `pg_dump` that already exist in the target
     /// with a different definition.
-    async fn own_definitions(&self, entries: &[Entry]) -> Result<BTreeSet<String>> {
-        let names: BTreeSet<_> = entries.iter().filter_map(Entry::replaceable_name).collect();
+    async fn own_definitions(&self, entries: &[DumpEntry]) -> Result<BTreeSet<String>> {
+        let names: BTreeSet<_> = entries.iter().filter_map(DumpEntry::replaceable_name).collect();
         let mut target = read_only(&self.settings.address, "target").await?;
-        let mut rows = Reader::Separate(&mut target).rows(ROUTINES_AND_VIEWS).await?;
+        let mut rows = CatalogSession::Separate(&mut target).rows(ROUTINES_AND_VIEWS).await?;
         rows.retain(|row| row.first().is_some_and(|name| names.contains(name)));
         if !rows.is_empty() {
             let mut source = self.source_session().await?;
-            let originals = Reader::Separate(&mut source).rows(ROUTINES_AND_VIEWS).await?;
+            let originals = CatalogSession::Separate(&mut source).rows(ROUTINES_AND_VIEWS).await?;
             rows.retain(|row| !originals.contains(row));
         }
         Ok(rows.into_iter().filter_map(|row| row.into_iter().next()).collect())
@@ -346,20 +355,20 @@ impl Copier {
         Ok(target.rows(&sql).await.map_err(unreadable_catalog)?.concat().pop())
     }
 
-    async fn store_pipeline(&self, runner: &mut Runner<'_>) -> Result<()> {
-        let Pipeline { mut dumped, mut preexisting, .. } = runner.store().pipeline().await?;
+    async fn store_pipeline(&self, runner: &mut DdlRunner<'_>) -> Result<()> {
+        let SchemaCopyState { mut dumped, mut preexisting, .. } = runner.store().pipeline().await?;
         if let (Some(entries), None) = (&self.entries, &preexisting) {
             preexisting = Some(self.own_definitions(entries).await?);
         }
 
         let foreign = preexisting.iter().flatten().map(|name| format!("VIEW {name}")).collect();
         adopt_dumped(runner, &(&dumped - &foreign)).await?;
-        let can_block = |entry: &&Entry| {
+        let can_block = |entry: &&DumpEntry| {
             ["VIEW", "MATERIALIZED VIEW", "TRIGGER", "POLICY"].contains(&&*entry.kind)
         };
-        dumped.extend(self.entries.iter().flatten().filter(can_block).map(Entry::key));
+        dumped.extend(self.entries.iter().flatten().filter(can_block).map(DumpEntry::key));
         let has_all_columns = !self.selection.has_column_rules;
-        runner.store().set_pipeline(&Pipeline { has_all_columns, dumped, preexisting }).await
+        runner.store().set_pipeline(&SchemaCopyState { has_all_columns, dumped, preexisting }).await
     }
 
     /// Creates the objects that the target still lacks, and returns those that were not created.
@@ -371,7 +380,7 @@ impl Copier {
     /// If a catalog cannot be read, or the connection to the target is lost.
     pub async fn finish(&self, stage: Stage) -> Result<Vec<Omission>, ConnectorError> {
         let mut target = Target::connect(&self.settings).await?;
-        let mut runner = Runner::new(&mut target, &self.settings);
+        let mut runner = DdlRunner::new(&mut target, &self.settings);
         runner.lock(true).await?;
         self.store_pipeline(&mut runner).await?;
 
@@ -410,7 +419,7 @@ impl Copier {
 
     async fn extend_prepared(
         &self,
-        runner: &mut Runner<'_>,
+        runner: &mut DdlRunner<'_>,
         session: &mut ReadOnlySession,
     ) -> Result<()> {
         let managed = runner.store().managed().await?;
@@ -423,7 +432,7 @@ impl Copier {
     }
 
     /// Returns the full name of each selected table's copy, in a target of the source's engine.
-    fn copy_names(&self, target: &Catalog) -> Result<BTreeMap<TableName, TableName>> {
+    fn copy_names(&self, target: &DefinitionCatalog) -> Result<BTreeMap<TableName, TableName>> {
         let Self { settings, topic, selection, .. } = self;
         let mut names = BTreeMap::new();
         for SourceTable { schema, table } in &selection.tables {
@@ -435,7 +444,11 @@ impl Copier {
     }
 
     /// Begins to follow drops and replacements. Below the full level, only a cut-over does that.
-    async fn begin_pass(&self, runner: &mut Runner<'_>, stage: Stage) -> Result<Option<Pass>> {
+    async fn begin_pass(
+        &self,
+        runner: &mut DdlRunner<'_>,
+        stage: Stage,
+    ) -> Result<Option<CopierPass>> {
         let Self { settings, selection, .. } = self;
         // A pass would take the effects of the sink's rules for differences, and undo them.
         if !settings.selection.shape().is_empty() {
@@ -448,7 +461,8 @@ impl Copier {
             return Ok(None);
         }
 
-        let target = target_catalog(settings, &mut Reader::Own(runner.target, engine)).await?;
+        let target =
+            target_catalog(settings, &mut CatalogSession::Own(runner.target, engine)).await?;
         let names = self.copy_names(&target)?;
         let copies_all = match engine {
             Engine::Postgres => self.entries.is_some(),
@@ -460,7 +474,7 @@ impl Copier {
             && selection.has_column_rules
             && self.only_omits_columns;
 
-        let extent = Extent {
+        let extent = CopiedExtent {
             names,
             default_schema: target.default_schema,
             roles: self.roles.clone(),
@@ -469,14 +483,14 @@ impl Copier {
         };
 
         let mut source = self.source_session().await?;
-        Box::pin(Pass::begin(runner, &mut source, extent, copies_all, copies_partitions))
+        Box::pin(CopierPass::begin(runner, &mut source, extent, copies_all, copies_partitions))
             .await
             .map(Some)
     }
 
     async fn finish_once(
         &self,
-        runner: &mut Runner<'_>,
+        runner: &mut DdlRunner<'_>,
         session: &mut ReadOnlySession,
         stage: Stage,
     ) -> Result<Vec<Omission>> {
@@ -497,7 +511,7 @@ impl Copier {
             .await?;
         let has_column_rules = self.selection.has_column_rules;
         let links = self.links() || is_cutover;
-        let scope = Scope {
+        let scope = ReconcileScope {
             tightens: true,
             skips_lagging: false,
             adds_foreign_keys: links,
@@ -510,11 +524,11 @@ impl Copier {
             && self.settings.schema_copy.level == Level::Full;
         let mut script = Script::default();
         if let Some(entries) = &self.entries {
-            let is_due = |entry: &&Entry| match entry.phase {
-                Phase::BeforeCopy | Phase::AfterCopy => true,
-                Phase::Linking => links,
-                Phase::Cutover => is_cutover,
-                Phase::Never => false,
+            let is_due = |entry: &&DumpEntry| match entry.phase {
+                DumpPhase::BeforeCopy | DumpPhase::AfterCopy => true,
+                DumpPhase::Linking => links,
+                DumpPhase::Cutover => is_cutover,
+                DumpPhase::Never => false,
             };
 
             script = Script::of_dump(entries, links);
@@ -535,10 +549,11 @@ impl Copier {
                 outcome.omissions.into_iter().filter(|own| own.reason != Reason::AtCutover),
             );
         } else if covers_all || !managed.is_empty() {
-            let target = target_catalog(&self.settings, &mut Reader::Separate(session)).await?;
+            let target =
+                target_catalog(&self.settings, &mut CatalogSession::Separate(session)).await?;
             let mut names = if covers_all { self.copy_names(&target)? } else { BTreeMap::new() };
             names.extend(managed.iter().map(|it| (it.source.clone(), target.full_name(&it.name))));
-            let translator = Translator::new(
+            let translator = TableTranslator::new(
                 &self.settings,
                 [&source.catalog, &target],
                 &names,
@@ -559,7 +574,7 @@ impl Copier {
 
     /// Refreshes the materialized views that were created from `pg_dump` output. Populated ones are
     /// skipped until the cut-over.
-    async fn refresh_views(&self, runner: &mut Runner<'_>, refreshes_all: bool) -> Result<()> {
+    async fn refresh_views(&self, runner: &mut DdlRunner<'_>, refreshes_all: bool) -> Result<()> {
         let ending = if refreshes_all && self.empties_views { " WITH NO DATA" } else { "" };
         let views: Vec<_> = self
             .entries
@@ -576,18 +591,18 @@ impl Copier {
              FROM pg_matviews WHERE {refreshes_all} OR NOT ispopulated"
         );
         let rows = runner.target.query(&sql).await?;
-        let refresh = |view: &&Entry| {
+        let refresh = |view: &&DumpEntry| {
             let row = rows
                 .iter()
                 .find(|row| row.starts_with(&[view.schema.clone(), view.name.clone()]))?;
-            Some(Change::new("rows of materialized view", &view.name, row.last()?.clone()))
+            Some(DdlChange::new("rows of materialized view", &view.name, row.last()?.clone()))
         };
         runner.create_all(views.iter().filter_map(refresh).collect()).await
     }
 }
 
 /// Begins the ledger of a pipeline whose release recorded only the names of the `dumped` objects.
-async fn adopt_dumped(runner: &mut Runner<'_>, dumped: &BTreeSet<String>) -> Result<()> {
+async fn adopt_dumped(runner: &mut DdlRunner<'_>, dumped: &BTreeSet<String>) -> Result<()> {
     if dumped.is_empty() {
         return Ok(());
     }

@@ -9,16 +9,16 @@ use highwater_database::Address;
 
 use super::foreign::clamped;
 use super::foreign_defaults::sequence_of;
-use super::model::Catalog;
+use super::model::DefinitionCatalog;
 use super::read_only;
-use super::reader::Reader;
+use super::reader::CatalogSession;
 use crate::error::Result;
 use crate::record::{TableName, source_table};
 use crate::sql::Dialect as _;
 use crate::types::Engine;
 
 /// A table that a sink has written.
-pub(crate) struct Written {
+pub(crate) struct WrittenTable {
     /// The full name of its source table.
     pub(crate) source: String,
     /// Its name, in which the schema may be left out.
@@ -29,12 +29,12 @@ pub(crate) struct Written {
 pub(crate) async fn statements(
     address: &Address,
     source: &Definitions,
-    written: &[Written],
+    written: &[WrittenTable],
 ) -> Result<Vec<String>> {
     let copy_of = |table: &Table| {
         let Name { container, schema, name, .. } = &table.name;
         let database = container.as_ref().unwrap_or(&source.database);
-        let is_copy = |own: &&Written| match &name_parts(&own.source)[..] {
+        let is_copy = |own: &&WrittenTable| match &name_parts(&own.source)[..] {
             [.., own_database, own_schema, own_name] => {
                 own_database.eq_ignore_ascii_case(database)
                     && own_schema == schema
@@ -47,10 +47,10 @@ pub(crate) async fn statements(
 
     let names: BTreeMap<_, _> = source.tables.iter().filter_map(copy_of).collect();
     let mut session = read_only(address, "target").await?;
-    let mut reader = Reader::Separate(&mut session);
+    let mut reader = CatalogSession::Separate(&mut session);
     let mut target = reader.empty_catalog().await?;
     reader.fill(&mut target, &names.values().cloned().collect::<Vec<_>>()).await?;
-    Ok(Planner { source, target: &target, names: &names }.statements())
+    Ok(CounterPlanner { source, target: &target, names: &names }.statements())
 }
 
 /// Finds the item named `name`, or else named as it in lower case.
@@ -68,14 +68,14 @@ fn missing(what: &str, counter: Counter) -> String {
     format!("-- The target lacks {what}. Its next value is {next}.")
 }
 
-struct Planner<'a> {
+struct CounterPlanner<'a> {
     source: &'a Definitions,
-    target: &'a Catalog,
+    target: &'a DefinitionCatalog,
     /// The target table of each source table.
     names: &'a BTreeMap<Name, TableName>,
 }
 
-impl Planner<'_> {
+impl CounterPlanner<'_> {
     fn statements(&self) -> Vec<String> {
         let mut statements = Vec::new();
         for table in self.source.tables.iter().filter(|table| table.is_captured) {

@@ -3,7 +3,7 @@
 use highwater_connector::Dialect;
 
 use super::foreign_defaults;
-use super::model::Column;
+use super::model::DefinedColumn;
 use super::text::string_value;
 use crate::types::{ColumnType, Engine, SqlType, is_number, is_zero_date};
 
@@ -18,7 +18,7 @@ const CURRENT_TIME: [&str; 7] = [
 ];
 
 /// A parsed column default, in a form that is independent of the source's syntax.
-pub(super) enum Value {
+pub(super) enum ParsedDefault {
     /// The current date and time, in the session's time zone.
     Now,
     /// The current date and time in UTC.
@@ -38,27 +38,27 @@ fn unparenthesized(text: &str) -> &str {
     text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')).unwrap_or(text)
 }
 
-fn parse(source: Engine, default: &str) -> Option<Value> {
+fn parse(source: Engine, default: &str) -> Option<ParsedDefault> {
     let text = unparenthesized(default);
     let call =
         text.trim_end_matches(|letter: char| letter.is_ascii_digit() || "()".contains(letter));
     match call.to_ascii_lowercase().as_str() {
-        name if CURRENT_TIME.contains(&name) => return Some(Value::Now),
-        "utc_timestamp" => return Some(Value::UtcNow),
-        "current_date" | "curdate" => return Some(Value::Today),
-        "current_time" | "localtime" | "curtime" => return Some(Value::TimeOfDay),
-        name @ ("true" | "false") => return Some(Value::Boolean(name == "true")),
-        _ if is_number(text) => return Some(Value::Text(text.to_owned())),
+        name if CURRENT_TIME.contains(&name) => return Some(ParsedDefault::Now),
+        "utc_timestamp" => return Some(ParsedDefault::UtcNow),
+        "current_date" | "curdate" => return Some(ParsedDefault::Today),
+        "current_time" | "localtime" | "curtime" => return Some(ParsedDefault::TimeOfDay),
+        name @ ("true" | "false") => return Some(ParsedDefault::Boolean(name == "true")),
+        _ if is_number(text) => return Some(ParsedDefault::Text(text.to_owned())),
         _ => {}
     }
 
     if source == Engine::MySql {
         if let Some(bits) = text.strip_prefix("b'") {
-            return Some(Value::Bits(bits.trim_end_matches('\'').to_owned()));
+            return Some(ParsedDefault::Bits(bits.trim_end_matches('\'').to_owned()));
         }
         // An expression names the character set of its literal, as in `_utf8mb4'a'`.
         let literal = if text.starts_with('_') { &text[text.find('\'')?..] } else { text };
-        return string_value(literal).map(Value::Text);
+        return string_value(literal).map(ParsedDefault::Text);
     }
 
     let lower = text.to_ascii_lowercase();
@@ -67,7 +67,7 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
         in_utc.or_else(|| lower.strip_prefix("timezone('utc'::text, ")?.strip_suffix(')'))
     {
         return match parse(source, time)? {
-            Value::Now => Some(Value::UtcNow),
+            ParsedDefault::Now => Some(ParsedDefault::UtcNow),
             _ => None,
         };
     }
@@ -75,9 +75,9 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
     let (literal, cast) = text.rsplit_once("::")?;
     // PostgreSQL before 10 stored the current time in this form, and upgrades keep it.
     match (literal, cast) {
-        ("('now'::text)", "date") => return Some(Value::Today),
-        ("('now'::text)", _) if cast.starts_with("timestamp") => return Some(Value::Now),
-        ("ARRAY[]", _) => return Some(Value::Text("{}".to_owned())),
+        ("('now'::text)", "date") => return Some(ParsedDefault::Today),
+        ("('now'::text)", _) if cast.starts_with("timestamp") => return Some(ParsedDefault::Now),
+        ("ARRAY[]", _) => return Some(ParsedDefault::Text("{}".to_owned())),
         _ => {}
     }
 
@@ -94,7 +94,7 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
 
     let value = string_value(&literal.replace('\\', r"\\"));
     let number = Some(unparenthesized(literal)).filter(|text| is_number(text)).map(str::to_owned);
-    value.or(number).map(Value::Text)
+    value.or(number).map(ParsedDefault::Text)
 }
 
 const fn is_date(kind: SqlType) -> bool {
@@ -102,7 +102,7 @@ const fn is_date(kind: SqlType) -> bool {
 }
 
 /// Returns true if a MySQL column's default is a date that does not exist, such as `0000-00-00`.
-pub(super) fn is_zero(column: &Column) -> bool {
+pub(super) fn is_zero(column: &DefinedColumn) -> bool {
     is_date(ColumnType::parse(Engine::MySql.into(), &column.declared).kind)
         && string_value(&column.default).is_some_and(|text| is_zero_date(&text))
 }
@@ -130,7 +130,7 @@ pub(super) const fn next_row_version(target: Engine) -> &'static str {
 /// `None` if it cannot be translated.
 pub(super) fn translate(
     source: Dialect,
-    column: &Column,
+    column: &DefinedColumn,
     target: Engine,
     declared: &str,
 ) -> Option<String> {
@@ -149,53 +149,62 @@ pub(super) fn translate(
     };
 
     let literal = match (value?, kind) {
-        (Value::Uuid, SqlType::Uuid) if target == Engine::Postgres => {
+        (ParsedDefault::Uuid, SqlType::Uuid) if target == Engine::Postgres => {
             "gen_random_uuid()".to_owned()
         }
-        (Value::Uuid, SqlType::Binary(_)) if target == Engine::Postgres => {
+        (ParsedDefault::Uuid, SqlType::Binary(_)) if target == Engine::Postgres => {
             "uuid_send(gen_random_uuid())".to_owned()
         }
-        (Value::Uuid, _) if source_kind == SqlType::Uuid && target == Engine::MySql => {
+        (ParsedDefault::Uuid, _) if source_kind == SqlType::Uuid && target == Engine::MySql => {
             "(UUID())".to_owned()
         }
-        (Value::Uuid, SqlType::Binary(_)) => "(UNHEX(REPLACE(UUID(), '-', '')))".to_owned(),
-        (Value::RowVersion, SqlType::Binary(_)) => next_row_version(target).to_owned(),
-        (Value::Uuid | Value::RowVersion, _) => return None,
+        (ParsedDefault::Uuid, SqlType::Binary(_)) => "(UNHEX(REPLACE(UUID(), '-', '')))".to_owned(),
+        (ParsedDefault::RowVersion, SqlType::Binary(_)) => next_row_version(target).to_owned(),
+        (ParsedDefault::Uuid | ParsedDefault::RowVersion, _) => return None,
         // MySQL's copy of a timestamp with a zone is in UTC, whatever the session's time zone.
-        (Value::Now, SqlType::Timestamp(digits)) if is_instant => {
+        (ParsedDefault::Now, SqlType::Timestamp(digits)) if is_instant => {
             format!("(UTC_TIMESTAMP({digits}))")
         }
-        (Value::UtcNow, SqlType::Timestamp(digits)) => match target {
+        (ParsedDefault::UtcNow, SqlType::Timestamp(digits)) => match target {
             Engine::MySql => format!("(UTC_TIMESTAMP({digits}))"),
             Engine::Postgres => format!("(CURRENT_TIMESTAMP({digits}) AT TIME ZONE 'UTC')"),
         },
-        (Value::TimeOfDay, SqlType::Time(digits)) => format!("(CURRENT_TIME({digits}))"),
+        (ParsedDefault::TimeOfDay, SqlType::Time(digits)) => format!("(CURRENT_TIME({digits}))"),
         // MySQL's time has become an interval.
-        (Value::TimeOfDay, SqlType::Interval(digits)) => format!("LOCALTIME({digits})::interval"),
-        (Value::Now, SqlType::Timestamp(digits) | SqlType::ZonedTimestamp(digits))
-        | (Value::UtcNow, SqlType::ZonedTimestamp(digits)) => {
+        (ParsedDefault::TimeOfDay, SqlType::Interval(digits)) => {
+            format!("LOCALTIME({digits})::interval")
+        }
+        (ParsedDefault::Now, SqlType::Timestamp(digits) | SqlType::ZonedTimestamp(digits))
+        | (ParsedDefault::UtcNow, SqlType::ZonedTimestamp(digits)) => {
             format!("CURRENT_TIMESTAMP({digits})")
         }
-        (Value::Now | Value::Today, SqlType::Date) | (Value::Today, SqlType::Timestamp(_)) => {
-            "(CURRENT_DATE)".to_owned()
-        }
-        (Value::Now | Value::UtcNow | Value::Today | Value::TimeOfDay, _) => return None,
-        (Value::Text(text), _) if is_out_of_range(&text, kind) => return None,
-        (Value::Boolean(value), _) => format!("'{}'", u8::from(value)),
-        (Value::Bits(bits) | Value::Text(bits), SqlType::Bits(length)) => {
+        (ParsedDefault::Now | ParsedDefault::Today, SqlType::Date)
+        | (ParsedDefault::Today, SqlType::Timestamp(_)) => "(CURRENT_DATE)".to_owned(),
+        (
+            ParsedDefault::Now
+            | ParsedDefault::UtcNow
+            | ParsedDefault::Today
+            | ParsedDefault::TimeOfDay,
+            _,
+        ) => return None,
+        (ParsedDefault::Text(text), _) if is_out_of_range(&text, kind) => return None,
+        (ParsedDefault::Boolean(value), _) => format!("'{}'", u8::from(value)),
+        (ParsedDefault::Bits(bits) | ParsedDefault::Text(bits), SqlType::Bits(length)) => {
             if !bits.chars().all(|digit| matches!(digit, '0' | '1')) {
                 return None;
             }
             format!("b'{bits:0>0$}'", length as usize)
         }
-        (Value::Bits(_), _) => return None,
-        (Value::Text(text), SqlType::Binary(_)) => match target {
+        (ParsedDefault::Bits(_), _) => return None,
+        (ParsedDefault::Text(text), SqlType::Binary(_)) => match target {
             Engine::MySql => format!("x{}", target.literal(text.strip_prefix("\\x")?)),
             Engine::Postgres => format!("'\\x{}'", base16ct::lower::encode_string(text.as_bytes())),
         },
-        (Value::Text(text), SqlType::Timestamp(_)) => target.literal(text.trim_end_matches("+00")),
-        (Value::Text(text), _) if text.contains('\0') => return None,
-        (Value::Text(text), _) => target.literal(&text),
+        (ParsedDefault::Text(text), SqlType::Timestamp(_)) => {
+            target.literal(text.trim_end_matches("+00"))
+        }
+        (ParsedDefault::Text(text), _) if text.contains('\0') => return None,
+        (ParsedDefault::Text(text), _) => target.literal(&text),
     };
     Some(if is_large { format!("({literal})") } else { literal })
 }
@@ -231,7 +240,7 @@ mod tests {
             ("'infinity'::date", MySql, "date", None),
             ("'0000-00-00'", Postgres, "date", None),
         ] {
-            let column = Column { default: default.to_owned(), ..Column::default() };
+            let column = DefinedColumn { default: default.to_owned(), ..DefinedColumn::default() };
             let source = if target == MySql { Dialect::Postgres } else { Dialect::MySql };
             let translated = translate(source, &column, target, declared);
             assert_eq!(translated.as_deref(), expected, "{default}");

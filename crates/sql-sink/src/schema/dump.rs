@@ -1,6 +1,6 @@
 //! Splits the output of `pg_dump --schema-only` into objects, and decides when each is created.
 
-use super::changes::Change;
+use super::changes::DdlChange;
 use super::model::{Omission, Reason};
 use crate::record::TableName;
 
@@ -13,7 +13,7 @@ const NEVER: [&str; 4] = ["EVENT TRIGGER", "PUBLICATION", "SUBSCRIPTION", "USER 
 
 /// The phase of a replication pipeline in which an object from `pg_dump` is created in the target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Phase {
+pub(super) enum DumpPhase {
     BeforeCopy,
     AfterCopy,
     /// The object is created after the initial snapshot if the sink's writes bypass triggers and
@@ -25,7 +25,7 @@ pub(super) enum Phase {
 
 /// One database object in the output of `pg_dump`, with the SQL that creates it.
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(super) struct DumpEntry {
     /// The kind in `pg_dump`'s spelling, such as `FK CONSTRAINT`.
     pub(super) kind: String,
     pub(super) schema: String,
@@ -33,10 +33,10 @@ pub(super) struct Entry {
     /// name first.
     pub(super) name: String,
     pub(super) sql: String,
-    pub(super) phase: Phase,
+    pub(super) phase: DumpPhase,
 }
 
-impl Entry {
+impl DumpEntry {
     /// Returns `KIND SCHEMA.NAME`, the key under which Highwater records that it created this
     /// object.
     pub(super) fn key(&self) -> String {
@@ -63,8 +63,8 @@ impl Entry {
         }
     }
 
-    pub(super) fn change(&self) -> Change {
-        Change::new(
+    pub(super) fn change(&self) -> DdlChange {
+        DdlChange::new(
             &self.kind.to_lowercase().replace("fk constraint", "foreign key"),
             &self.full_name(),
             self.sql.clone(),
@@ -92,8 +92,8 @@ impl Entry {
     }
 
     /// Returns the statements that create the object, or update it if it exists.
-    pub(super) fn repeated(&self) -> Vec<Change> {
-        let with = |text: String| Change { text, ..self.change() };
+    pub(super) fn repeated(&self) -> Vec<DdlChange> {
+        let with = |text: String| DdlChange { text, ..self.change() };
         match self.kind.as_str() {
             "TABLE" if self.sql.starts_with("CREATE UNLOGGED ") => vec![self.change()],
             // Any other table that is missing by now is new, and the sink creates it.
@@ -115,31 +115,31 @@ impl Entry {
     }
 }
 
-fn phase(kind: &str, name: &str, sql: &str) -> Phase {
+fn phase(kind: &str, name: &str, sql: &str) -> DumpPhase {
     let is_about = |kinds: &[&str]| {
         kinds.iter().any(|own| kind.starts_with(own) || kind == "COMMENT" && name.starts_with(own))
     };
 
     let is_key = sql.contains(" PRIMARY KEY (") || sql.contains(" REPLICA IDENTITY USING INDEX ");
     match kind {
-        _ if is_about(&NEVER) => Phase::Never,
-        "CONSTRAINT" | "INDEX" if is_key => Phase::BeforeCopy,
-        "RULE" if sql.starts_with("CREATE OR REPLACE VIEW") => Phase::AfterCopy,
+        _ if is_about(&NEVER) => DumpPhase::Never,
+        "CONSTRAINT" | "INDEX" if is_key => DumpPhase::BeforeCopy,
+        "RULE" if sql.starts_with("CREATE OR REPLACE VIEW") => DumpPhase::AfterCopy,
         "TRIGGER" | "RULE"
             if sql.contains(" ENABLE ALWAYS ") || sql.contains(" ENABLE REPLICA ") =>
         {
-            Phase::Cutover
+            DumpPhase::Cutover
         }
-        _ if is_about(&["FK CONSTRAINT", "TRIGGER", "RULE"]) => Phase::Linking,
+        _ if is_about(&["FK CONSTRAINT", "TRIGGER", "RULE"]) => DumpPhase::Linking,
         "CONSTRAINT" | "INDEX" | "INDEX ATTACH" | "CHECK CONSTRAINT" | "STATISTICS" | "POLICY"
-        | "ROW SECURITY" | "COMMENT" => Phase::AfterCopy,
-        _ => Phase::BeforeCopy,
+        | "ROW SECURITY" | "COMMENT" => DumpPhase::AfterCopy,
+        _ => DumpPhase::BeforeCopy,
     }
 }
 
-pub(super) fn parse(dump: &str) -> Vec<Entry> {
+pub(super) fn parse(dump: &str) -> Vec<DumpEntry> {
     let dump = dump.rsplit_once(TRAILER).map_or(dump, |(objects, _)| objects);
-    let mut entries: Vec<Entry> = Vec::new();
+    let mut entries: Vec<DumpEntry> = Vec::new();
     for part in dump.split(HEADER).skip(1) {
         let Some((header, body)) = part.split_once("\n--\n") else { continue };
         let Some((name, rest)) = header.rsplit_once("; Type: ") else { continue };
@@ -154,7 +154,7 @@ pub(super) fn parse(dump: &str) -> Vec<Entry> {
             sql = before.trim_end();
         }
 
-        let entry = |kind: &str, sql: &str, phase| Entry {
+        let entry = |kind: &str, sql: &str, phase| DumpEntry {
             kind: kind.to_owned(),
             schema: schema.to_owned(),
             name: name.to_owned(),
@@ -175,28 +175,28 @@ pub(super) fn parse(dump: &str) -> Vec<Entry> {
         }
 
         // A partitioned table's key is usable only once the partitions' keys are attached.
-        let is_key_of_partition = |key: &Entry| {
+        let is_key_of_partition = |key: &DumpEntry| {
             key.kind == "CONSTRAINT"
-                && key.phase == Phase::BeforeCopy
+                && key.phase == DumpPhase::BeforeCopy
                 && key.name.ends_with(&format!(" {name}"))
         };
         let phase = if kind == "INDEX ATTACH" && entries.iter().any(is_key_of_partition) {
-            Phase::BeforeCopy
+            DumpPhase::BeforeCopy
         } else {
             phase(kind, name, &sql)
         };
         entries.push(entry(kind, &sql, phase));
-        entries.extend(forcing.map(|line| entry("FORCED ROW SECURITY", &line, Phase::Cutover)));
+        entries.extend(forcing.map(|line| entry("FORCED ROW SECURITY", &line, DumpPhase::Cutover)));
     }
 
     // A comment must wait for its object.
     let postponed: Vec<_> = entries
         .iter()
-        .filter(|entry| entry.phase != Phase::AfterCopy && entry.phase != Phase::BeforeCopy)
+        .filter(|entry| entry.phase != DumpPhase::AfterCopy && entry.phase != DumpPhase::BeforeCopy)
         .cloned()
         .collect();
     for comment in entries.iter_mut().filter(|entry| entry.kind == "COMMENT") {
-        let is_subject = |entry: &&Entry| {
+        let is_subject = |entry: &&DumpEntry| {
             entry
                 .name
                 .split_once(' ')

@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use highwater_connector::{ConnectorError, Retry, SinkContext, schema_topic};
 use highwater_database::internal::SessionKeeper;
 
-use super::changes::{Created, Effect};
-use super::foreign::Converter;
-use super::links::Links;
-use super::model::{Catalog, Column, Table};
-use super::reader::Reader;
-use super::reconcile::{Scope, needs_loosening, reconcile};
-use super::runner::Runner;
+use super::changes::{Created, CreatedEffect};
+use super::foreign::DefinitionConverter;
+use super::links::KeyLinks;
+use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
+use super::reader::CatalogSession;
+use super::reconcile::{ReconcileScope, needs_loosening, reconcile};
+use super::runner::DdlRunner;
 use super::store::{Managed, Store};
 use super::text::mentions;
 use super::{Level, Reason, partitions, read_only, shared_engine};
@@ -24,7 +24,7 @@ use crate::error::{Result, SinkError, code, retry, stop};
 use crate::evolve::Mapping;
 use crate::record::{SOURCE_PARTITION, Shape, TableName, source_table};
 use crate::settings::Settings;
-use crate::sql::{NewColumn, NewTable};
+use crate::sql::{NewColumn, TableToCreate};
 use crate::target::Target;
 use crate::types::{Engine, TEXTUAL_TIME, is_finer_than_microseconds};
 
@@ -80,7 +80,7 @@ pub(crate) struct Follower {
     /// Whether a schema change has delayed the next periodic check.
     is_postponed: bool,
     /// The source's catalog as it was when its definitions were last applied to all target tables.
-    applied: Option<Catalog>,
+    applied: Option<DefinitionCatalog>,
     /// The time at which to retry DDL statements that the target rejected, even if the source's
     /// catalog has not changed.
     retry_at: Option<Instant>,
@@ -98,7 +98,7 @@ pub(crate) struct Follower {
     unread: Option<String>,
     /// The keys of tables that may be created next. A source connector reads all tables at once.
     keys: BTreeMap<TableName, Vec<String>>,
-    /// The result of [`Links::textual_times`] for the tables that may be created next.
+    /// The result of [`KeyLinks::textual_times`] for the tables that may be created next.
     textual_times: BTreeMap<TableName, BTreeSet<String>>,
     /// The last narrowing of columns that the sink has noticed.
     narrowing: String,
@@ -163,7 +163,7 @@ impl Follower {
             return Ok(false);
         }
 
-        let mut runner = Runner::new(target, settings);
+        let mut runner = DdlRunner::new(target, settings);
         if !runner.lock(occasion != Occasion::Periodic).await? {
             return Ok(false);
         }
@@ -204,7 +204,7 @@ impl Follower {
             return Ok(false);
         }
 
-        let mut runner = Runner::new(target, settings);
+        let mut runner = DdlRunner::new(target, settings);
         if runner.store().last_narrowing().await? == self.narrowing {
             return Ok(false);
         }
@@ -289,7 +289,7 @@ impl Follower {
             source = read_source(&self.keeper, settings, self.trail.as_ref(), &names).await?;
         }
 
-        let scope = Scope {
+        let scope = ReconcileScope {
             tightens: false,
             skips_lagging: true,
             adds_foreign_keys: false,
@@ -345,8 +345,9 @@ impl Follower {
         if !self.textual_times.contains_key(&name)
             && let Some(source) = self.read_for_new_table(settings, &name).await
         {
-            let links = Links::new(&source);
-            let of_table = |it: &Table| (it.name.clone(), links.textual_times(&source, &it.name));
+            let links = KeyLinks::new(&source);
+            let of_table =
+                |it: &DefinedTable| (it.name.clone(), links.textual_times(&source, &it.name));
             self.textual_times = source.tables.iter().map(of_table).collect();
         }
         self.textual_times.remove(&name).unwrap_or_default()
@@ -356,7 +357,7 @@ impl Follower {
         &mut self,
         settings: &Settings,
         name: &TableName,
-    ) -> Option<Catalog> {
+    ) -> Option<DefinitionCatalog> {
         // After a failure, each further table would wait for the same timeout.
         let is_due = self.failures == 0 || self.due <= Instant::now();
         if !is_due || !self.may_log_in(settings).await {
@@ -516,7 +517,7 @@ impl Follower {
         ));
     }
 
-    async fn apply(&mut self, runner: &mut Runner<'_>, occasion: Occasion) -> Result<()> {
+    async fn apply(&mut self, runner: &mut DdlRunner<'_>, occasion: Occasion) -> Result<()> {
         let settings = runner.settings;
         let started = Instant::now();
         let mut managed = runner.store().managed().await?;
@@ -549,7 +550,7 @@ impl Follower {
         }
         self.changed_at = started;
 
-        let scope = Scope {
+        let scope = ReconcileScope {
             tightens: occasion == Occasion::Periodic
                 && !runner.store().has_running_snapshot().await?,
             skips_lagging: occasion != Occasion::Failure,
@@ -589,7 +590,7 @@ fn can_be_narrowed(settings: &Settings) -> bool {
 }
 
 /// Returns true if the partitions of `source` cannot reveal the values of its `hidden` columns.
-fn has_visible_bounds(table: &NewTable, source: &Table, hidden: &[String]) -> bool {
+fn has_visible_bounds(table: &TableToCreate, source: &DefinedTable, hidden: &[String]) -> bool {
     // Otherwise the sink leaves a column out, or the catalog has a newer name for a hidden one.
     let mut stored = source.columns.iter().filter(|column| column.generated.is_empty());
     let has_all = stored.all(|column| table.columns.iter().any(|own| own.name == column.name));
@@ -602,12 +603,12 @@ fn has_visible_bounds(table: &NewTable, source: &Table, hidden: &[String]) -> bo
 
 /// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.
 /// PostgreSQL could only append them later.
-fn add_generated(table: &mut NewTable, source: &Table, created: &mut Created) {
-    let place = |table: &NewTable, column: &Column| {
+fn add_generated(table: &mut TableToCreate, source: &DefinedTable, created: &mut Created) {
+    let place = |table: &TableToCreate, column: &DefinedColumn| {
         table.columns.iter().position(|own| own.name == column.name)
     };
-    let bare = |column: &Column| {
-        let mut bare = Column { is_nullable: true, ..column.clone() };
+    let bare = |column: &DefinedColumn| {
+        let mut bare = DefinedColumn { is_nullable: true, ..column.clone() };
         bare.default.clear();
         bare.identity.clear();
         NewColumn { definition: bare.definition(Engine::Postgres), name: bare.name }
@@ -633,7 +634,7 @@ fn add_generated(table: &mut NewTable, source: &Table, created: &mut Created) {
         }
 
         let expression = column.generated.clone();
-        created.record(&Effect::Generated { column: column.name.clone(), expression });
+        created.record(&CreatedEffect::Generated { column: column.name.clone(), expression });
     }
 }
 
@@ -642,10 +643,10 @@ async fn read_source(
     settings: &Settings,
     trail: Option<&Trail>,
     names: &[TableName],
-) -> Result<Catalog> {
+) -> Result<DefinitionCatalog> {
     if let Some(address) = &settings.current_source().await {
         let mut lease = keeper.lease(address, Box::pin(read_only(address, "source"))).await?;
-        let mut reader = Reader::Separate(&mut lease.session);
+        let mut reader = CatalogSession::Separate(&mut lease.session);
         let mut source = reader.empty_catalog().await?;
         reader.fill(&mut source, names).await?;
         keeper.keep(lease).await;
@@ -666,7 +667,7 @@ async fn read_source(
     })?;
     let target = settings.engine();
     let keeps_case = settings.keeps_case;
-    let mut source = Converter { definitions, target, keeps_case }.convert().catalog;
+    let mut source = DefinitionConverter { definitions, target, keeps_case }.convert().catalog;
     source.apply_shape(&settings.selection, !keeps_case);
     Ok(source)
 }

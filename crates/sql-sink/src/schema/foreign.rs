@@ -8,7 +8,10 @@ use highwater_connector::definitions::{
 };
 
 use super::foreign_defaults::{ROW_VERSION, is_null, sequence_of};
-use super::model::{Catalog, Column, Object, ObjectKind, Other, Prerequisite, Source, Table};
+use super::model::{
+    DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind, OtherObject,
+    Prerequisite, SourceObjects,
+};
 use crate::record::TableName;
 use crate::types::Engine;
 
@@ -23,16 +26,16 @@ pub(super) fn clamped(number: i128) -> i128 {
 
 /// The choices of a sink that affect the conversion.
 #[derive(Clone, Copy)]
-pub(super) struct Converter<'a> {
+pub(super) struct DefinitionConverter<'a> {
     pub(super) definitions: &'a Definitions,
     pub(super) target: Engine,
     pub(super) keeps_case: bool,
 }
 
-impl Converter<'_> {
-    pub(super) fn convert(self) -> Source {
+impl DefinitionConverter<'_> {
+    pub(super) fn convert(self) -> SourceObjects {
         let Definitions { dialect, tables, sequences, others, .. } = self.definitions;
-        let other = |own: &definitions::Other| Other {
+        let other = |own: &definitions::Other| OtherObject {
             kind: own.kind.clone(),
             name: own.name.clone(),
             table: own.table.as_ref().map(table_name),
@@ -50,24 +53,24 @@ impl Converter<'_> {
             };
             match captured().filter(is_twin).nth(1) {
                 None => converted.push(self.table(table, &mut others)),
-                Some(_) => others.push(Other {
+                Some(_) => others.push(OtherObject {
                     kind: "indexes and constraints of table".to_owned(),
                     name: table.name.dotted(),
                     definition: "another container has a table of the same name".to_owned(),
-                    ..Other::default()
+                    ..OtherObject::default()
                 }),
             }
         }
 
         let prerequisites: Vec<_> = sequences.iter().map(|own| self.sequence(own)).collect();
-        others.extend(sequences.iter().map(|own| Other {
+        others.extend(sequences.iter().map(|own| OtherObject {
             kind: "sequence".to_owned(),
             name: own.name.dotted(),
             definition: options(own),
-            ..Other::default()
+            ..OtherObject::default()
         }));
 
-        let catalog = Catalog {
+        let catalog = DefinitionCatalog {
             engine: Engine::Postgres,
             foreign: Some(*dialect),
             is_mariadb: false,
@@ -78,7 +81,7 @@ impl Converter<'_> {
             unread: self.definitions.unread.clone(),
             has_unread_constraints: self.definitions.has_unread_constraints,
         };
-        Source { catalog, others }
+        SourceObjects { catalog, others }
     }
 
     fn folded(self, name: &str) -> String {
@@ -107,13 +110,13 @@ impl Converter<'_> {
         }
     }
 
-    fn table(self, source: &definitions::Table, others: &mut Vec<Other>) -> Table {
+    fn table(self, source: &definitions::Table, others: &mut Vec<OtherObject>) -> DefinedTable {
         let name = table_name(&source.name);
         let mut columns = Vec::new();
         for column in &source.columns {
             match column.delivery {
                 Delivery::Values | Delivery::Masked => columns.push(self.column(source, column)),
-                Delivery::Uncaptured => others.push(Other {
+                Delivery::Uncaptured => others.push(OtherObject {
                     kind: "column without captured values".to_owned(),
                     name: format!("{name}.{}", column.name),
                     table: Some(name.clone()),
@@ -130,15 +133,21 @@ impl Converter<'_> {
         let indexes = source.indexes.iter().map(|index| self.index(source, index));
         let keys = source.foreign_keys.iter().map(|key| self.foreign_key(source, key));
         let objects = indexes.chain(keys).collect();
-        Table { name, columns, key: self.folded_list(&source.key), objects, ..Table::default() }
+        DefinedTable {
+            name,
+            columns,
+            key: self.folded_list(&source.key),
+            objects,
+            ..DefinedTable::default()
+        }
     }
 
-    fn column(self, table: &definitions::Table, source: &definitions::Column) -> Column {
-        let mut column = Column {
+    fn column(self, table: &definitions::Table, source: &definitions::Column) -> DefinedColumn {
+        let mut column = DefinedColumn {
             name: self.folded(&source.name),
             declared: source.declared.clone(),
             is_nullable: source.is_nullable,
-            ..Column::default()
+            ..DefinedColumn::default()
         };
         let sequence = sequence_of(&source.default, &table.name, &self.definitions.sequences);
         if let Some(counter) = source.identity {
@@ -157,19 +166,19 @@ impl Converter<'_> {
         column
     }
 
-    fn index(self, table: &definitions::Table, index: &Index) -> Object {
+    fn index(self, table: &definitions::Table, index: &Index) -> IndexOrConstraint {
         // Masked values can be equal where the source's differ. Without columns, it is only listed.
         let is_copied = !(index.is_unique && has_masked(table, &index.columns));
-        Object {
+        IndexOrConstraint {
             kind: if index.is_unique { ObjectKind::Unique } else { ObjectKind::Index },
             name: self.folded(&index.name),
             definition: index.definition.clone(),
             columns: if is_copied { self.folded_list(&index.columns) } else { Vec::new() },
-            ..Object::default()
+            ..IndexOrConstraint::default()
         }
     }
 
-    fn foreign_key(self, table: &definitions::Table, key: &ForeignKey) -> Object {
+    fn foreign_key(self, table: &definitions::Table, key: &ForeignKey) -> IndexOrConstraint {
         let timing = match (key.is_deferrable, key.is_deferred) {
             (_, true) => " DEFERRABLE INITIALLY DEFERRED",
             (true, false) => " DEFERRABLE",
@@ -182,7 +191,7 @@ impl Converter<'_> {
             && !has_masked(table, &key.columns)
             && !parent.is_some_and(|parent| has_masked(parent, &key.parent_columns));
         let actions = format!("{}{timing}", key.actions);
-        Object {
+        IndexOrConstraint {
             kind: ObjectKind::ForeignKey,
             name: self.folded(&key.name),
             definition: format!(
@@ -196,7 +205,7 @@ impl Converter<'_> {
             parent_columns: self.folded_list(&key.parent_columns),
             actions,
             is_unvalidated: key.is_unvalidated,
-            ..Object::default()
+            ..IndexOrConstraint::default()
         }
     }
 }
@@ -270,8 +279,8 @@ mod tests {
     fn an_object_that_would_reject_the_copys_rows_is_only_listed() {
         for (target, key_columns) in [(Engine::Postgres, &["id"][..]), (Engine::MySql, &[])] {
             let definitions = &definitions();
-            let source = Converter { definitions, target, keeps_case: false }.convert();
-            let Table { columns, objects, .. } = &source.catalog.tables[0];
+            let source = DefinitionConverter { definitions, target, keeps_case: false }.convert();
+            let DefinedTable { columns, objects, .. } = &source.catalog.tables[0];
             assert_eq!(columns.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["id", "card"]);
             assert!(objects[0].columns.is_empty());
             assert_eq!(objects[1].columns, key_columns);
@@ -281,7 +290,8 @@ mod tests {
     #[test]
     fn an_ascending_sequence_does_not_start_below_one() {
         let definitions = &definitions();
-        let converter = Converter { definitions, target: Engine::Postgres, keeps_case: true };
+        let converter =
+            DefinitionConverter { definitions, target: Engine::Postgres, keeps_case: true };
         for (increment, minimum, maximum, expected) in
             [(1, i128::MIN, 9, true), (1, 5, 9, false), (1, -9, -1, false), (-1, -9, 9, false)]
         {
@@ -300,7 +310,7 @@ mod tests {
         definitions.tables[1].name.container = Some("PDB2".to_owned());
         let definitions = &definitions;
         let target = Engine::Postgres;
-        let source = Converter { definitions, target, keeps_case: true }.convert();
+        let source = DefinitionConverter { definitions, target, keeps_case: true }.convert();
         assert_eq!((source.catalog.tables.len(), source.others.len()), (0, 2));
     }
 }

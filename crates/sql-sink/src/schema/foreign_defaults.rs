@@ -3,7 +3,7 @@
 use highwater_connector::Dialect;
 use highwater_connector::definitions::{Name, Sequence};
 
-use super::defaults::Value;
+use super::defaults::ParsedDefault;
 use super::text::string_value;
 use crate::types::{SqlType, is_number};
 
@@ -79,11 +79,11 @@ fn converted_integer(text: &str) -> Option<&str> {
 
 /// Parses a default for a target column of type `kind`. Returns `None` unless it has the same
 /// meaning there, whatever the source's session settings are.
-pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<Value> {
+pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<ParsedDefault> {
     let text = bare(default);
     let text = converted_integer(text).unwrap_or(text);
     match text.to_ascii_lowercase().replace(' ', "").as_str() {
-        ROW_VERSION => return Some(Value::RowVersion),
+        ROW_VERSION => return Some(ParsedDefault::RowVersion),
         // Oracle's CURRENT_DATE has a time of day.
         "getdate()"
         | "sysdatetime()"
@@ -92,13 +92,13 @@ pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<Va
         | "sysdate"
         | "systimestamp"
         | "localtimestamp"
-        | "current_date" => return Some(Value::Now),
+        | "current_date" => return Some(ParsedDefault::Now),
         "getutcdate()" | "sysutcdatetime()" | "sys_extract_utc(systimestamp)" => {
-            return Some(Value::UtcNow);
+            return Some(ParsedDefault::UtcNow);
         }
-        "trunc(sysdate)" => return Some(Value::Today),
-        "newid()" | "newsequentialid()" | "sys_guid()" => return Some(Value::Uuid),
-        name @ ("true" | "false") => return Some(Value::Boolean(name == "true")),
+        "trunc(sysdate)" => return Some(ParsedDefault::Today),
+        "newid()" | "newsequentialid()" | "sys_guid()" => return Some(ParsedDefault::Uuid),
+        name @ ("true" | "false") => return Some(ParsedDefault::Boolean(name == "true")),
         _ => {}
     }
 
@@ -129,7 +129,7 @@ pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<Va
         SqlType::Uuid => value.len() == 36,
         kind => kind.is_numeric() && is_number(&value),
     };
-    if is_exact { Some(Value::Text(value)) } else { None }
+    if is_exact { Some(ParsedDefault::Text(value)) } else { None }
 }
 
 #[cfg(test)]
@@ -137,7 +137,7 @@ mod tests {
     use highwater_connector::Dialect::{Oracle, SqlServer};
 
     use super::super::defaults::translate;
-    use super::super::model::Column;
+    use super::super::model::DefinedColumn;
     use super::*;
     use crate::types::Engine::{MySql, Postgres};
 
@@ -174,7 +174,7 @@ mod tests {
             (Oracle, "q'[a]'", Postgres, "text", None),
             (Oracle, "0.5", Postgres, "numeric", Some("E'0.5'")),
         ] {
-            let column = Column { default: default.to_owned(), ..Column::default() };
+            let column = DefinedColumn { default: default.to_owned(), ..DefinedColumn::default() };
             let translated = translate(source, &column, target, declared);
             assert_eq!(translated.as_deref(), expected, "{default}");
         }

@@ -3,9 +3,9 @@
 //! PostgreSQL cannot drop a label, and a rename would be a guess that changes rows. So the type is
 //! replaced, which succeeds only once the sink has rewritten every row that had the label.
 
-use super::changes::Change;
-use super::model::{Catalog, Column, Prerequisite, Reason, Table};
-use super::runner::Runner;
+use super::changes::DdlChange;
+use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, Prerequisite, Reason};
+use super::runner::DdlRunner;
 use crate::error::Result;
 use crate::record::TableName;
 use crate::sql::{Dialect as _, literal};
@@ -19,10 +19,10 @@ const OUTDATED: &str = "highwater_outdated_type";
 /// Replaces the `needed` types that have further labels in the target, or reports them as rejected.
 /// `tables` are the copies that Highwater has created.
 pub(super) async fn remove_surplus(
-    runner: &mut Runner<'_>,
-    target: &Catalog,
+    runner: &mut DdlRunner<'_>,
+    target: &DefinitionCatalog,
     needed: &[&Prerequisite],
-    tables: &[&Table],
+    tables: &[&DefinedTable],
 ) -> Result<()> {
     settle_claims(runner, target).await?;
     for actual in target.prerequisites.iter().filter(|own| !own.labels.is_empty()) {
@@ -49,14 +49,14 @@ pub(super) async fn remove_surplus(
         };
 
         let what = format!("the removal of {}, which the source no longer has", surplus.join(", "));
-        runner.rejected.push(Change::new("type", &name, what).omitted(Reason::Rejected(cause)));
+        runner.rejected.push(DdlChange::new("type", &name, what).omitted(Reason::Rejected(cause)));
     }
     Ok(())
 }
 
 /// Records the claimed enum types by their OIDs. A claim has only a name, so it would also cover a
 /// type that the operator puts in the place of Highwater's.
-async fn settle_claims(runner: &mut Runner<'_>, target: &Catalog) -> Result<()> {
+async fn settle_claims(runner: &mut DdlRunner<'_>, target: &DefinitionCatalog) -> Result<()> {
     let enums: Vec<_> = target.prerequisites.iter().filter(|own| !own.labels.is_empty()).collect();
     if enums.is_empty() {
         return Ok(());
@@ -92,12 +92,13 @@ fn in_schema_of(own: &Prerequisite, name: &str) -> String {
 /// Returns true if Highwater has created a type, and only the columns of `tables` use it. Any other
 /// user would make the replacement fail after it has rewritten the tables.
 async fn is_replaceable(
-    runner: &mut Runner<'_>,
+    runner: &mut DdlRunner<'_>,
     own: &Prerequisite,
-    tables: &[&Table],
+    tables: &[&DefinedTable],
 ) -> Result<bool> {
     let name = own.references.concat();
-    let oid = |table: &&Table| format!("to_regclass({})", literal(&ENGINE.qualified(&table.name)));
+    let oid =
+        |table: &&DefinedTable| format!("to_regclass({})", literal(&ENGINE.qualified(&table.name)));
     let sql = format!(
         "{} AND NOT EXISTS (
              SELECT FROM pg_depend WHERE refclassid = t.tableoid AND refobjid IN (t.oid, typarray) AND deptype = 'n'
@@ -110,16 +111,19 @@ async fn is_replaceable(
     Ok(runner.store().ledger().await?.has_id(&id))
 }
 
-fn columns_of<'a>(table: &'a Table, type_name: &str) -> impl Iterator<Item = &'a Column> {
+fn columns_of<'a>(
+    table: &'a DefinedTable,
+    type_name: &str,
+) -> impl Iterator<Item = &'a DefinedColumn> {
     table.columns.iter().filter(move |column| column.declared.trim_end_matches("[]") == type_name)
 }
 
 /// Returns true if a row has one of the `labels`. Unlike a failing replacement, this blocks no reader.
 async fn is_stored(
-    runner: &mut Runner<'_>,
+    runner: &mut DdlRunner<'_>,
     type_name: &str,
     labels: &[String],
-    tables: &[&Table],
+    tables: &[&DefinedTable],
 ) -> Result<bool> {
     for table in tables {
         for column in Vec::from_iter(columns_of(table, type_name)) {
@@ -137,7 +141,7 @@ async fn is_stored(
     Ok(false)
 }
 
-fn replacement(actual: &Prerequisite, wanted: &Prerequisite, tables: &[&Table]) -> String {
+fn replacement(actual: &Prerequisite, wanted: &Prerequisite, tables: &[&DefinedTable]) -> String {
     let name = actual.references.concat();
     let mut statements =
         vec![format!("ALTER TYPE {name} RENAME TO {OUTDATED}"), wanted.sql.clone()];

@@ -50,10 +50,10 @@ use highwater_database::{Address, ReadOnlySession};
 
 pub use self::copier::{Copier, Preview, Selection, SourceTable, Stage};
 pub(crate) use self::follower::{Follower, Occasion, Trail};
-use self::model::Catalog;
+use self::model::DefinitionCatalog;
 pub use self::model::{Omission, Reason};
 pub(crate) use self::obstacles::Obstacles;
-use self::reader::{Reader, unreadable_catalog};
+use self::reader::{CatalogSession, unreadable_catalog};
 pub(crate) use self::runner::define;
 pub(crate) use self::store::Store;
 use crate::error::Result;
@@ -74,8 +74,11 @@ fn shared_engine(settings: &Settings) -> Option<Engine> {
     if is_same { Some(settings.engine()) } else { None }
 }
 
-/// Returns a `Catalog` for the target that has the sink's default schema and no tables yet.
-async fn target_catalog(settings: &Settings, reader: &mut Reader<'_>) -> Result<Catalog> {
+/// Returns a `DefinitionCatalog` for the target that has the sink's default schema and no tables yet.
+async fn target_catalog(
+    settings: &Settings,
+    reader: &mut CatalogSession<'_>,
+) -> Result<DefinitionCatalog> {
     let mut catalog = reader.empty_catalog().await?;
     if let Some(first) = settings.schema.iter().flat_map(SchemaChoice::names).next() {
         catalog.default_schema = first;

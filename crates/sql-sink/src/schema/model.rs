@@ -8,7 +8,7 @@ use crate::types::Engine;
 
 /// The definitions that were read from one database.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Catalog {
+pub(super) struct DefinitionCatalog {
     /// The database's engine. For a [`Self::foreign`] source it is PostgreSQL, in whose syntax its
     /// sequences and foreign keys are written.
     pub(super) engine: Engine,
@@ -18,7 +18,7 @@ pub(super) struct Catalog {
     /// The schema to which unqualified table names refer. In MySQL, this is the database named in
     /// the connection URL.
     pub(super) default_schema: String,
-    pub(super) tables: Vec<Table>,
+    pub(super) tables: Vec<DefinedTable>,
     /// The PostgreSQL objects that table definitions can depend on: schemas, extensions, types,
     /// collations, functions and sequences.
     pub(super) prerequisites: Vec<Prerequisite>,
@@ -31,12 +31,12 @@ pub(super) struct Catalog {
 }
 
 /// The definitions of the source database's tables and other objects, such as views and triggers.
-pub(super) struct Source {
-    pub(super) catalog: Catalog,
-    pub(super) others: Vec<Other>,
+pub(super) struct SourceObjects {
+    pub(super) catalog: DefinitionCatalog,
+    pub(super) others: Vec<OtherObject>,
 }
 
-impl Catalog {
+impl DefinitionCatalog {
     /// Returns the dialect of the columns' types and defaults.
     pub(super) fn dialect(&self) -> Dialect {
         self.foreign.unwrap_or_else(|| self.engine.into())
@@ -48,7 +48,7 @@ impl Catalog {
         TableName { schema: Some(schema), table: name.table.clone() }
     }
 
-    pub(super) fn table(&self, name: &TableName) -> Option<&Table> {
+    pub(super) fn table(&self, name: &TableName) -> Option<&DefinedTable> {
         let name = self.full_name(name);
         self.tables.iter().find(|table| table.name == name)
     }
@@ -66,9 +66,9 @@ impl Catalog {
 /// A table's definition. Its SQL fragments are in the dialect of the table's database.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Table {
+pub(super) struct DefinedTable {
     pub(super) name: TableName,
-    pub(super) columns: Vec<Column>,
+    pub(super) columns: Vec<DefinedColumn>,
     /// The columns of the primary key.
     pub(super) key: Vec<String>,
     /// The name of a PostgreSQL table's primary key.
@@ -77,29 +77,29 @@ pub(super) struct Table {
     pub(super) key_clause: String,
     /// Whether the table is not partitioned and the key of its change records is its primary key.
     pub(super) is_simple: bool,
-    pub(super) objects: Vec<Object>,
+    pub(super) objects: Vec<IndexOrConstraint>,
     /// The `PARTITION BY` clause.
     pub(super) partitioning: String,
     /// The partitions of a PostgreSQL table, including nested ones. Each is listed before its own
     /// subpartitions.
-    pub(super) partitions: Vec<Partition>,
+    pub(super) partitions: Vec<DefinedPartition>,
     /// MySQL's table options, without the engine and the auto-increment counter.
     pub(super) options: String,
 }
 
-impl Table {
-    pub(super) fn column(&self, name: &str) -> Option<&Column> {
+impl DefinedTable {
+    pub(super) fn column(&self, name: &str) -> Option<&DefinedColumn> {
         self.columns.iter().find(|column| column.name == name)
     }
 
-    pub(super) fn object(&self, key: &str) -> Option<&Object> {
+    pub(super) fn object(&self, key: &str) -> Option<&IndexOrConstraint> {
         self.objects.iter().find(|object| object.key() == key)
     }
 }
 
 /// A partition of a PostgreSQL table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
-pub(super) struct Partition {
+pub(super) struct DefinedPartition {
     /// The partition's quoted, schema-qualified name.
     pub(super) name: String,
     /// The `PARTITION OF` clause with the bounds.
@@ -115,7 +115,7 @@ pub(super) struct Partition {
 /// A column's definition. A string field is empty if the column has no such clause or property.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Column {
+pub(super) struct DefinedColumn {
     pub(super) name: String,
     pub(super) declared: String,
     /// The `COLLATE` clause, with a leading space.
@@ -144,7 +144,7 @@ pub(super) struct Column {
     pub(super) line: String,
 }
 
-impl Column {
+impl DefinedColumn {
     /// Returns true for an auto-increment, identity or serial column.
     pub(super) fn has_counter(&self) -> bool {
         !self.identity.is_empty() || self.default.starts_with("nextval(")
@@ -209,7 +209,7 @@ impl ObjectKind {
 /// An index or a constraint of a table, other than its primary key.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Object {
+pub(super) struct IndexOrConstraint {
     pub(super) kind: ObjectKind,
     pub(super) name: String,
     /// Whether PostgreSQL creates the object with `ADD CONSTRAINT` instead of `CREATE INDEX`.
@@ -237,7 +237,7 @@ pub(super) struct Object {
     pub(super) is_unkept: bool,
 }
 
-impl Object {
+impl IndexOrConstraint {
     /// Returns the kind and name of this index or constraint, which together identify it within its
     /// table.
     pub(super) fn key(&self) -> String {
@@ -281,7 +281,7 @@ impl Prerequisite {
 /// A source object that is not part of a table's definition, such as a view or a trigger.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Other {
+pub(super) struct OtherObject {
     pub(super) kind: String,
     pub(super) name: String,
     /// The table to which this trigger, rule or policy is attached. `None` for other kinds of

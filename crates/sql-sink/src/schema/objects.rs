@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use highwater_connector::Dialect;
 
 use super::behaviour::prefix_length;
-use super::model::{Catalog, Column, Object, ObjectKind, Reason, Table};
+use super::model::{
+    DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind, Reason,
+};
 use super::text::{distinct_name, mentions, short_name};
-use super::wanted::Translator;
+use super::wanted::TableTranslator;
 use crate::record::TableName;
 use crate::sql::Dialect as _;
 use crate::types::{ColumnType, Engine, SqlType};
@@ -40,7 +42,7 @@ impl SharedNames {
     /// Counts how often each index or foreign key name would occur in each target schema. `names`
     /// maps each source table to its target table.
     pub(super) fn new(
-        source: &Catalog,
+        source: &DefinitionCatalog,
         target: Engine,
         names: &BTreeMap<TableName, TableName>,
     ) -> Self {
@@ -60,7 +62,7 @@ impl SharedNames {
     }
 
     /// Returns the name that a source index or constraint gets in the target table `copy`.
-    fn name(&self, target: Engine, copy: &TableName, object: &Object) -> String {
+    fn name(&self, target: Engine, copy: &TableName, object: &IndexOrConstraint) -> String {
         if !is_shared(target, object) {
             return object.name.clone();
         }
@@ -72,13 +74,13 @@ impl SharedNames {
     }
 }
 
-fn is_shared(target: Engine, object: &Object) -> bool {
+fn is_shared(target: Engine, object: &IndexOrConstraint) -> bool {
     (target == Engine::MySql) == (object.kind == ObjectKind::ForeignKey)
 }
 
 /// Returns the name of an index or constraint with the prefix `TABLE_`. An existing prefix is not
 /// repeated.
-fn prefixed(table: &TableName, object: &Object) -> String {
+fn prefixed(table: &TableName, object: &IndexOrConstraint) -> String {
     let start = format!("{}_", table.table);
     short_name(&format!("{start}{}", object.name.strip_prefix(&start).unwrap_or(&object.name)))
 }
@@ -92,7 +94,7 @@ fn quoted_list(engine: Engine, names: &[String]) -> String {
 }
 
 /// Returns the maximum size in bytes of a column's value in an index entry.
-fn index_bytes(dialect: Dialect, column: &Column) -> u32 {
+fn index_bytes(dialect: Dialect, column: &DefinedColumn) -> u32 {
     match ColumnType::parse(dialect, &column.declared).kind {
         SqlType::Text(Some(length)) => length.saturating_mul(CHARACTER_BYTES),
         SqlType::Binary(Some(length)) => length,
@@ -103,7 +105,7 @@ fn index_bytes(dialect: Dialect, column: &Column) -> u32 {
 }
 
 /// Returns true for MySQL's text and blob types, which can be indexed only with a prefix length.
-pub(super) fn is_large(column: &Column) -> bool {
+pub(super) fn is_large(column: &DefinedColumn) -> bool {
     ["text", "blob"].iter().any(|end| column.declared.ends_with(end))
 }
 
@@ -111,7 +113,7 @@ pub(super) fn is_large(column: &Column) -> bool {
 ///
 /// A PostgreSQL B-tree rejects long values. If MySQL indexes only a prefix of a long column, the
 /// result therefore is a hash index or indexes a `substr` of the column.
-fn postgres_index(source: &Table, index: &Object) -> String {
+fn postgres_index(source: &DefinedTable, index: &IndexOrConstraint) -> String {
     let cut_length = |name: &String| {
         let length = prefix_length(index, name)?;
         let is_long = index_bytes(Dialect::MySql, source.column(name)?) > POSTGRES_INDEX_BYTES;
@@ -133,7 +135,7 @@ fn postgres_index(source: &Table, index: &Object) -> String {
 
 /// Translates the `ON DELETE` and `ON UPDATE` clauses of a PostgreSQL foreign key for the MySQL
 /// target `table`. Returns `None` if InnoDB cannot enforce the foreign key.
-fn mysql_actions(key: &Object, table: &Table) -> Option<String> {
+fn mysql_actions(key: &IndexOrConstraint, table: &DefinedTable) -> Option<String> {
     let columns = || key.columns.iter().filter_map(|name| table.column(name));
     // InnoDB has no SET DEFAULT, and no SET NULL for only some of the columns.
     if key.actions.contains("DEFAULT")
@@ -149,7 +151,7 @@ fn mysql_actions(key: &Object, table: &Table) -> Option<String> {
 }
 
 /// One column of a MySQL index.
-struct Part {
+struct IndexPart {
     /// The quoted name of the column.
     name: String,
     /// The maximum size in bytes of the column's value in an index entry.
@@ -162,36 +164,45 @@ struct Part {
 /// Returns `None` if a column is missing or cannot be indexed.
 fn mysql_parts(
     dialect: Dialect,
-    source: &Table,
-    index: &Object,
-    table: &Table,
-) -> Option<Vec<Part>> {
+    source: &DefinedTable,
+    index: &IndexOrConstraint,
+    table: &DefinedTable,
+) -> Option<Vec<IndexPart>> {
     let part = |name: &String| {
         let column = table.column(name).filter(|column| column.declared != "json")?;
         let own = source.column(name)?;
         let name = Engine::MySql.quoted(name);
         if !is_large(column) {
-            return Some(Part { name, bytes: index_bytes(Dialect::MySql, column), length: None });
+            return Some(IndexPart {
+                name,
+                bytes: index_bytes(Dialect::MySql, column),
+                length: None,
+            });
         }
 
         Some(match ColumnType::parse(dialect, &own.declared).kind {
             SqlType::Text(length @ Some(_)) => {
-                Part { name, bytes: index_bytes(dialect, own), length }
+                IndexPart { name, bytes: index_bytes(dialect, own), length }
             }
-            _ => Part { name, bytes: u32::MAX, length: None },
+            _ => IndexPart { name, bytes: u32::MAX, length: None },
         })
     };
     index.columns.iter().map(part).collect()
 }
 
-fn fit_into_index(parts: &[Part]) -> bool {
+fn fit_into_index(parts: &[IndexPart]) -> bool {
     parts.iter().map(|part| u64::from(part.bytes)).sum::<u64>() <= u64::from(MYSQL_INDEX_BYTES)
 }
 
-impl Translator<'_> {
+impl TableTranslator<'_> {
     /// Returns true if an object of `source` uses a column that the target `table`, or the parent of
     /// a foreign key, does not have.
-    fn needs_hidden_column(&self, source: &Table, object: &Object, table: &Table) -> bool {
+    fn needs_hidden_column(
+        &self,
+        source: &DefinedTable,
+        object: &IndexOrConstraint,
+        table: &DefinedTable,
+    ) -> bool {
         let mut absent = source.columns.iter().filter(|own| table.column(&own.name).is_none());
         let parent = self.names.get(&object.parent).and_then(|name| self.target.table(name));
         // Only the definition shows the columns of an expression or a condition.
@@ -206,10 +217,10 @@ impl Translator<'_> {
     /// Translates an index or constraint of the table `source` for the target `table`.
     pub(super) fn object(
         &self,
-        source: &Table,
-        object: &Object,
-        table: &Table,
-    ) -> Result<Object, Reason> {
+        source: &DefinedTable,
+        object: &IndexOrConstraint,
+        table: &DefinedTable,
+    ) -> Result<IndexOrConstraint, Reason> {
         let engine = self.target.engine;
         let kind = object.kind;
         let is_suitable = (kind == ObjectKind::Index || self.is_mirror())
@@ -229,7 +240,7 @@ impl Translator<'_> {
             }
             _ => TableName::default(),
         };
-        let mut wanted = Object { parent, ..object.clone() };
+        let mut wanted = IndexOrConstraint { parent, ..object.clone() };
         let parent = engine.qualified(&wanted.parent);
         if self.is_same_engine() {
             wanted.definition = self.relocation.apply(&object.definition);
@@ -278,10 +289,10 @@ impl Translator<'_> {
     /// If the columns together exceed the index size limit, a non-unique index uses prefixes of the
     /// long columns. A unique index uses hashes of them instead, because a unique prefix would
     /// reject values that the source accepts.
-    fn mysql_columns(&self, parts: &[Part], kind: ObjectKind) -> String {
+    fn mysql_columns(&self, parts: &[IndexPart], kind: ObjectKind) -> String {
         let count = u32::try_from(parts.len()).unwrap_or(u32::MAX).max(1);
         let share = MYSQL_INDEX_BYTES / if fit_into_index(parts) { 1 } else { count };
-        let text = |Part { name, bytes, length }: &Part| match length {
+        let text = |IndexPart { name, bytes, length }: &IndexPart| match length {
             Some(length) if *bytes <= share => format!("{name}({length})"),
             None if *bytes <= share => name.clone(),
             _ if kind == ObjectKind::Index => {
@@ -299,18 +310,22 @@ impl Translator<'_> {
     ///
     /// They are needed in two cases. Queries cannot use a unique index on hashed values. Also, an
     /// auto-increment column must be the first column of some index.
-    pub(super) fn supporting_indexes(&self, source: &Table, table: &Table) -> Vec<Object> {
+    pub(super) fn supporting_indexes(
+        &self,
+        source: &DefinedTable,
+        table: &DefinedTable,
+    ) -> Vec<IndexOrConstraint> {
         if self.is_same_engine() || self.target.engine != Engine::MySql {
             return Vec::new();
         }
 
         let indexes = || table.objects.iter().filter(|own| own.kind != ObjectKind::ForeignKey);
-        let is_hashed = |index: &&Object| {
+        let is_hashed = |index: &&IndexOrConstraint| {
             index.kind == ObjectKind::Unique
                 && mysql_parts(self.source.dialect(), source, index, table)
                     .is_some_and(|parts| !fit_into_index(&parts))
         };
-        let lacks_index = |column: &&Column| {
+        let lacks_index = |column: &&DefinedColumn| {
             let name = Some(&column.name);
             !column.identity.is_empty()
                 && table.key.first() != name
@@ -318,7 +333,11 @@ impl Translator<'_> {
         };
 
         let index = |name: String, columns: Vec<String>| {
-            let object = Object { name: short_name(&name), columns, ..Object::default() };
+            let object = IndexOrConstraint {
+                name: short_name(&name),
+                columns,
+                ..IndexOrConstraint::default()
+            };
             self.object(source, &object, table).ok()
         };
         let lookups = indexes()

@@ -6,11 +6,11 @@
 
 use highwater_connector::Retry;
 
-use super::changes::{Change, Created, Editor};
+use super::changes::{Created, DdlChange, TableEditor};
 use super::links::unnarrowed;
-use super::model::{Catalog, Column, Object, ObjectKind, Table};
+use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};
 use super::objects::is_large;
-use super::reader::Reader;
+use super::reader::CatalogSession;
 use super::store::Store;
 use super::text::mentions;
 use super::wanted::plain;
@@ -30,12 +30,12 @@ use crate::types::Engine;
 pub(crate) struct Obstacles<'a> {
     store: Store<'a>,
     level: Level,
-    catalog: Catalog,
-    table: Table,
+    catalog: DefinitionCatalog,
+    table: DefinedTable,
     created: Created,
 }
 
-fn statements(changes: impl IntoIterator<Item = Change>) -> Vec<String> {
+fn statements(changes: impl IntoIterator<Item = DdlChange>) -> Vec<String> {
     changes.into_iter().map(|change| change.sql()).collect()
 }
 
@@ -61,17 +61,17 @@ impl<'a> Obstacles<'a> {
             return Ok(None);
         }
         let Some(created) = store.created(name).await? else { return Ok(None) };
-        let mut reader = Reader::Own(store.target, settings.engine());
+        let mut reader = CatalogSession::Own(store.target, settings.engine());
         let catalog = target_catalog(settings, &mut reader).await?;
         let table = reader.tables(&[catalog.full_name(name)].into()).await?.pop();
         Ok(table.map(|table| Self { store, level, catalog, table, created }))
     }
 
-    const fn editor(&self) -> Editor<'_> {
-        Editor { target: &self.catalog, table: &self.table }
+    const fn editor(&self) -> TableEditor<'_> {
+        TableEditor { target: &self.catalog, table: &self.table }
     }
 
-    fn own_objects(&self) -> impl Iterator<Item = &Object> {
+    fn own_objects(&self) -> impl Iterator<Item = &IndexOrConstraint> {
         self.table.objects.iter().filter(|object| self.created.objects.contains_key(&object.key()))
     }
 
@@ -118,7 +118,7 @@ impl<'a> Obstacles<'a> {
 
         // The guard of a MySQL upsert cannot name the index.
         let is_about_any_key = error.cause == Cause::OtherRow;
-        let is_named = |object: &&Object| {
+        let is_named = |object: &&IndexOrConstraint| {
             mentions(&error.server_message, &object.name)
                 || is_about_any_key && object.kind == ObjectKind::Unique
         };
@@ -202,7 +202,7 @@ impl<'a> Obstacles<'a> {
     }
 
     /// Returns the statements that give a narrowed MySQL column its `original` type again.
-    async fn of_narrowing(&mut self, original: &Column) -> Result<Vec<String>> {
+    async fn of_narrowing(&mut self, original: &DefinedColumn) -> Result<Vec<String>> {
         let incoming = self.foreign_keys().await?;
         let editor = self.editor();
         let table = &self.table;
@@ -228,7 +228,7 @@ impl<'a> Obstacles<'a> {
     }
 
     /// Returns true if a PostgreSQL column's type accepts a value.
-    async fn fits(&mut self, column: &Column, cell: &Cell) -> Result<bool> {
+    async fn fits(&mut self, column: &DefinedColumn, cell: &Cell) -> Result<bool> {
         let value = cell.text().map_or("NULL".to_owned(), literal);
         let target = &mut *self.store.target;
         target.execute("SAVEPOINT probe").await?;
@@ -242,7 +242,7 @@ impl<'a> Obstacles<'a> {
 
     /// Returns the statements that remove the views and generated columns that use `columns`.
     async fn dependents(&mut self, columns: &[&str]) -> Result<Vec<String>> {
-        let uses = |column: &&Column| {
+        let uses = |column: &&DefinedColumn| {
             self.is_generated(&column.name)
                 && columns.iter().any(|name| mentions(&column.generated, name))
         };
@@ -269,7 +269,7 @@ impl<'a> Obstacles<'a> {
     pub(crate) async fn of_statement(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
         let engine = self.catalog.engine;
         let is_changed =
-            |column: &&Column| sql.contains(&format!(" {}", engine.quoted(&column.name)));
+            |column: &&DefinedColumn| sql.contains(&format!(" {}", engine.quoted(&column.name)));
         let columns: Vec<_> = self.table.columns.iter().filter(is_changed).cloned().collect();
         let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
         let dependents = self.dependents(&names).await?;
@@ -278,7 +278,7 @@ impl<'a> Obstacles<'a> {
         let editor = self.editor();
 
         // MySQL rejects the removal of a key that has an auto-increment column.
-        let has_default = |column: &&Column| {
+        let has_default = |column: &&DefinedColumn| {
             self.level == Level::Full
                 && (names.contains(&&*column.name)
                     || names.is_empty() && !column.identity.is_empty())
@@ -286,15 +286,16 @@ impl<'a> Obstacles<'a> {
         let defaults = self.table.columns.iter().filter(has_default).flat_map(|old| {
             editor.alter_column(
                 old,
-                &Column { default: String::new(), identity: String::new(), ..old.clone() },
+                &DefinedColumn { default: String::new(), identity: String::new(), ..old.clone() },
             )
         });
 
         let objects =
             self.removals(|object| names.iter().any(|name| mentions(&object.definition, name)));
         let nullable = columns.iter().filter(|column| !self.table.key.contains(&column.name));
-        let nullable = nullable
-            .flat_map(|old| editor.alter_column(old, &Column { is_nullable: true, ..old.clone() }));
+        let nullable = nullable.flat_map(|old| {
+            editor.alter_column(old, &DefinedColumn { is_nullable: true, ..old.clone() })
+        });
         let generated = names.iter().flat_map(|name| self.of_delivery(name)).collect();
         Ok(vec![
             statements(defaults),
@@ -327,7 +328,7 @@ impl<'a> Obstacles<'a> {
     }
 
     /// Returns the statements that drop the chosen objects. A foreign key can depend on an index.
-    fn removals(&self, is_chosen: impl Fn(&Object) -> bool) -> Vec<String> {
+    fn removals(&self, is_chosen: impl Fn(&IndexOrConstraint) -> bool) -> Vec<String> {
         let mut objects: Vec<_> = self.own_objects().filter(|object| is_chosen(object)).collect();
         objects.sort_by_key(|object| object.kind != ObjectKind::ForeignKey);
         statements(objects.into_iter().map(|object| self.editor().drop_object(object)))
@@ -361,7 +362,12 @@ impl<'a> Obstacles<'a> {
         let managed = self.store.managed().await?;
         let own = |row: Vec<String>| {
             let [name, sql] = <[String; 2]>::try_from(row).ok()?;
-            let key = Object { kind: ObjectKind::ForeignKey, name, ..Object::default() }.key();
+            let key = IndexOrConstraint {
+                kind: ObjectKind::ForeignKey,
+                name,
+                ..IndexOrConstraint::default()
+            }
+            .key();
             let is_own = managed.iter().any(|table| table.created.objects.contains_key(&key));
             if is_own { Some(sql) } else { None }
         };
@@ -375,7 +381,7 @@ impl<'a> Obstacles<'a> {
 /// Only objects that Highwater created from `pg_dump` output are dropped.
 pub(super) async fn dependents(
     store: &mut Store<'_>,
-    table: &Table,
+    table: &DefinedTable,
     columns: Option<&[&str]>,
 ) -> Result<Vec<String>> {
     let dumped = store.pipeline().await?.dumped;

@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 
 use highwater_database::ReadOnlySession;
 
-use super::changes::Change;
-use super::model::{Catalog, Partition, Table};
-use super::reader::Reader;
-use super::runner::Runner;
+use super::changes::DdlChange;
+use super::model::{DefinedPartition, DefinedTable, DefinitionCatalog};
+use super::reader::CatalogSession;
+use super::runner::DdlRunner;
 use crate::error::Result;
 use crate::record::TableName;
 use crate::sql::{Dialect as _, literal};
@@ -32,7 +32,7 @@ fn oid(table: &TableName) -> String {
     format!("to_regclass({})", literal(&Engine::Postgres.qualified(table)))
 }
 
-impl Partition {
+impl DefinedPartition {
     fn creation(&self) -> String {
         format!("CREATE TABLE {} {}", self.name, self.clause)
     }
@@ -63,11 +63,11 @@ pub(super) fn add_spares(table: &TableName) -> String {
 
 /// Extends the sink's `CREATE TABLE` with the partitions of `source`. The table is a plain one if
 /// they do not fit the columns that the records have.
-pub(super) fn partitioned(creation: &str, source: &Table) -> String {
+pub(super) fn partitioned(creation: &str, source: &DefinedTable) -> String {
     // Hash partitioning has no default partition that could take the place of a rejected one.
     let clauses = source.partitions.iter().map(|it| &it.clause).chain([&source.partitioning]);
     let needs_all = clauses.into_iter().any(|it| it.contains("PARTITION BY HASH"));
-    let create = |partition: &Partition| {
+    let create = |partition: &DefinedPartition| {
         if needs_all {
             format!("{};", partition.creation())
         } else {
@@ -112,8 +112,11 @@ pub(crate) fn renaming_to_spare(roots: &BTreeSet<&TableName>, name: &TableName) 
 }
 
 /// Returns the partitions of `own` that `other` lacks, with all that they contain.
-fn unmatched<'a>(own: &'a [Partition], other: &[Partition]) -> Vec<&'a Partition> {
-    let mut found: Vec<&Partition> = Vec::new();
+fn unmatched<'a>(
+    own: &'a [DefinedPartition],
+    other: &[DefinedPartition],
+) -> Vec<&'a DefinedPartition> {
+    let mut found: Vec<&DefinedPartition> = Vec::new();
     for partition in own {
         if !other.contains(partition) || found.iter().any(|it| it.name == partition.parent) {
             found.push(partition);
@@ -123,19 +126,23 @@ fn unmatched<'a>(own: &'a [Partition], other: &[Partition]) -> Vec<&'a Partition
 }
 
 /// The differences between the partitions of a table and those of its copy.
-pub(super) struct Layout<'a> {
-    actual: &'a Table,
-    missing: Vec<&'a Partition>,
+pub(super) struct PartitionChanges<'a> {
+    actual: &'a DefinedTable,
+    missing: Vec<&'a DefinedPartition>,
     /// The partitions that Highwater has created and the source lacks, the innermost ones first.
-    outdated: Vec<&'a Partition>,
+    outdated: Vec<&'a DefinedPartition>,
     /// The missing partitions that exist as the emptied copies of tables which the source has attached.
-    emptied: Vec<&'a Partition>,
+    emptied: Vec<&'a DefinedPartition>,
     /// The clause that gives a MySQL table the source's newest partitions.
     appended: Option<String>,
 }
 
-impl<'a> Layout<'a> {
-    pub(super) fn new(source: &'a Table, actual: &'a Table, created: &BTreeSet<String>) -> Self {
+impl<'a> PartitionChanges<'a> {
+    pub(super) fn new(
+        source: &'a DefinedTable,
+        actual: &'a DefinedTable,
+        created: &BTreeSet<String>,
+    ) -> Self {
         let appended = mysql::appended(&actual.partitioning, &source.partitioning);
         let mut layout = Self {
             actual,
@@ -166,7 +173,7 @@ impl<'a> Layout<'a> {
         !self.missing.is_empty() || self.appended.is_some()
     }
 
-    fn addition(&self, new: &Partition) -> String {
+    fn addition(&self, new: &DefinedPartition) -> String {
         if self.emptied.contains(&new) {
             format!("ALTER TABLE {} ATTACH PARTITION {} {}", new.parent, new.name, new.bounds)
         } else {
@@ -176,7 +183,7 @@ impl<'a> Layout<'a> {
 
     /// Finds the tables that have the names of missing partitions, and that the sink has given up.
     /// Somebody else's table would be filled, and later dropped with the source's partition.
-    async fn find_emptied(&mut self, runner: &mut Runner<'_>) -> Result<()> {
+    async fn find_emptied(&mut self, runner: &mut DdlRunner<'_>) -> Result<()> {
         for &new in &self.missing {
             if is_separate(runner, new).await?
                 && (runner.store().is_emptied(&oid(&new.table)).await?
@@ -199,11 +206,11 @@ impl<'a> Layout<'a> {
     fn rearrangement(&self) -> String {
         let root = Engine::Postgres.qualified(&self.actual.name);
         let oid = oid(&self.actual.name);
-        let is_emptied = |own: &&Partition| {
+        let is_emptied = |own: &&DefinedPartition| {
             self.outdated.contains(own)
                 || own.is_default && self.missing.iter().any(|new| new.parent == own.parent)
         };
-        let stash = |own: &Partition| {
+        let stash = |own: &DefinedPartition| {
             format!(
                 "EXECUTE format('WITH gone AS (DELETE FROM %s RETURNING %s)
                      INSERT INTO pg_temp.highwater_moved TABLE gone', {}, names);",
@@ -236,12 +243,12 @@ impl<'a> Layout<'a> {
 
     /// Changes the partitions. Empty ones are dropped only if `tidies` is true, because a batch that
     /// is being retried may need them. Returns false if a later check has more to do.
-    pub(super) async fn apply(mut self, runner: &mut Runner<'_>, tidies: bool) -> Result<bool> {
+    pub(super) async fn apply(mut self, runner: &mut DdlRunner<'_>, tidies: bool) -> Result<bool> {
         if let Some(clause) = &self.appended {
             let table = &self.actual.name;
             let sql = format!("ALTER TABLE {} {clause}", Engine::MySql.qualified(table));
             runner
-                .create_all(vec![Change::new("partitioning", &format!("of {table}"), sql)])
+                .create_all(vec![DdlChange::new("partitioning", &format!("of {table}"), sql)])
                 .await?;
         }
 
@@ -249,7 +256,7 @@ impl<'a> Layout<'a> {
         let mut failure = None;
 
         for new in std::mem::take(&mut self.missing) {
-            let has_bounds = |old: &&Partition| {
+            let has_bounds = |old: &&DefinedPartition| {
                 old.clause == new.clause && self.outdated.iter().all(|it| it.parent != old.name)
             };
             let renamed = self.outdated.iter().position(has_bounds);
@@ -263,7 +270,7 @@ impl<'a> Layout<'a> {
             if self.missing.iter().any(|failed| failed.name == new.parent) {
                 self.missing.push(new);
             } else if runner.attempt(&sql, None).await?.is_some() {
-                failure.get_or_insert_with(|| Change::new("partition", &new.name, sql));
+                failure.get_or_insert_with(|| DdlChange::new("partition", &new.name, sql));
                 self.missing.push(new);
             } else if let Some(at) = renamed {
                 self.outdated.remove(at);
@@ -294,7 +301,7 @@ impl<'a> Layout<'a> {
 }
 
 /// Returns true if the target has a table of the partition's name that is no partition.
-async fn is_separate(runner: &mut Runner<'_>, partition: &Partition) -> Result<bool> {
+async fn is_separate(runner: &mut DdlRunner<'_>, partition: &DefinedPartition) -> Result<bool> {
     let sql = format!(
         "SELECT 1 FROM pg_class WHERE oid = {} AND relkind IN ('r', 'p') AND NOT relispartition",
         oid(&partition.table)
@@ -307,15 +314,15 @@ async fn is_separate(runner: &mut Runner<'_>, partition: &Partition) -> Result<b
 ///
 /// `is_settled` is false while the sink has a batch to write.
 pub(super) async fn extend_prepared(
-    runner: &mut Runner<'_>,
+    runner: &mut DdlRunner<'_>,
     session: &mut ReadOnlySession,
-    source: &Catalog,
+    source: &DefinitionCatalog,
     names: &BTreeSet<TableName>,
     is_settled: bool,
 ) -> Result<()> {
-    for actual in Reader::Separate(session).tables(names).await? {
+    for actual in CatalogSession::Separate(session).tables(names).await? {
         let Some(source) = source.table(&actual.name) else { continue };
-        let mut layout = Layout::new(source, &actual, &BTreeSet::new());
+        let mut layout = PartitionChanges::new(source, &actual, &BTreeSet::new());
         if layout.missing.len() < source.partitions.len() || actual.partitions.is_empty() {
             // The operator's partition may have the same bounds under another name.
             layout

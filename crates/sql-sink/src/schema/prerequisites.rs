@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::changes::Change;
-use super::model::{Catalog, Prerequisite};
+use super::changes::DdlChange;
+use super::model::{DefinitionCatalog, Prerequisite};
 use super::text::{mentions, replace_name};
-use super::wanted::Wanted;
+use super::wanted::WantedDefinition;
 use crate::record::TableName;
 use crate::types::Engine;
 
@@ -16,7 +16,7 @@ const ENGINE: Engine = Engine::Postgres;
 /// If a schema's tables are written to a different target schema, these objects move there too.
 /// Extensions do not move.
 #[derive(Default)]
-pub(super) struct Relocation {
+pub(super) struct SchemaRelocation {
     /// A map from an object's name in the source to its name in the target. It has only the names
     /// that differ.
     moved: BTreeMap<String, String>,
@@ -25,12 +25,12 @@ pub(super) struct Relocation {
     pub(super) needs_all: bool,
 }
 
-impl Relocation {
+impl SchemaRelocation {
     /// Computes the target names of the source's types, functions and sequences. `names` maps each
     /// source table to its target table.
     pub(super) fn new(
-        source: &Catalog,
-        target: &Catalog,
+        source: &DefinitionCatalog,
+        target: &DefinitionCatalog,
         names: &BTreeMap<TableName, TableName>,
     ) -> Self {
         let mut relocation = Self::default();
@@ -78,9 +78,9 @@ impl Relocation {
 
     /// Returns the types, functions and other objects that `tables` depend on, with dependencies
     /// listed before their dependents.
-    pub(super) fn needed<'a>(&'a self, tables: &[&'a Wanted]) -> Vec<&'a Prerequisite> {
+    pub(super) fn needed<'a>(&'a self, tables: &[&'a WantedDefinition]) -> Vec<&'a Prerequisite> {
         let mut texts = BTreeSet::new();
-        for Wanted { table, .. } in tables {
+        for WantedDefinition { table, .. } in tables {
             for column in &table.columns {
                 texts.extend([
                     &column.declared,
@@ -116,10 +116,10 @@ impl Relocation {
 /// Returns the statements that create the `needed` objects that the target lacks. They also create
 /// the schemas of those objects, and the schemas listed in `schemas`.
 pub(super) fn creations(
-    target: &Catalog,
+    target: &DefinitionCatalog,
     needed: &[&Prerequisite],
     schemas: &[&str],
-) -> Vec<Change> {
+) -> Vec<DdlChange> {
     let exists = |own: &Prerequisite| target.prerequisites.iter().any(|known| known.is_same(own));
     let missing: Vec<_> = needed.iter().filter(|own| !exists(own)).collect();
     let mut schemas: BTreeSet<_> =
@@ -136,19 +136,19 @@ pub(super) fn creations(
     });
 
     let schema = |name: &str| {
-        Change::new(
+        DdlChange::new(
             "schema",
             name,
             format!("CREATE SCHEMA IF NOT EXISTS {}", target.engine.quoted(name)),
         )
     };
     let objects =
-        missing.iter().map(|own| Change::new(&own.kind, &own.name, own.sql.trim().to_owned()));
+        missing.iter().map(|own| DdlChange::new(&own.kind, &own.name, own.sql.trim().to_owned()));
     schemas.into_iter().map(schema).chain(objects).collect()
 }
 
 /// Returns the ledger's keys for the `needed` objects that the target lacks.
-pub(super) fn claims(target: &Catalog, needed: &[&Prerequisite]) -> Vec<String> {
+pub(super) fn claims(target: &DefinitionCatalog, needed: &[&Prerequisite]) -> Vec<String> {
     let exists = |own: &Prerequisite| target.prerequisites.iter().any(|known| known.is_same(own));
     let key = |own: &&Prerequisite| match own.kind.as_str() {
         "extension" => format!("extension {}", own.name),
@@ -160,7 +160,7 @@ pub(super) fn claims(target: &Catalog, needed: &[&Prerequisite]) -> Vec<String> 
 
 /// Returns the statements that add the source's new enum labels to the target's enum types, in the
 /// source's order.
-pub(super) fn new_labels(target: &Catalog, needed: &[&Prerequisite]) -> Vec<Change> {
+pub(super) fn new_labels(target: &DefinitionCatalog, needed: &[&Prerequisite]) -> Vec<DdlChange> {
     let mut changes = Vec::new();
     for own in needed.iter().filter(|own| !own.labels.is_empty()) {
         let Some(known) = target.prerequisites.iter().find(|known| known.is_same(own)) else {
@@ -178,7 +178,7 @@ pub(super) fn new_labels(target: &Catalog, needed: &[&Prerequisite]) -> Vec<Chan
                 known.references.concat(),
                 ENGINE.literal(label)
             );
-            changes.push(Change::new("label of type", &own.name, sql));
+            changes.push(DdlChange::new("label of type", &own.name, sql));
         }
     }
     changes

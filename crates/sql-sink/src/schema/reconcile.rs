@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 
 use highwater_database::ReadOnlySession;
 
-use super::changes::{Change, Comparison, Editor};
-use super::links::{Links, align};
-use super::model::{Catalog, Column, ObjectKind, Omission, Reason, Table};
+use super::changes::{DdlChange, DefinitionComparison, TableEditor};
+use super::links::{KeyLinks, align};
+use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, ObjectKind, Omission, Reason};
 use super::objects::SharedNames;
-use super::partitions::Layout;
-use super::prerequisites::{Relocation, claims, creations, new_labels};
-use super::reader::Reader;
-use super::runner::Runner;
+use super::partitions::PartitionChanges;
+use super::prerequisites::{SchemaRelocation, claims, creations, new_labels};
+use super::reader::CatalogSession;
+use super::runner::DdlRunner;
 use super::shaped::alters_tables;
 use super::store::Managed;
-use super::wanted::{Translator, Wanted};
+use super::wanted::{TableTranslator, WantedDefinition};
 use super::{Level, labels, obstacles, target_catalog};
 use crate::error::{Cause, Result};
 use crate::record::TableName;
@@ -23,7 +23,7 @@ use crate::settings::{Settings, WriteMode};
 
 /// Options that limit the changes which one comparison of the source and target catalogs may apply.
 #[derive(Clone, Copy)]
-pub(super) struct Scope {
+pub(super) struct ReconcileScope {
     /// Whether to add indexes and constraints to the target, and to apply the source's column
     /// types. If false, the only change is to remove target definitions that would reject the
     /// source's rows.
@@ -36,7 +36,7 @@ pub(super) struct Scope {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum ReconcileStep {
     Loosen,
     Key,
     Columns,
@@ -46,7 +46,7 @@ enum Step {
 
 /// The result of applying the source's definitions to the target tables.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct ReconcileOutcome {
     pub(super) omissions: Vec<Omission>,
     /// The names of the types, functions and other objects that the tables depend on.
     pub(super) prerequisites: Vec<String>,
@@ -55,17 +55,17 @@ pub(super) struct Outcome {
     pub(super) is_partial: bool,
 }
 
-impl<'a> Translator<'a> {
+impl<'a> TableTranslator<'a> {
     pub(super) fn new(
         settings: &Settings,
-        [source, target]: [&'a Catalog; 2],
+        [source, target]: [&'a DefinitionCatalog; 2],
         names: &'a BTreeMap<TableName, TableName>,
         has_column_rules: bool,
     ) -> Self {
         // One renamed table does not take the types of its whole schema along.
         let mut unrenamed = names.clone();
         unrenamed.retain(|table, _| settings.selection.copy_name(&table.to_string()).is_none());
-        let mut relocation = Relocation::new(source, target, &unrenamed);
+        let mut relocation = SchemaRelocation::new(source, target, &unrenamed);
 
         let is_full = settings.schema_copy.level == Level::Full;
         // Such a source's records can lack columns even without rules.
@@ -95,7 +95,7 @@ impl<'a> Translator<'a> {
             has_column_rules,
             selection: settings.selection.clone(),
             zero_dates: settings.rules.zero_dates,
-            links: if translates_keys { Links::new(source) } else { Links::default() },
+            links: if translates_keys { KeyLinks::new(source) } else { KeyLinks::default() },
             shared_names: SharedNames::new(source, target.engine, names),
         }
     }
@@ -103,23 +103,23 @@ impl<'a> Translator<'a> {
 
 /// A target table that Highwater created, with its source table, its current definition and the
 /// definition that it should have.
-struct Subject<'a> {
+struct ReconciledTable<'a> {
     managed: &'a mut Managed,
-    source: &'a Table,
-    actual: &'a Table,
-    wanted: Wanted,
+    source: &'a DefinedTable,
+    actual: &'a DefinedTable,
+    wanted: WantedDefinition,
     /// The source's catalog, which may not have been read in full.
-    catalog: &'a Catalog,
+    catalog: &'a DefinitionCatalog,
 }
 
 /// Pairs each table with its definitions, and leaves out those that `scope` skips.
 fn subjects<'a>(
-    translator: &Translator<'a>,
+    translator: &TableTranslator<'a>,
     managed: &'a mut [Managed],
-    scope: Scope,
-    outcome: &mut Outcome,
-) -> Vec<Subject<'a>> {
-    let Translator { source, target, .. } = *translator;
+    scope: ReconcileScope,
+    outcome: &mut ReconcileOutcome,
+) -> Vec<ReconciledTable<'a>> {
+    let TableTranslator { source, target, .. } = *translator;
     let mut subjects = Vec::new();
     for managed in managed {
         let Some((own, actual)) = source.table(&managed.source).zip(target.table(&managed.name))
@@ -146,8 +146,9 @@ fn subjects<'a>(
         }
 
         // An excluded column is NULL in new rows unless it has a default, and maybe in the old ones.
-        let is_withheld =
-            |it: &&mut Column| it.generated.is_empty() && managed.withheld.contains(&it.name);
+        let is_withheld = |it: &&mut DefinedColumn| {
+            it.generated.is_empty() && managed.withheld.contains(&it.name)
+        };
         for column in wanted.table.columns.iter_mut().filter(is_withheld) {
             if actual.column(&column.name).is_some_and(|own| own.is_nullable) {
                 column.is_nullable = true;
@@ -155,7 +156,7 @@ fn subjects<'a>(
             }
             column.is_nullable |= column.default.is_empty() && column.identity.is_empty();
         }
-        subjects.push(Subject { managed, source: own, actual, wanted, catalog: source });
+        subjects.push(ReconciledTable { managed, source: own, actual, wanted, catalog: source });
     }
     subjects
 }
@@ -167,68 +168,77 @@ fn subjects<'a>(
 pub(super) async fn needs_loosening(
     settings: &Settings,
     session: &mut ReadOnlySession,
-    source: &Catalog,
+    source: &DefinitionCatalog,
     managed: &mut [Managed],
-    scope: Scope,
+    scope: ReconcileScope,
 ) -> Result<bool> {
     let listed: Vec<_> = managed.iter().map(|table| table.name.clone()).collect();
-    let mut target = target_catalog(settings, &mut Reader::Separate(session)).await?;
-    Reader::Separate(session).fill(&mut target, &listed).await?;
+    let mut target = target_catalog(settings, &mut CatalogSession::Separate(session)).await?;
+    CatalogSession::Separate(session).fill(&mut target, &listed).await?;
     let names =
         managed.iter().map(|table| (table.source.clone(), target.full_name(&table.name))).collect();
-    let translator = Translator::new(settings, [source, &target], &names, scope.has_column_rules);
-    let subjects = subjects(&translator, managed, scope, &mut Outcome::default());
+    let translator =
+        TableTranslator::new(settings, [source, &target], &names, scope.has_column_rules);
+    let subjects = subjects(&translator, managed, scope, &mut ReconcileOutcome::default());
     let wanted: Vec<_> = subjects.iter().map(|subject| &subject.wanted).collect();
     let needed = translator.relocation.needed(&wanted);
-    let is_outdated = |Subject { managed, source, actual, wanted, .. }: &Subject<'_>| {
-        let comparison = Comparison {
-            editor: Editor { target: &target, table: actual },
-            wanted: &wanted.table,
-            created: &managed.created,
-            delivered: &managed.delivered,
+    let is_outdated =
+        |ReconciledTable { managed, source, actual, wanted, .. }: &ReconciledTable<'_>| {
+            let comparison = DefinitionComparison {
+                editor: TableEditor { target: &target, table: actual },
+                wanted: &wanted.table,
+                created: &managed.created,
+                delivered: &managed.delivered,
+            };
+            comparison.claimed() != managed.created
+                || !comparison.loosening().is_empty()
+                || PartitionChanges::new(source, actual, &managed.created.partitions)
+                    .lacks_partitions()
         };
-        comparison.claimed() != managed.created
-            || !comparison.loosening().is_empty()
-            || Layout::new(source, actual, &managed.created.partitions).lacks_partitions()
-    };
     Ok(!new_labels(&target, &needed).is_empty()
         || !creations(&target, &needed, &[]).is_empty()
         || subjects.iter().any(is_outdated))
 }
 
 pub(super) async fn reconcile(
-    runner: &mut Runner<'_>,
+    runner: &mut DdlRunner<'_>,
     session: &mut ReadOnlySession,
-    source: &Catalog,
+    source: &DefinitionCatalog,
     managed: &mut [Managed],
-    scope: Scope,
-) -> Result<Outcome> {
+    scope: ReconcileScope,
+) -> Result<ReconcileOutcome> {
     let settings = runner.settings;
     let listed: Vec<_> = managed.iter().map(|table| table.name.clone()).collect();
-    let mut target = target_catalog(settings, &mut Reader::Separate(session)).await?;
+    let mut target = target_catalog(settings, &mut CatalogSession::Separate(session)).await?;
     let names =
         managed.iter().map(|table| (table.source.clone(), target.full_name(&table.name))).collect();
-    let mut outcome = Outcome::default();
+    let mut outcome = ReconcileOutcome::default();
     let mut read_at = None;
     if scope.tightens {
         read_at = Some(runner.successes);
-        Reader::Separate(session).fill(&mut target, &listed).await?;
+        CatalogSession::Separate(session).fill(&mut target, &listed).await?;
         let translator =
-            Translator::new(settings, [source, &target], &names, scope.has_column_rules);
+            TableTranslator::new(settings, [source, &target], &names, scope.has_column_rules);
         align(runner, &translator, managed).await?;
     }
 
-    let steps = [Step::Loosen, Step::Key, Step::Columns, Step::Indexes, Step::ForeignKeys];
-    for step in steps.into_iter().filter(|step| scope.tightens || *step == Step::Loosen) {
+    let steps = [
+        ReconcileStep::Loosen,
+        ReconcileStep::Key,
+        ReconcileStep::Columns,
+        ReconcileStep::Indexes,
+        ReconcileStep::ForeignKeys,
+    ];
+    for step in steps.into_iter().filter(|step| scope.tightens || *step == ReconcileStep::Loosen) {
         // The target's catalog is read again only if a statement has succeeded since the last read.
         if read_at.replace(runner.successes) != Some(runner.successes) {
-            Reader::Separate(session).fill(&mut target, &listed).await?;
+            CatalogSession::Separate(session).fill(&mut target, &listed).await?;
         }
 
         let translator =
-            Translator::new(settings, [source, &target], &names, scope.has_column_rules);
+            TableTranslator::new(settings, [source, &target], &names, scope.has_column_rules);
         let mut subjects = subjects(&translator, managed, scope, &mut outcome);
-        if step == Step::Loosen {
+        if step == ReconcileStep::Loosen {
             let needed = translator
                 .relocation
                 .needed(&subjects.iter().map(|subject| &subject.wanted).collect::<Vec<_>>());
@@ -243,15 +253,15 @@ pub(super) async fn reconcile(
 
         for subject in &mut subjects {
             apply_step(runner, &target, subject, step, scope, &mut outcome).await?;
-            if step == Step::Loosen {
+            if step == ReconcileStep::Loosen {
                 let created = &subject.managed.created.partitions;
-                let layout = Layout::new(subject.source, subject.actual, created);
+                let layout = PartitionChanges::new(subject.source, subject.actual, created);
                 outcome.is_partial |= !layout.apply(runner, scope.tightens).await?;
             }
         }
 
         // A table that keeps old rows still needs their labels.
-        if step == Step::ForeignKeys && translator.is_mirror() && !outcome.is_partial {
+        if step == ReconcileStep::ForeignKeys && translator.is_mirror() && !outcome.is_partial {
             let wanted: Vec<_> = subjects.iter().map(|subject| &subject.wanted).collect();
             let tables: Vec<_> = subjects.iter().map(|subject| subject.actual).collect();
             let needed = translator.relocation.needed(&wanted);
@@ -262,16 +272,16 @@ pub(super) async fn reconcile(
 }
 
 async fn apply_step(
-    runner: &mut Runner<'_>,
-    target: &Catalog,
-    subject: &mut Subject<'_>,
-    step: Step,
-    scope: Scope,
-    outcome: &mut Outcome,
+    runner: &mut DdlRunner<'_>,
+    target: &DefinitionCatalog,
+    subject: &mut ReconciledTable<'_>,
+    step: ReconcileStep,
+    scope: ReconcileScope,
+    outcome: &mut ReconcileOutcome,
 ) -> Result<()> {
-    let Subject { managed, source, actual, wanted, catalog } = subject;
-    let editor = Editor { target, table: actual };
-    let comparison = Comparison {
+    let ReconciledTable { managed, source, actual, wanted, catalog } = subject;
+    let editor = TableEditor { target, table: actual };
+    let comparison = DefinitionComparison {
         editor,
         wanted: &wanted.table,
         created: &managed.created,
@@ -289,26 +299,28 @@ async fn apply_step(
         missing.into_iter().partition(|object| object.kind == ObjectKind::ForeignKey);
 
     let changes = match step {
-        Step::Loosen if catalog.has_unread_constraints => {
+        ReconcileStep::Loosen if catalog.has_unread_constraints => {
             // An index that the user may not see looks like one that the source has dropped.
             let mut created = managed.created.clone();
             created.objects.clear();
-            Comparison { created: &created, ..comparison }.loosening()
+            DefinitionComparison { created: &created, ..comparison }.loosening()
         }
-        Step::Loosen => comparison.loosening(),
-        Step::Key => comparison.key_order().into_iter().collect(),
-        Step::Columns if catalog.unread.is_empty() => comparison.columns(),
-        Step::Columns => {
+        ReconcileStep::Loosen => comparison.loosening(),
+        ReconcileStep::Key => comparison.key_order().into_iter().collect(),
+        ReconcileStep::Columns if catalog.unread.is_empty() => comparison.columns(),
+        ReconcileStep::Columns => {
             // A default that the user may not read looks like one that the source has dropped.
             // Without its record it counts as the operator's own, and stays.
             let mut created = managed.created.clone();
             created.defaults.retain(|name, _| {
                 comparison.wanted.column(name).is_some_and(|own| !own.default.is_empty())
             });
-            Comparison { created: &created, ..comparison }.columns()
+            DefinitionComparison { created: &created, ..comparison }.columns()
         }
-        Step::Indexes => indexes.into_iter().map(|object| editor.add_object(object)).collect(),
-        Step::ForeignKeys => {
+        ReconcileStep::Indexes => {
+            indexes.into_iter().map(|object| editor.add_object(object)).collect()
+        }
+        ReconcileStep::ForeignKeys => {
             outcome.omissions.append(&mut wanted.omissions);
             let changes = keys.into_iter().map(|object| editor.add_object(object));
             if scope.adds_foreign_keys {
@@ -357,11 +369,11 @@ async fn apply_step(
 /// They are first combined in one `ALTER TABLE`, so that the table is rewritten only once. If that
 /// fails, each change runs separately.
 async fn apply_group<'a>(
-    runner: &mut Runner<'_>,
-    table: &Table,
-    group: &'a [Change],
+    runner: &mut DdlRunner<'_>,
+    table: &DefinedTable,
+    group: &'a [DdlChange],
     is_final: bool,
-) -> Result<Vec<&'a Change>> {
+) -> Result<Vec<&'a DdlChange>> {
     if let [first, _, ..] = group {
         let clauses: Vec<_> = group.iter().map(|change| change.text.as_str()).collect();
         if runner.attempt(&format!("{}{}", first.start, clauses.join(", ")), None).await?.is_none()

@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_connector::Retry;
 use sha1::{Digest as _, Sha1};
 
-use super::changes::Change;
+use super::changes::DdlChange;
 use super::model::{Omission, Reason};
 use super::store::{Managed, Store};
 use crate::error::{Cause, Result, SinkError, code};
@@ -59,7 +59,7 @@ pub(crate) async fn define(
 
 /// Runs DDL statements in the target outside a transaction, and collects those that the target
 /// rejects.
-pub(super) struct Runner<'a> {
+pub(super) struct DdlRunner<'a> {
     pub(super) target: &'a mut Target,
     pub(super) settings: &'a Settings,
     /// The number of statements that have succeeded.
@@ -67,7 +67,7 @@ pub(super) struct Runner<'a> {
     pub(super) rejected: Vec<Omission>,
 }
 
-impl<'a> Runner<'a> {
+impl<'a> DdlRunner<'a> {
     pub(super) const fn new(target: &'a mut Target, settings: &'a Settings) -> Self {
         Self { target, settings, successes: 0, rejected: Vec::new() }
     }
@@ -168,7 +168,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    pub(super) fn reject(&mut self, change: &Change, error: &SinkError) {
+    pub(super) fn reject(&mut self, change: &DdlChange, error: &SinkError) {
         self.rejected.push(change.clone().omitted(Reason::Rejected(error.what.clone())));
     }
 
@@ -176,7 +176,7 @@ impl<'a> Runner<'a> {
     ///
     /// A rejected statement may depend on a later one. Rejected statements are therefore retried
     /// until a round makes no progress.
-    pub(super) async fn create_all(&mut self, mut changes: Vec<Change>) -> Result<()> {
+    pub(super) async fn create_all(&mut self, mut changes: Vec<DdlChange>) -> Result<()> {
         loop {
             let mut failed = Vec::new();
             let mut has_progress = false;
@@ -207,7 +207,7 @@ const TEXT_SEARCH_KINDS: [&str; 4] = [
     "text search template",
 ];
 
-fn is_duplicate(change: &Change, error: &SinkError) -> bool {
+fn is_duplicate(change: &DdlChange, error: &SinkError) -> bool {
     // Only an extension's owner may comment on it, and its own comment is there already.
     change.text.starts_with("COMMENT ON EXTENSION")
         || TEXT_SEARCH_KINDS.contains(&&*change.kind) && error.cause == Cause::Unique

@@ -2,30 +2,30 @@
 
 use highwater_connector::Generation;
 
-use super::changes::{Change, Comparison, Created, Editor};
-use super::dump::{Entry, Phase};
-use super::model::{Column, ObjectKind, Omission, Other, Reason, Table};
+use super::changes::{Created, DdlChange, DefinitionComparison, TableEditor};
+use super::dump::{DumpEntry, DumpPhase};
+use super::model::{DefinedColumn, DefinedTable, ObjectKind, Omission, OtherObject, Reason};
 use super::prerequisites::{claims, creations, new_labels};
 use super::text::moved_definition;
-use super::wanted::Translator;
+use super::wanted::TableTranslator;
 use crate::record::TableName;
 use crate::settings::WriteMode;
-use crate::sql::{NewColumn, NewTable};
+use crate::sql::{NewColumn, TableToCreate};
 use crate::types::Engine;
 
 /// The statements of a new pipeline, in the order in which they run.
 #[derive(Default)]
 pub(super) struct Script {
     /// The statements that `highwater replicate` runs before it starts the pipeline.
-    pub(super) before: Vec<Change>,
+    pub(super) before: Vec<DdlChange>,
     /// The target tables that are created before the pipeline starts, each with the name of its
     /// source table.
     pub(super) tables: Vec<Created>,
     /// The statements that the sink is expected to run itself, for tables that are not created
     /// before the pipeline starts.
-    pub(super) by_sink: Vec<Change>,
-    pub(super) after: Vec<Change>,
-    pub(super) at_cutover: Vec<Change>,
+    pub(super) by_sink: Vec<DdlChange>,
+    pub(super) after: Vec<DdlChange>,
+    pub(super) at_cutover: Vec<DdlChange>,
     /// The keys under which the types and functions in `before` are recorded as created.
     pub(super) claims: Vec<String>,
     pub(super) omissions: Vec<Omission>,
@@ -34,7 +34,11 @@ pub(super) struct Script {
 impl Script {
     /// Plans the creation of the tables that the target lacks. If `links` is true, foreign keys are
     /// created after the initial snapshot instead of at the cut-over.
-    pub(super) fn of_tables(translator: &Translator<'_>, others: &[Other], links: bool) -> Self {
+    pub(super) fn of_tables(
+        translator: &TableTranslator<'_>,
+        others: &[OtherObject],
+        links: bool,
+    ) -> Self {
         let target = translator.target;
         let mut script = Self::default();
         let mut tables = Vec::new();
@@ -53,7 +57,7 @@ impl Script {
                 table.partitioning.clone_from(&source.partitioning);
             }
 
-            script.after.extend(Editor { target, table: predicted }.retype(&retypings));
+            script.after.extend(TableEditor { target, table: predicted }.retype(&retypings));
             let mut wanted = translator.wanted(source, &table);
             if is_created_early {
                 table.columns = wanted
@@ -65,15 +69,19 @@ impl Script {
             }
 
             let first = if is_created_early { &table } else { predicted };
-            let change = Change::new(
+            let change = DdlChange::new(
                 "table",
                 &name.to_string(),
                 creation(translator, source, first, is_created_early),
             );
-            let editor = Editor { target, table: &table };
+            let editor = TableEditor { target, table: &table };
             let created = Created { source: source.name.clone(), ..Created::default() };
-            let comparison =
-                Comparison { editor, wanted: &wanted.table, created: &created, delivered: &[] };
+            let comparison = DefinitionComparison {
+                editor,
+                wanted: &wanted.table,
+                created: &created,
+                delivered: &[],
+            };
             let columns = comparison.columns();
             script.after.extend_from_slice(&columns);
 
@@ -125,11 +133,11 @@ impl Script {
     /// that the script already creates as dependencies of tables.
     pub(super) fn add_others(
         &mut self,
-        translator: &Translator<'_>,
-        others: &[Other],
+        translator: &TableTranslator<'_>,
+        others: &[OtherObject],
         created: &[String],
     ) {
-        let Translator { source, target, names, .. } = translator;
+        let TableTranslator { source, target, names, .. } = translator;
         self.at_cutover.extend(translator.stamping_triggers());
         self.at_cutover.extend(translator.row_version_triggers());
         let keeps_name = |(from, to): (&TableName, &TableName)| {
@@ -145,22 +153,24 @@ impl Script {
             && names.iter().all(keeps_name);
 
         // A sequence that numbers one column is translated, or reported, with that column.
-        let is_counter = |other: &Other| {
+        let is_counter = |other: &OtherObject| {
             let call = format!("nextval('{}'::regclass)", other.name.replace('\'', "''"));
             let columns = source.tables.iter().flat_map(|table| &table.columns);
             other.kind == "sequence" && columns.filter(|column| column.default == call).count() == 1
         };
-        let is_wanted = |other: &&Other| {
+        let is_wanted = |other: &&OtherObject| {
             other.table.as_ref().is_none_or(|table| names.contains_key(table))
                 && !is_counter(other)
                 && !created.contains(&translator.relocation.apply(&other.name))
         };
 
-        for Other { kind, name, definition, sql_mode, .. } in others.iter().filter(is_wanted) {
+        for OtherObject { kind, name, definition, sql_mode, .. } in others.iter().filter(is_wanted)
+        {
             let sql = moved_definition(definition, &source.default_schema, &target.default_schema);
             let names_source = sql.is_none();
             let sql = sql.unwrap_or_default();
-            let change = Change { sql_mode: sql_mode.clone(), ..Change::new(kind, name, sql) };
+            let change =
+                DdlChange { sql_mode: sql_mode.clone(), ..DdlChange::new(kind, name, sql) };
             let reason = match kind.as_str() {
                 "sequence" if translator.keeps_sequences() && translator.is_full => continue,
                 "sequence" if translator.keeps_sequences() => Reason::NeedsFull,
@@ -189,18 +199,19 @@ impl Script {
     }
 
     /// Builds the script from the objects in the output of `pg_dump`.
-    pub(super) fn of_dump(entries: &[Entry], links: bool) -> Self {
+    pub(super) fn of_dump(entries: &[DumpEntry], links: bool) -> Self {
         let mut script = Self::default();
         for entry in entries {
             match entry.phase {
-                Phase::BeforeCopy => script.before.push(entry.change()),
-                Phase::AfterCopy => script.after.push(entry.change()),
-                Phase::Linking if links => script.after.push(entry.change()),
-                Phase::Linking | Phase::Cutover => script.at_cutover.push(entry.change()),
-                Phase::Never if entry.kind == "COMMENT" => {}
+                DumpPhase::BeforeCopy => script.before.push(entry.change()),
+                DumpPhase::AfterCopy => script.after.push(entry.change()),
+                DumpPhase::Linking if links => script.after.push(entry.change()),
+                DumpPhase::Linking | DumpPhase::Cutover => script.at_cutover.push(entry.change()),
+                DumpPhase::Never if entry.kind == "COMMENT" => {}
                 // A user mapping has a password.
-                Phase::Never => script.omissions.push(
-                    Change { text: String::new(), ..entry.change() }.omitted(Reason::Unsupported),
+                DumpPhase::Never => script.omissions.push(
+                    DdlChange { text: String::new(), ..entry.change() }
+                        .omitted(Reason::Unsupported),
                 ),
             }
         }
@@ -242,8 +253,10 @@ impl Script {
 }
 
 /// Returns the source tables that the target lacks, and their copies as the sink would create them.
-fn missing_tables<'a>(translator: &Translator<'a>) -> (Vec<&'a Table>, Vec<Table>) {
-    let pair = |source: &'a Table| {
+fn missing_tables<'a>(
+    translator: &TableTranslator<'a>,
+) -> (Vec<&'a DefinedTable>, Vec<DefinedTable>) {
+    let pair = |source: &'a DefinedTable| {
         let name = translator.names.get(&source.name)?;
         if translator.target.table(name).is_some() {
             return None;
@@ -257,7 +270,11 @@ fn missing_tables<'a>(translator: &Translator<'a>) -> (Vec<&'a Table>, Vec<Table
 /// catalog alone.
 ///
 /// Otherwise its columns or key depend on the change records, and the sink must create it.
-fn is_created_early(translator: &Translator<'_>, source: &Table, name: &TableName) -> bool {
+fn is_created_early(
+    translator: &TableTranslator<'_>,
+    source: &DefinedTable,
+    name: &TableName,
+) -> bool {
     let is_stored =
         |name: &String| source.column(name).is_some_and(|column| column.generated.is_empty());
     translator.is_same_engine()
@@ -278,7 +295,7 @@ fn is_portable_partitioning(clause: &str) -> bool {
 
 /// Returns true if a new table is expected to get the partitions of `source`. The end of the first
 /// copy reports if it has not.
-fn gets_partitions(translator: &Translator<'_>, source: &Table) -> bool {
+fn gets_partitions(translator: &TableTranslator<'_>, source: &DefinedTable) -> bool {
     let is_possible = match translator.target.engine {
         Engine::MySql => is_portable_partitioning(&source.partitioning),
         Engine::Postgres => translator.has_column_rules,
@@ -294,7 +311,7 @@ fn gets_partitions(translator: &Translator<'_>, source: &Table) -> bool {
 ///
 /// It omits default and identity clauses that could make the whole statement fail. Those are added
 /// after the initial snapshot.
-fn first_form(engine: Engine, source: &Table, wanted: &Column) -> Column {
+fn first_form(engine: Engine, source: &DefinedTable, wanted: &DefinedColumn) -> DefinedColumn {
     let mut column = wanted.clone();
     if engine == Engine::Postgres {
         column.default.clear();
@@ -307,18 +324,18 @@ fn first_form(engine: Engine, source: &Table, wanted: &Column) -> Column {
 }
 
 fn creation(
-    translator: &Translator<'_>,
-    source: &Table,
-    table: &Table,
+    translator: &TableTranslator<'_>,
+    source: &DefinedTable,
+    table: &DefinedTable,
     is_created_early: bool,
 ) -> String {
-    let Translator { source: catalog, target, is_full, .. } = translator;
+    let TableTranslator { source: catalog, target, is_full, .. } = translator;
     let engine = target.engine;
     let is_verbatim = engine == Engine::MySql
         && is_created_early
         && *is_full
         && catalog.is_mariadb == target.is_mariadb;
-    let definition = |column: &Column| match source.column(&column.name) {
+    let definition = |column: &DefinedColumn| match source.column(&column.name) {
         Some(own)
             if is_verbatim
                 && own.identity == column.identity
@@ -329,15 +346,16 @@ fn creation(
         _ => column.definition(engine),
     };
 
-    let column = |own: &Column| NewColumn { name: own.name.clone(), definition: definition(own) };
-    let new = NewTable {
+    let column =
+        |own: &DefinedColumn| NewColumn { name: own.name.clone(), definition: definition(own) };
+    let new = TableToCreate {
         name: table.name.clone(),
         columns: table.columns.iter().map(column).collect(),
         key: table.key.clone(),
         options: if is_verbatim {
             format!("{} {}", source.options, table.partitioning)
         } else {
-            NewTable::marker(&Generation::mint().to_string())
+            TableToCreate::marker(&Generation::mint().to_string())
         },
     };
     new.script(engine)

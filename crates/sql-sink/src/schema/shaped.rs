@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use highwater_cdc::rules::shape::{MaskSpec, ShapeSpec, TableShape};
 use highwater_destination::selection::Selection;
 
-use super::model::{Catalog, Column, Object, ObjectKind, Table};
+use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};
 use super::text::mentions;
 use crate::record::TableName;
 use crate::types::Engine;
@@ -37,7 +37,7 @@ struct TableRules {
 }
 
 impl TableRules {
-    fn of(table: &Table, shape: &TableShape, is_folded: bool) -> Self {
+    fn of(table: &DefinedTable, shape: &TableShape, is_folded: bool) -> Self {
         let mut rules = Self { is_filtered: shape.condition().is_some(), ..Self::default() };
         let folded = |name: &String| if is_folded { name.to_lowercase() } else { name.clone() };
 
@@ -86,7 +86,7 @@ impl TableRules {
     }
 
     /// Returns true if the copy's rows obey an index or a constraint.
-    fn can_keep(&self, object: &Object, parent: &Self) -> bool {
+    fn can_keep(&self, object: &IndexOrConstraint, parent: &Self) -> bool {
         use CopiedValues::{Absent, Ambiguous, Nulls};
 
         let mut values = object.columns.iter().map(|name| self.values_of(name));
@@ -108,7 +108,7 @@ impl TableRules {
         }
     }
 
-    fn apply_to_object(&self, engine: Engine, object: &mut Object, parent: &Self) {
+    fn apply_to_object(&self, engine: Engine, object: &mut IndexOrConstraint, parent: &Self) {
         object.is_unkept = !self.can_keep(object, parent);
         for name in &mut object.columns {
             self.rename(name);
@@ -131,7 +131,7 @@ impl TableRules {
         };
     }
 
-    fn apply_to_column(&self, engine: Engine, column: &mut Column) {
+    fn apply_to_column(&self, engine: Engine, column: &mut DefinedColumn) {
         let values = self.values_of(&column.name);
         if values != CopiedValues::Original {
             // A default is the original value of every row that was inserted without one.
@@ -217,7 +217,7 @@ fn token_length(engine: Engine, sql: &str) -> usize {
     sql.len()
 }
 
-impl Catalog {
+impl DefinitionCatalog {
     /// Applies a sink's rules. `is_folded` tells whether the names were converted to lower case.
     pub(super) fn apply_shape(&mut self, selection: &Selection, is_folded: bool) {
         if selection.shape().is_empty() {

@@ -2,7 +2,7 @@
 //! table `highwater_tables`.
 //!
 //! The key of a table's row is `+` followed by the table's name. The row whose key is just `+`
-//! holds the state of the whole pipeline. The rows `+.000` and so on hold the parts of its [`Ledger`].
+//! holds the state of the whole pipeline. The rows `+.000` and so on hold the parts of its [`DefinitionLedger`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
 use super::changes::Created;
-use super::definitions::Ledger;
+use super::definitions::DefinitionLedger;
 use crate::error::Result;
 use crate::evolve::Mapping;
 use crate::record::{TableName, source_table};
@@ -32,7 +32,7 @@ const PART_BYTES: usize = 60_000;
 /// The pipeline-wide state of schema copying, which is stored in the target's `highwater_tables`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Pipeline {
+pub(super) struct SchemaCopyState {
     /// Whether all source columns are replicated, because `highwater replicate` found no rule that
     /// excludes or masks one.
     pub(super) has_all_columns: bool,
@@ -79,12 +79,12 @@ impl Managed {
 
 /// Everything that is stored about the objects that one sink has created.
 #[derive(Default)]
-pub(super) struct Records {
+pub(super) struct CreationRecords {
     pub(super) managed: Vec<Managed>,
-    pub(super) ledger: Ledger,
+    pub(super) ledger: DefinitionLedger,
 }
 
-impl Records {
+impl CreationRecords {
     /// Returns the query for the rows of the sink whose name is the literal `connector`.
     pub(super) fn query(connector: &str) -> String {
         format!(
@@ -128,26 +128,28 @@ impl Store<'_> {
         Ok(self.target.query(&sql).await?.into_iter().filter_map(pair).collect())
     }
 
-    pub(super) async fn pipeline(&mut self) -> Result<Pipeline> {
+    pub(super) async fn pipeline(&mut self) -> Result<SchemaCopyState> {
         let rows = self.rows("= '+'").await?;
         Ok(rows.values().find_map(|json| serde_json::from_str(json).ok()).unwrap_or_default())
     }
 
-    pub(super) async fn set_pipeline(&mut self, pipeline: &Pipeline) -> Result<()> {
+    pub(super) async fn set_pipeline(&mut self, pipeline: &SchemaCopyState) -> Result<()> {
         self.target.store_row("'+'", &serde_json::to_string(pipeline).unwrap_or_default()).await
     }
 
-    pub(super) async fn records(&mut self) -> Result<Records> {
-        Ok(Records::parse(self.target.query(&Records::query(&literal(self.connector))).await?))
+    pub(super) async fn records(&mut self) -> Result<CreationRecords> {
+        Ok(CreationRecords::parse(
+            self.target.query(&CreationRecords::query(&literal(self.connector))).await?,
+        ))
     }
 
-    pub(super) async fn ledger(&mut self) -> Result<Ledger> {
+    pub(super) async fn ledger(&mut self) -> Result<DefinitionLedger> {
         let json: String = self.rows(&format!("LIKE '{LEDGER}%'")).await?.into_values().collect();
         Ok(serde_json::from_str(&json).unwrap_or_default())
     }
 
     /// Replaces the ledger. No transaction may be open.
-    pub(super) async fn set_ledger(&mut self, ledger: &Ledger) -> Result<()> {
+    pub(super) async fn set_ledger(&mut self, ledger: &DefinitionLedger) -> Result<()> {
         let json = serde_json::to_string(ledger).unwrap_or_default();
         let stored = self.rows(&format!("LIKE '{LEDGER}%'")).await?.len();
         let mut rest = json.as_str();

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use highwater_database::conversion::ZeroDates;
 use highwater_destination::selection::Selection;
 
-use super::links::Links;
-use super::model::{Catalog, Column, Omission, Prerequisite, Reason, Table};
+use super::links::KeyLinks;
+use super::model::{
+    DefinedColumn, DefinedTable, DefinitionCatalog, Omission, Prerequisite, Reason,
+};
 use super::objects::SharedNames;
-use super::prerequisites::Relocation;
+use super::prerequisites::SchemaRelocation;
 use super::text::{mentions, short_name, words};
 use super::{behaviour, defaults};
 use crate::record::TableName;
@@ -18,12 +20,12 @@ use crate::types::{ColumnType, Engine, SqlType, TEXTUAL_TIME, declare};
 
 /// Derives the definitions of target tables from their source tables, using both catalogs and the
 /// sink's settings.
-pub(super) struct Translator<'a> {
-    pub(super) source: &'a Catalog,
-    pub(super) target: &'a Catalog,
+pub(super) struct TableTranslator<'a> {
+    pub(super) source: &'a DefinitionCatalog,
+    pub(super) target: &'a DefinitionCatalog,
     /// The full name of the target table of each source table.
     pub(super) names: &'a BTreeMap<TableName, TableName>,
-    pub(super) relocation: Relocation,
+    pub(super) relocation: SchemaRelocation,
     pub(super) is_full: bool,
     pub(super) write_mode: WriteMode,
     /// Whether the source connector may exclude or mask columns. A generated column that is
@@ -35,21 +37,21 @@ pub(super) struct Translator<'a> {
     pub(super) zero_dates: ZeroDates,
     /// The source columns that foreign keys connect. Empty unless the foreign keys are translated
     /// to another engine.
-    pub(super) links: Links<'a>,
+    pub(super) links: KeyLinks<'a>,
     pub(super) shared_names: SharedNames,
 }
 
 /// The definition that a target table should have.
 #[derive(Default)]
-pub(super) struct Wanted {
-    pub(super) table: Table,
+pub(super) struct WantedDefinition {
+    pub(super) table: DefinedTable,
     /// The PostgreSQL enum types and sequences to create for the table's MySQL `ENUM` and
     /// `AUTO_INCREMENT` columns.
     pub(super) prerequisites: Vec<Prerequisite>,
     pub(super) omissions: Vec<Omission>,
 }
 
-impl Wanted {
+impl WantedDefinition {
     fn omit(&mut self, reason: Reason, kind: &str, name: String, definition: &str) {
         self.omissions.push(Omission {
             reason,
@@ -62,7 +64,7 @@ impl Wanted {
 
 /// Returns a version of `column` with a built-in type and a collation that compares text exactly.
 /// The new version accepts all values of the original.
-pub(super) fn plain(target: &Catalog, column: &Column) -> Column {
+pub(super) fn plain(target: &DefinitionCatalog, column: &DefinedColumn) -> DefinedColumn {
     let declared = match target.engine {
         _ if !column.is_custom => &column.declared,
         Engine::Postgres if column.base.is_empty() => "text",
@@ -72,17 +74,17 @@ pub(super) fn plain(target: &Catalog, column: &Column) -> Column {
     };
 
     let collation = if column.collation.is_empty() { "" } else { target.exact_collation() };
-    Column {
+    DefinedColumn {
         name: column.name.clone(),
         declared: declared.to_owned(),
         collation: collation.to_owned(),
         is_nullable: column.is_nullable,
         generated: column.generated.clone(),
-        ..Column::default()
+        ..DefinedColumn::default()
     }
 }
 
-impl Translator<'_> {
+impl TableTranslator<'_> {
     pub(super) fn is_same_engine(&self) -> bool {
         self.source.dialect() == self.target.dialect()
     }
@@ -98,16 +100,16 @@ impl Translator<'_> {
 
     /// Predicts the definition of the target table that the sink will create from the change
     /// records of `source`.
-    pub(super) fn predicted(&self, source: &Table, name: &TableName) -> Table {
+    pub(super) fn predicted(&self, source: &DefinedTable, name: &TableName) -> DefinedTable {
         let from = self.source.engine;
         let to = self.target.engine;
         let names = [source.name.to_string()];
-        let is_delivered = |column: &&Column| {
+        let is_delivered = |column: &&DefinedColumn| {
             (from == Engine::MySql || column.generated.is_empty())
                 && !self.selection.excludes_column(&names, &column.name)
         };
         let textual_times = self.links.textual_times(self.source, &source.name);
-        let column = |column: &Column| {
+        let column = |column: &DefinedColumn| {
             let is_key = source.key.contains(&column.name);
             let mut parsed = ColumnType::parse(self.source.dialect(), &column.declared);
             if let (Engine::MySql, SqlType::Time(digits)) = (from, parsed.kind) {
@@ -121,23 +123,31 @@ impl Translator<'_> {
             };
             let is_text = matches!(ColumnType::parse(to.into(), &declared).kind, SqlType::Text(_));
             let collation = if is_text { self.target.exact_collation() } else { "" }.to_owned();
-            Column {
+            DefinedColumn {
                 name: column.name.clone(),
                 declared,
                 collation,
                 is_nullable: !is_key,
-                ..Column::default()
+                ..DefinedColumn::default()
             }
         };
         let columns = source.columns.iter().filter(is_delivered).map(column).collect();
-        Table { name: name.clone(), columns, key: source.key.clone(), ..Table::default() }
+        DefinedTable {
+            name: name.clone(),
+            columns,
+            key: source.key.clone(),
+            ..DefinedTable::default()
+        }
     }
 
     /// Returns the definition that the existing target table `actual` should get.
-    pub(super) fn wanted(&self, source: &Table, actual: &Table) -> Wanted {
-        let table =
-            Table { name: actual.name.clone(), key: source.key.clone(), ..Table::default() };
-        let mut wanted = Wanted { table, ..Wanted::default() };
+    pub(super) fn wanted(&self, source: &DefinedTable, actual: &DefinedTable) -> WantedDefinition {
+        let table = DefinedTable {
+            name: actual.name.clone(),
+            key: source.key.clone(),
+            ..DefinedTable::default()
+        };
+        let mut wanted = WantedDefinition { table, ..WantedDefinition::default() };
         for column in &source.columns {
             let column = self.column(source, column, actual, &mut wanted);
             wanted.table.columns.extend(column);
@@ -174,11 +184,11 @@ impl Translator<'_> {
 
     fn column(
         &self,
-        table: &Table,
-        source: &Column,
-        actual: &Table,
-        wanted: &mut Wanted,
-    ) -> Option<Column> {
+        table: &DefinedTable,
+        source: &DefinedColumn,
+        actual: &DefinedTable,
+        wanted: &mut WantedDefinition,
+    ) -> Option<DefinedColumn> {
         let name = format!("{}.{}", table.name, source.name);
         let existing = actual.column(&source.name);
         let is_generated_already = existing.is_some_and(|column| !column.generated.is_empty());
@@ -217,7 +227,7 @@ impl Translator<'_> {
                 let definition = format!("NOT NULL DEFAULT {}", source.default);
                 wanted.omit(Reason::Unsupported, "NOT NULL of column", name, &definition);
             }
-            return Some(Column { is_nullable: true, ..column });
+            return Some(DefinedColumn { is_nullable: true, ..column });
         }
 
         let has_counter = source.has_counter();
@@ -271,7 +281,7 @@ impl Translator<'_> {
 
     /// Returns a target column with the same name and type as `source`. Used when the source and
     /// the target have the same engine.
-    fn copied_type(&self, source: &Column) -> Column {
+    fn copied_type(&self, source: &DefinedColumn) -> DefinedColumn {
         let is_known = |name: &str| self.target.collations.iter().any(|known| known == name);
         let collation = match source.collation.strip_prefix(" COLLATE ") {
             Some(name) if self.target.engine == Engine::MySql && !is_known(name) => {
@@ -280,14 +290,14 @@ impl Translator<'_> {
             _ => self.relocation.apply(&source.collation),
         };
 
-        Column {
+        DefinedColumn {
             name: source.name.clone(),
             declared: self.relocation.apply(&source.declared),
             collation,
             is_custom: source.is_custom,
             base: source.base.clone(),
             labels: source.labels.clone(),
-            ..Column::default()
+            ..DefinedColumn::default()
         }
     }
 
@@ -295,11 +305,11 @@ impl Translator<'_> {
     /// sink chose, unless the source column is an enum.
     fn translated_type(
         &self,
-        table: &Table,
-        source: &Column,
-        actual: &Column,
-        wanted: &mut Wanted,
-    ) -> Column {
+        table: &DefinedTable,
+        source: &DefinedColumn,
+        actual: &DefinedColumn,
+        wanted: &mut WantedDefinition,
+    ) -> DefinedColumn {
         let engine = self.target.engine;
         let mut column = plain(self.target, actual);
         if !actual.is_custom {
@@ -360,7 +370,7 @@ impl Translator<'_> {
     }
 
     /// Returns the domain type of a PostgreSQL column, if the domain has a constraint or a default.
-    fn constrained_domain(&self, column: &Column) -> Option<&Prerequisite> {
+    fn constrained_domain(&self, column: &DefinedColumn) -> Option<&Prerequisite> {
         self.source.prerequisites.iter().find(|known| {
             known.sql.starts_with("CREATE DOMAIN")
                 && known.references.contains(&column.declared)
@@ -370,7 +380,12 @@ impl Translator<'_> {
 
     /// Makes `column` auto-incrementing, with `AUTO_INCREMENT`, an identity clause or a sequence.
     /// Returns false if the target's engine does not allow that for this column.
-    fn add_counter(&self, source: &Table, column: &mut Column, wanted: &mut Wanted) -> bool {
+    fn add_counter(
+        &self,
+        source: &DefinedTable,
+        column: &mut DefinedColumn,
+        wanted: &mut WantedDefinition,
+    ) -> bool {
         let engine = self.target.engine;
         let kind = ColumnType::parse(engine.into(), &column.declared).kind;
         let step = source.column(&column.name).and_then(|own| own.increment);
@@ -407,7 +422,7 @@ impl Translator<'_> {
 }
 
 /// Returns the column that becomes `AUTO_INCREMENT`. MySQL allows one, which cannot be NULL.
-pub(super) fn mysql_counter(source: &Table) -> Option<&Column> {
+pub(super) fn mysql_counter(source: &DefinedTable) -> Option<&DefinedColumn> {
     let counters = source.columns.iter().filter(|own| own.has_counter() && !own.is_nullable);
     counters.min_by_key(|own| source.key.first() != Some(&own.name))
 }

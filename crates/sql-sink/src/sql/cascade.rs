@@ -1,7 +1,7 @@
 //! Builds the SQL that replays a foreign key action, such as `ON DELETE CASCADE`, on a child table
 //! in the target.
 
-use super::key_list::{KeyColumn, KeyList};
+use super::key_list::{KeyList, KeyListColumn};
 use super::spelling::{Spelling, may_equal};
 use super::whole_row::Values;
 use super::{Column, Table, join, literal, typed_literal};
@@ -230,7 +230,8 @@ impl ChildRows<'_> {
     /// Returns the SQL condition that a child row's foreign key columns equal one of `parents`.
     fn refer_to(&self, parents: &[KeyValues]) -> String {
         let engine = self.engine;
-        let column = |column: &&Column| KeyColumn::new(engine, self.quoted(column), Some(*column));
+        let column =
+            |column: &&Column| KeyListColumn::new(engine, self.quoted(column), Some(*column));
         let literals = |values: &KeyValues| {
             let pairs = self.columns.iter().zip(values);
             pairs.map(|(column, text)| typed_literal(engine, column, text)).collect()

@@ -14,14 +14,14 @@ pub(crate) const MAX_KEYS: usize = 500;
 const MAX_ALTERNATIVES: usize = 100;
 
 /// A column of a key.
-pub(super) struct KeyColumn {
+pub(super) struct KeyListColumn {
     /// The quoted name, with the table's alias if it has one.
     name: String,
     /// Whether `IN` compares the column's values exactly as `=` does.
     is_listable: bool,
 }
 
-impl KeyColumn {
+impl KeyListColumn {
     pub(super) fn new(engine: Engine, name: String, column: Option<&Column>) -> Self {
         // MySQL's IN does not support JSON, and converts times and bits by rules of its own.
         let is_plain = |column: &Column| {
@@ -41,7 +41,7 @@ impl KeyColumn {
 /// The columns by which a statement finds its rows.
 pub(super) struct KeyList {
     pub(super) engine: Engine,
-    pub(super) columns: Vec<KeyColumn>,
+    pub(super) columns: Vec<KeyListColumn>,
     /// Whether the columns are known to have an index.
     pub(super) is_indexed: bool,
 }
@@ -81,7 +81,7 @@ impl KeyList {
         format!("(IF({lists}, 1, 0) AND ({alternatives}))")
     }
 
-    fn sole_column(&self) -> Option<&KeyColumn> {
+    fn sole_column(&self) -> Option<&KeyListColumn> {
         match &self.columns[..] {
             [column] if column.is_listable => Some(column),
             _ => None,
@@ -90,7 +90,7 @@ impl KeyList {
 }
 
 /// Returns the condition that `column` has the value at index `at` of one of `keys`.
-fn listed(column: &KeyColumn, at: usize, keys: &[Vec<String>]) -> String {
+fn listed(column: &KeyListColumn, at: usize, keys: &[Vec<String>]) -> String {
     let values = keys.iter().filter_map(|key| key.get(at));
     format!("{} IN ({})", column.name, join(values, ", ", String::clone))
 }
@@ -104,7 +104,7 @@ mod tests {
     fn plan(engine: Engine, listable: &[bool], is_indexed: bool) -> (String, usize) {
         let mut columns = Vec::new();
         for (name, is_listable) in ["a", "b"].into_iter().zip(listable) {
-            columns.push(KeyColumn { name: name.to_owned(), is_listable: *is_listable });
+            columns.push(KeyListColumn { name: name.to_owned(), is_listable: *is_listable });
         }
 
         let list = KeyList { engine, columns, is_indexed };

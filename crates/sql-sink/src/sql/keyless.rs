@@ -13,7 +13,7 @@ use crate::record::{Action, Row};
 use crate::types::Engine;
 
 /// The net effect of changes on one row. An insert has no old row, and a delete has no new row.
-struct Effect<'a> {
+struct NetEffect<'a> {
     old: Option<&'a Row>,
     new: Option<&'a Row>,
 }
@@ -40,7 +40,7 @@ pub(crate) fn net_steps<'a>(
 
     let written = binding.written().count();
     let is_whole = |row: &Row| present(row).count() == written;
-    let mut effects = Vec::<Effect<'a>>::new();
+    let mut effects = Vec::<NetEffect<'a>>::new();
     let mut by_new_row = HashMap::<_, Vec<_>>::new();
     for (_, action) in changes {
         let (old, new) = match *action {
@@ -57,7 +57,7 @@ pub(crate) fn net_steps<'a>(
         let at = replaced.and_then(|old| by_new_row.get_mut(old)?.pop()).unwrap_or(effects.len());
         match effects.get_mut(at) {
             Some(earlier) => earlier.new = new,
-            None => effects.push(Effect { old, new }),
+            None => effects.push(NetEffect { old, new }),
         }
 
         if let Some(new) = new {
@@ -68,7 +68,7 @@ pub(crate) fn net_steps<'a>(
     // MySQL has no row address, so it cannot update many rows to different values in one scan.
     let replaces = engine == Engine::MySql && !binding.has_own_columns();
     let mut steps = Vec::new();
-    for Effect { old, new } in effects {
+    for NetEffect { old, new } in effects {
         let mut add = |verb, old, new| add_to_step(&mut steps, binding, verb, old, new);
         match (old, new) {
             (Some(old), Some(new)) if replaces && is_whole(new) => {

@@ -36,7 +36,7 @@ pub(crate) use key_list::MAX_KEYS;
 pub(crate) use keyless::{merge_runs, net_steps};
 pub(crate) use mysql_keyless::BulkChange;
 pub(crate) use net::{Coupling, Reordering, UniqueValues, net_changes};
-pub(crate) use new_table::{NewColumn, NewTable};
+pub(crate) use new_table::{NewColumn, TableToCreate};
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys, removal_count};
 pub(crate) use spelling::Spelling;
 pub(crate) use stages::{Ancestry, Footprint, Link, ParentEffect, RowChange, TableColumns, stages};

@@ -1,7 +1,7 @@
 //! Builds the MySQL statements for a group of row changes, with values as literals. One insert or
 //! delete statement covers many rows.
 
-use super::key_list::{KeyColumn, KeyList};
+use super::key_list::{KeyList, KeyListColumn};
 use super::mysql_keyless::change_one;
 use super::{Column, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join, literal};
 use crate::record::Row;
@@ -82,7 +82,7 @@ fn by_key<'a>(step: &Step<'_>, alias: &str, [head, tail]: [&str; 2]) -> Vec<Stat
     let binding = step.binding;
     let column = |at: &usize| {
         let name = format!("{alias}{}", binding.quoted(*at));
-        KeyColumn::new(Engine::MySql, name, binding.column(*at))
+        KeyListColumn::new(Engine::MySql, name, binding.column(*at))
     };
     let columns = binding.shape.key.iter().map(column).collect();
     let list = KeyList { engine: Engine::MySql, columns, is_indexed: binding.has_unique_key };

@@ -118,7 +118,7 @@ fn branch(step: &Step<'_>, row: &Row, at: usize) -> String {
 }
 
 /// The updates or deletes that have identical old rows, in a table without a key.
-struct Copies<'a> {
+struct IdenticalRows<'a> {
     old: &'a Row,
     /// The new row of each change. For a delete, the entry is the old row.
     new: Vec<&'a Row>,
@@ -133,7 +133,7 @@ struct Copies<'a> {
 /// duplicates first.
 pub(crate) struct BulkChange<'s, 'a> {
     step: &'s Step<'a>,
-    rows: Vec<Copies<'a>>,
+    rows: Vec<IdenticalRows<'a>>,
 }
 
 impl<'s, 'a> BulkChange<'s, 'a> {
@@ -167,7 +167,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
             }
 
             if let Some(group) = groups.last_mut() {
-                group.rows.push(Copies { old, new, is_produced: produced.contains(old) });
+                group.rows.push(IdenticalRows { old, new, is_produced: produced.contains(old) });
             }
         }
         groups
@@ -251,7 +251,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
 
     /// Returns the statements that change every duplicate of the old rows in `shared`, in one table
     /// scan.
-    fn change_all(&self, shared: &[&Copies<'a>]) -> Vec<Statement<'a>> {
+    fn change_all(&self, shared: &[&IdenticalRows<'a>]) -> Vec<Statement<'a>> {
         if shared.is_empty() {
             return Vec::new();
         }

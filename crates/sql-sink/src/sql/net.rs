@@ -43,13 +43,13 @@ pub(crate) struct Reordering {
 }
 
 /// The positions of a record's key cells, in an order that all records of the table share.
-struct Key {
+struct KeyPositions {
     columns: Vec<usize>,
     /// The number of leading columns whose equality is decided by their text.
     exact: usize,
 }
 
-impl Key {
+impl KeyPositions {
     /// Returns `None` unless the records' key is the table's first, and has an exact column.
     fn of(binding: &Binding) -> Option<Self> {
         let names = binding.table.keys.first()?;
@@ -125,7 +125,7 @@ pub(crate) fn net_changes<'a>(
     let mut keys = HashMap::new();
     let mut coupling = Coupling::None;
     for (binding, _) in changes {
-        keys.entry(binding.shape.id).or_insert_with(|| Key::of(binding));
+        keys.entry(binding.shape.id).or_insert_with(|| KeyPositions::of(binding));
         coupling = coupling.max(binding.table.reordering.coupling);
     }
 

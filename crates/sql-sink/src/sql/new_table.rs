@@ -6,7 +6,7 @@ use crate::types::Engine;
 
 /// The definition of a table that the target lacks.
 #[derive(Clone)]
-pub(crate) struct NewTable {
+pub(crate) struct TableToCreate {
     pub(crate) name: TableName,
     pub(crate) columns: Vec<NewColumn>,
     /// The names of the primary key's columns, in the order of its index.
@@ -22,7 +22,7 @@ pub(crate) struct NewColumn {
     pub(crate) definition: String,
 }
 
-impl NewTable {
+impl TableToCreate {
     /// Returns the option by which the sink recognizes a MySQL table after a rename.
     pub(crate) fn marker(token: &str) -> String {
         format!("COMMENT='{MARKER}{token}'")

@@ -7,13 +7,13 @@ use crate::types::{Engine, SqlType};
 
 /// The array parameters of a statement, which it reads as a table named `s`. In that table, `n3` is
 /// column 3 of the new row, and `o3` is column 3 of the old row.
-struct Source<'s, 'a> {
+struct ArraySource<'s, 'a> {
     step: &'s Step<'a>,
     old: &'s [usize],
     new: &'s [usize],
 }
 
-impl<'a> Source<'_, 'a> {
+impl<'a> ArraySource<'_, 'a> {
     fn names(&self) -> impl Iterator<Item = String> {
         let old = self.old.iter().map(|at| format!("o{at}"));
         old.chain(self.new.iter().map(|at| format!("n{at}")))
@@ -80,7 +80,7 @@ fn column_list(names: &str) -> String {
 }
 
 fn insert<'a>(step: &Step<'a>, tail: &str, count: Count) -> Statement<'a> {
-    let source = Source { step, old: &[], new: &step.columns };
+    let source = ArraySource { step, old: &[], new: &step.columns };
     let sql = format!(
         "INSERT INTO {}{} OVERRIDING SYSTEM VALUE SELECT {} FROM {}{tail}",
         step.binding.name,
@@ -94,7 +94,7 @@ fn insert<'a>(step: &Step<'a>, tail: &str, count: Count) -> Statement<'a> {
 pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>> {
     let table = &step.binding.rows;
     let key = &step.binding.shape.key;
-    let by_key = Source { step, old: &[], new: key };
+    let by_key = ArraySource { step, old: &[], new: key };
     let is_new = || has_key(step, 't', 'n');
     let mut statements = match step.verb {
         Verb::Insert => vec![insert(step, "", Count::Ignored)],
@@ -149,7 +149,7 @@ fn listing<'a>(step: &Step<'a>) -> Option<Statement<'a>> {
     let columns = list.indexes(step)?;
     let stored = |at: &usize| Some(format!("s.n{at}::{}", step.binding.column(*at)?.declared));
     let values = columns.iter().map(stored).collect::<Option<Vec<_>>>()?;
-    let source = Source { step, old: &[], new: &columns };
+    let source = ArraySource { step, old: &[], new: &columns };
     let sql = match step.verb {
         // No other row has the listed values if they are the whole key.
         Verb::Delete if columns.len() == step.binding.shape.key.len() => {
@@ -170,7 +170,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
     let mut conditions = vec![is_new.clone()];
     if moves {
         // After a replay or a soft delete, another row can have the new key.
-        let source = Source { step, old: key, new: key };
+        let source = ArraySource { step, old: key, new: key };
         let is_old = has_key(step, 't', 'o');
         let rows = source.relation();
         let moved = has_key(step, 'm', 'o');
@@ -190,7 +190,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
     statements.extend(renumbering(step, moves));
     let set = assignments(step, |at| value(step, 'n', at));
     if !set.is_empty() {
-        let source = Source { step, old: if moves { key } else { &[] }, new: &step.columns };
+        let source = ArraySource { step, old: if moves { key } else { &[] }, new: &step.columns };
         for condition in conditions {
             let sql =
                 format!("UPDATE {table} t SET {set} FROM {} WHERE {condition}", source.relation());
@@ -216,7 +216,7 @@ fn renumbering<'a>(step: &Step<'a>, moves: bool) -> Option<Statement<'a>> {
     let differs = |at| format!("t.{} <> {}", step.binding.quoted(at), value(step, 'n', at));
     let differs = Some(join(identities, " OR ", differs)).filter(|sql| !sql.is_empty())?;
     let (old, side) = if moves { (&step.binding.shape.key[..], 'o') } else { (&[][..], 'n') };
-    let source = Source { step, old, new: &step.columns };
+    let source = ArraySource { step, old, new: &step.columns };
     let found = format!("{} WHERE {} AND ({differs})", source.relation(), has_key(step, 't', side));
     Some(source.statement(replacement(step, &found), Count::Displaced))
 }
@@ -258,7 +258,8 @@ fn change_without_key<'a>(step: &Step<'a>) -> Statement<'a> {
     let table = &step.binding.rows;
     let matched = step.matched();
     let is_update = step.verb == Verb::UpdateOne;
-    let source = Source { step, old: &matched, new: if is_update { &step.columns } else { &[] } };
+    let source =
+        ArraySource { step, old: &matched, new: if is_update { &step.columns } else { &[] } };
     let found = if step.rows.len() == 1 { one_row(&source) } else { many_rows(&source) };
     let found = format!("({found}) s WHERE t.tableoid = s.part AND t.ctid = s.place");
     let set = assignments(step, |at| value(step, 'n', at));
@@ -288,8 +289,8 @@ fn is_searchable(step: &Step<'_>, at: usize) -> bool {
 
 /// Returns a query for the physical location (`tableoid` and `ctid`) of one table row that equals
 /// the old row. Used when the statement applies a single change.
-fn one_row(source: &Source<'_, '_>) -> String {
-    let Source { step, old: matched, .. } = *source;
+fn one_row(source: &ArraySource<'_, '_>) -> String {
+    let ArraySource { step, old: matched, .. } = *source;
     let equal = |at: &usize| {
         let name = step.binding.quoted(*at);
         let value = old_value(step, *at);
@@ -313,8 +314,8 @@ fn one_row(source: &Source<'_, '_>) -> String {
 
 /// Returns a query that finds the physical location of a matching table row for each old row.
 /// Identical old rows are matched with different table rows.
-fn many_rows(source: &Source<'_, '_>) -> String {
-    let Source { step, old: matched, .. } = *source;
+fn many_rows(source: &ArraySource<'_, '_>) -> String {
+    let ArraySource { step, old: matched, .. } = *source;
     let stored = |at: &usize| format!("m.{}", step.binding.quoted(*at));
     let old = |at: &usize| old_value(step, *at);
     let image = |values: String| format!("ROW({values})::text COLLATE \"C\"");

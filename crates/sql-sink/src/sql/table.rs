@@ -7,7 +7,7 @@ use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
 use serde::{Deserialize, Serialize};
 
-use super::{NewColumn, NewTable, Reordering, ValueList, join, literal};
+use super::{NewColumn, Reordering, TableToCreate, ValueList, join, literal};
 use crate::error::{Cause, Result, SinkError, bad_record, code, stop};
 use crate::record::{Cell, Row, Shape, TableName};
 use crate::settings::{Evolution, Level, Settings};
@@ -487,17 +487,17 @@ pub(crate) fn creation(
     collation: &str,
     shape: &Shape,
     token: Option<&str>,
-) -> NewTable {
+) -> TableToCreate {
     let is_typed = |at: &usize| shape.columns[*at].column_type.kind != SqlType::Unknown;
     let column = |at: usize| NewColumn {
         name: shape.columns[at].name.clone(),
         definition: definition(engine, collation, shape, at, true),
     };
-    NewTable {
+    TableToCreate {
         name: shape.table.clone(),
         columns: (0..shape.columns.len()).filter(is_typed).map(column).collect(),
         key: shape.key.iter().map(|at| shape.columns[*at].name.clone()).collect(),
-        options: token.map(NewTable::marker).unwrap_or_default(),
+        options: token.map(TableToCreate::marker).unwrap_or_default(),
     }
 }
 

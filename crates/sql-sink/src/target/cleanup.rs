@@ -27,7 +27,7 @@ pub(crate) struct Cleanup<'a> {
 }
 
 /// A foreign key, trigger, rule or partition through which a delete can reach another table.
-struct Link {
+struct CleanupLink {
     description: String,
     /// The SQL statement that removes this foreign key, trigger, rule or partition.
     removal: String,
@@ -41,7 +41,7 @@ struct Link {
     can_suspend: bool,
 }
 
-impl Link {
+impl CleanupLink {
     fn read(row: Vec<String>) -> Option<Self> {
         let [description, removal, reaches, unmeasured, suspends] = row.try_into().ok()?;
         let [is_unmeasured, can_suspend] = [unmeasured, suspends].map(|flag| flag == "t");
@@ -50,9 +50,9 @@ impl Link {
 }
 
 /// The result of one attempt to remove rows from a PostgreSQL table without changing other tables.
-enum Outcome<'a> {
+enum CleanupOutcome<'a> {
     Removed(u64),
-    RolledBack(&'a Link),
+    RolledBack(&'a CleanupLink),
 }
 
 /// SQL common table expressions that list the tables from which rows are being removed, and their
@@ -169,11 +169,11 @@ impl Target {
         let mut links = Vec::new();
         for binding in cleanup.tables {
             let sql = super::mysql_catalog::removal_triggers(&binding.table.name);
-            links.extend(self.query(&sql).await?.into_iter().filter_map(Link::read));
+            links.extend(self.query(&sql).await?.into_iter().filter_map(CleanupLink::read));
         }
 
         // Only a user with the TRIGGER privilege sees the names.
-        let unnamed = Link {
+        let unnamed = CleanupLink {
             description: "a trigger".to_owned(),
             removal: "drop the trigger that SHOW TRIGGERS lists for an administrator".to_owned(),
             reaches: String::new(),
@@ -209,18 +209,20 @@ impl Target {
 
         self.execute("SAVEPOINT cleanup").await?;
         let rows = match self.measured(cleanup, &own, &links).await? {
-            Outcome::Removed(rows) => rows,
-            Outcome::RolledBack(link) if link.can_suspend && settings.checks_foreign_keys => {
+            CleanupOutcome::Removed(rows) => rows,
+            CleanupOutcome::RolledBack(link)
+                if link.can_suspend && settings.checks_foreign_keys =>
+            {
                 self.suspended(cleanup, &own, link).await?
             }
-            Outcome::RolledBack(link) => return Err(reaches_other_table(cleanup, link, "")),
+            CleanupOutcome::RolledBack(link) => return Err(reaches_other_table(cleanup, link, "")),
         };
         self.execute("RELEASE SAVEPOINT cleanup").await.map(|_| rows)
     }
 
-    async fn links(&mut self, own: &str) -> Result<Vec<Link>> {
+    async fn links(&mut self, own: &str) -> Result<Vec<CleanupLink>> {
         let sql = format!("{own} {}", LINKS.replace("{enabled}", ENABLED));
-        Ok(self.query(&sql).await?.into_iter().filter_map(Link::read).collect())
+        Ok(self.query(&sql).await?.into_iter().filter_map(CleanupLink::read).collect())
     }
 
     /// Runs the cleanup's statements, and rolls them back if they changed, or may have changed,
@@ -229,8 +231,8 @@ impl Target {
         &mut self,
         cleanup: &Cleanup<'_>,
         own: &str,
-        links: &'a [Link],
-    ) -> Result<Outcome<'a>> {
+        links: &'a [CleanupLink],
+    ) -> Result<CleanupOutcome<'a>> {
         let sql = format!("{own} {CHANGED_ROWS}");
         let before = self.counters(&sql).await?;
         let rows = self.removed_rows(cleanup).await?;
@@ -243,22 +245,28 @@ impl Target {
         // A lock that the transaction already holds cannot show that a trigger or rule took it again.
         let holds_lock = before.keys().any(|name| name.starts_with("lock on "));
         // A statement-level trigger also fires if no row is removed.
-        let is_unmeasured =
-            |link: &&Link| link.is_unmeasured && rows > 0 || holds_lock && link.reaches.is_empty();
+        let is_unmeasured = |link: &&CleanupLink| {
+            link.is_unmeasured && rows > 0 || holds_lock && link.reaches.is_empty()
+        };
         let unmeasured = links.iter().find(is_unmeasured);
         let measured = links.iter().find(|link| changed.contains_key(&link.reaches));
         let indirect = || links.iter().find(|link| link.reaches.is_empty()).or(links.first());
         let affected = if changed.is_empty() { None } else { measured.or_else(indirect) };
 
         match affected.or(unmeasured) {
-            Some(link) => self.execute(UNDO).await.map(|_| Outcome::RolledBack(link)),
-            None => Ok(Outcome::Removed(rows)),
+            Some(link) => self.execute(UNDO).await.map(|_| CleanupOutcome::RolledBack(link)),
+            None => Ok(CleanupOutcome::Removed(rows)),
         }
     }
 
     /// Runs the cleanup's statements with foreign keys, triggers and rules disabled. This requires
     /// the privilege to set `session_replication_role`.
-    async fn suspended(&mut self, cleanup: &Cleanup<'_>, own: &str, link: &Link) -> Result<u64> {
+    async fn suspended(
+        &mut self,
+        cleanup: &Cleanup<'_>,
+        own: &str,
+        link: &CleanupLink,
+    ) -> Result<u64> {
         match self.execute("SET LOCAL session_replication_role = replica").await {
             Err(error) if error.retry == Retry::Never => {
                 self.execute(UNDO).await?;
@@ -271,8 +279,8 @@ impl Target {
         };
         let links = self.links(own).await?;
         match self.measured(cleanup, own, &links).await? {
-            Outcome::RolledBack(link) => Err(reaches_other_table(cleanup, link, "")),
-            Outcome::Removed(rows) => {
+            CleanupOutcome::RolledBack(link) => Err(reaches_other_table(cleanup, link, "")),
+            CleanupOutcome::Removed(rows) => {
                 tracing::warn!(
                     connector = self.connector,
                     "{} was suspended while the sink removed rows of {}",
@@ -294,7 +302,7 @@ fn names(cleanup: &Cleanup<'_>) -> String {
 /// trigger `link`.
 ///
 /// `grant` is the `GRANT` statement that would let the sink disable the link, or an empty string.
-fn reaches_other_table(cleanup: &Cleanup<'_>, link: &Link, grant: &str) -> SinkError {
+fn reaches_other_table(cleanup: &Cleanup<'_>, link: &CleanupLink, grant: &str) -> SinkError {
     let what = format!(
         "removing old rows of {} would also change other rows, because {} acts on them",
         names(cleanup),

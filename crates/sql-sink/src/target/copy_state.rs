@@ -40,7 +40,7 @@ pub(crate) type Defects = BTreeMap<String, CopyState>;
 /// snapshot is then incomplete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Snapshot {
+enum SnapshotStage {
     /// The snapshot has begun, but the target table does not exist yet. The first row will create
     /// it.
     AwaitingTable,
@@ -110,7 +110,7 @@ pub(crate) struct CopyState {
     pub(super) source: Option<String>,
     pub(crate) is_written: bool,
     pub(crate) defect: Option<Defect>,
-    snapshot: Option<Snapshot>,
+    snapshot: Option<SnapshotStage>,
     /// The rows that the sink has not removed. `defect` is then set too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) kept: Option<KeptRows>,
@@ -130,20 +130,23 @@ impl CopyState {
             CopyEvent::Missing => {
                 self.defect = Some(Defect::Dropped);
                 self.kept = None;
-                self.snapshot.take_if(|snapshot| *snapshot == Snapshot::Running);
+                self.snapshot.take_if(|snapshot| *snapshot == SnapshotStage::Running);
             }
-            CopyEvent::Created => self.snapshot = self.snapshot.and(Some(Snapshot::Running)),
+            CopyEvent::Created => self.snapshot = self.snapshot.and(Some(SnapshotStage::Running)),
             CopyEvent::SnapshotBegin { has_table } => {
                 self.declines_snapshot = false;
-                self.snapshot =
-                    Some(if has_table { Snapshot::Running } else { Snapshot::AwaitingTable });
+                self.snapshot = Some(if has_table {
+                    SnapshotStage::Running
+                } else {
+                    SnapshotStage::AwaitingTable
+                });
             }
             CopyEvent::SnapshotEnd => {
                 self.declines_snapshot = false;
                 if let Some(ended) = self.snapshot.take() {
                     self.lacks_snapshot = false;
                     self = self.after(CopyEvent::RowsAccepted);
-                    if ended != Snapshot::Outdated {
+                    if ended != SnapshotStage::Outdated {
                         self.defect = None;
                     }
                 }
@@ -160,11 +163,11 @@ impl CopyState {
             CopyEvent::MissedChange => self.defect = self.defect.max(Some(Defect::MissedChanges)),
             CopyEvent::MissedAction => {
                 self.defect = self.defect.max(Some(Defect::MissedChanges));
-                self.snapshot = self.snapshot.and(Some(Snapshot::Outdated));
+                self.snapshot = self.snapshot.and(Some(SnapshotStage::Outdated));
             }
             CopyEvent::Unfilled => {
                 self.defect = self.defect.max(Some(Defect::Unfilled));
-                self.snapshot.take_if(|snapshot| *snapshot == Snapshot::Running);
+                self.snapshot.take_if(|snapshot| *snapshot == SnapshotStage::Running);
             }
             CopyEvent::Filled => {
                 let kept = self.kept.as_ref().map(|_| Defect::KeptRows);

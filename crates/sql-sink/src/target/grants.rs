@@ -44,12 +44,12 @@ const GUARDED: [Guarded; 4] = [
 ];
 
 /// The lines of SHOW GRANTS, which include the privileges of the user's active roles.
-pub(crate) struct Grants {
+pub(crate) struct ShownGrants {
     lines: Vec<String>,
     folds_case: bool,
 }
 
-impl Grants {
+impl ShownGrants {
     pub(crate) const fn new(lines: Vec<String>, folds_case: bool) -> Self {
         Self { lines, folds_case }
     }
@@ -163,7 +163,7 @@ mod tests {
             ("ALL PRIVILEGES ON `a`.`t`", "triggers events views routines"),
             ("EXECUTE ON PROCEDURE `a`.`p`", "triggers events views routines"),
         ] {
-            let grants = Grants::new(vec![format!("GRANT {grant} TO `u`@`%`")], false);
+            let grants = ShownGrants::new(vec![format!("GRANT {grant} TO `u`@`%`")], false);
             let hidden: Vec<_> = grants.hidden_kinds("a").map(|own| own.label).collect();
             assert_eq!(hidden.join(" "), expected, "{grant}");
         }
@@ -182,8 +182,10 @@ mod tests {
             ("GRANT SELECT, INSERT ON *.* TO `u`@`%`\nGRANT `r`@`%` TO `u`@`%`", false),
             ("GRANT TRIGGER ON *.* TO `u`@`%`\nREVOKE TRIGGER ON `a_b`.* FROM `u`@`%`", false),
         ] {
-            let grants =
-                Grants { lines: lines.lines().map(str::to_owned).collect(), folds_case: false };
+            let grants = ShownGrants {
+                lines: lines.lines().map(str::to_owned).collect(),
+                folds_case: false,
+            };
             assert_eq!(grants.has_trigger("a_b", "t`1"), expected, "{lines}");
         }
     }

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use super::checkpoint::TABLES;
-use super::{Session, Target};
+use super::{Target, TargetSession};
 use crate::error::Result;
 use crate::sql::literal;
 
@@ -85,7 +85,7 @@ impl Target {
     }
 
     fn set_lease(&mut self, lease: Option<SchemaLease>) {
-        if let Session::Postgres(session) = &mut self.session {
+        if let TargetSession::Postgres(session) = &mut self.session {
             session.lease = lease;
         }
     }

@@ -35,7 +35,7 @@ pub(crate) use self::cleanup::Cleanup;
 pub(crate) use self::constraints::Violation;
 pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissal};
 pub(crate) use self::direct::{KeyRestoration, ROW as DROPPED_KEY};
-pub(crate) use self::grants::Grants;
+pub(crate) use self::grants::ShownGrants;
 pub(crate) use self::mappings::OMISSION;
 use self::mysql::MySql;
 pub(crate) use self::other_writers::deregistration;
@@ -50,7 +50,7 @@ use crate::settings::Settings;
 use crate::sql::{Binding, CopyIn, Statement, Table};
 use crate::types::Engine;
 
-enum Session {
+enum TargetSession {
     Postgres(Postgres),
     MySql(MySql),
 }
@@ -68,7 +68,7 @@ pub(crate) enum Assumption {
 
 /// One connection to the target.
 pub(crate) struct Target {
-    session: Session,
+    session: TargetSession,
     watchdog: Watchdog,
     connector: String,
     /// A unique name for this connection. It is stored with each checkpoint, so that the next task
@@ -94,10 +94,10 @@ impl Target {
                 Address::Postgres(login) => {
                     let mut session = Postgres::connect(login, settings, &owner).await?;
                     let has_url_schema = session.select_schema(settings).await?;
-                    (Session::Postgres(session), has_url_schema)
+                    (TargetSession::Postgres(session), has_url_schema)
                 }
                 Address::MySql(login, database) => (
-                    Session::MySql(MySql::connect(login, database, settings, &owner).await?),
+                    TargetSession::MySql(MySql::connect(login, database, settings, &owner).await?),
                     false,
                 ),
             })
@@ -121,16 +121,16 @@ impl Target {
 
     const fn engine(&self) -> Engine {
         match self.session {
-            Session::Postgres(_) => Engine::Postgres,
-            Session::MySql(_) => Engine::MySql,
+            TargetSession::Postgres(_) => Engine::Postgres,
+            TargetSession::MySql(_) => Engine::MySql,
         }
     }
 
     /// Returns true if the connection leads through a PostgreSQL connection pooler.
     pub(crate) const fn is_pooled(&self) -> bool {
         match &self.session {
-            Session::Postgres(session) => session.is_pooled(),
-            Session::MySql(_) => false,
+            TargetSession::Postgres(session) => session.is_pooled(),
+            TargetSession::MySql(_) => false,
         }
     }
 
@@ -145,8 +145,8 @@ impl Target {
     /// Returns the clause that makes a new text column compare its values exactly.
     pub(crate) const fn collation(&self) -> &'static str {
         match &self.session {
-            Session::Postgres(_) => "",
-            Session::MySql(session) => session.collation(),
+            TargetSession::Postgres(_) => "",
+            TargetSession::MySql(session) => session.collation(),
         }
     }
 
@@ -159,8 +159,8 @@ impl Target {
     async fn send(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
         let work = async {
             match &mut self.session {
-                Session::Postgres(session) => session.run(statements).await,
-                Session::MySql(session) => session.run(statements).await,
+                TargetSession::Postgres(session) => session.run(statements).await,
+                TargetSession::MySql(session) => session.run(statements).await,
             }
         };
         self.watchdog.watch(|| statements.iter().map(request_size).sum(), Box::pin(work)).await
@@ -173,7 +173,7 @@ impl Target {
         data: impl Iterator<Item = Bytes>,
     ) -> Result<()> {
         self.end_prefetch().await?;
-        let Session::Postgres(session) = &mut self.session else {
+        let TargetSession::Postgres(session) = &mut self.session else {
             return Err(statement_error("MySQL has no COPY".to_owned()));
         };
         let sent = AtomicUsize::new(0);
@@ -192,8 +192,8 @@ impl Target {
         self.send_queue().await?;
         let work = async {
             match &mut self.session {
-                Session::Postgres(session) => session.query(sql).await,
-                Session::MySql(session) => session.query(sql).await,
+                TargetSession::Postgres(session) => session.query(sql).await,
+                TargetSession::MySql(session) => session.query(sql).await,
             }
         };
         self.watchdog.watch(|| sql.len(), Box::pin(work)).await
@@ -251,8 +251,8 @@ impl Target {
         self.send_queue().await?;
         let work = async {
             match &mut self.session {
-                Session::Postgres(session) => session.describe(names).await,
-                Session::MySql(session) => session.describe(names).await,
+                TargetSession::Postgres(session) => session.describe(names).await,
+                TargetSession::MySql(session) => session.describe(names).await,
             }
         };
         self.watchdog.watch(|| 0, Box::pin(work)).await
@@ -278,11 +278,11 @@ impl Target {
         self.send_queue().await?;
         let work = async {
             match &mut self.session {
-                Session::Postgres(session) => {
+                TargetSession::Postgres(session) => {
                     let sql = postgres_catalog::changed_tables(&tables, assumption);
                     Ok(session.query(&sql).await?.concat().pop())
                 }
-                Session::MySql(session) => session.changed_table(&tables, assumption).await,
+                TargetSession::MySql(session) => session.changed_table(&tables, assumption).await,
             }
         };
         let Some(name) = self.watchdog.watch(|| 0, Box::pin(work)).await? else { return Ok(()) };
@@ -293,8 +293,8 @@ impl Target {
     async fn end_session(&mut self, owner: &str) -> Result<()> {
         let work = async {
             match &mut self.session {
-                Session::Postgres(session) => session.end_session(owner).await,
-                Session::MySql(session) => session.end_session(owner).await,
+                TargetSession::Postgres(session) => session.end_session(owner).await,
+                TargetSession::MySql(session) => session.end_session(owner).await,
             }
         };
         let ended = self.watchdog.watch(|| 0, Box::pin(work)).await;

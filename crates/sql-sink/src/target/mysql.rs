@@ -7,7 +7,7 @@ use highwater_connector::text::row_data;
 use highwater_database::mysql::reader::{Malformed, Reader};
 use highwater_database::mysql::{ClientError, Connection, Flavor, Login};
 
-use super::{Grants, Rows, foreign_key_error, login_refused, not_connected, statement_error};
+use super::{Rows, ShownGrants, foreign_key_error, login_refused, not_connected, statement_error};
 use crate::error::{Cause, Result, SinkError, bad_record, code, retry};
 use crate::settings::Settings;
 use crate::sql::{Statement, literal};
@@ -54,7 +54,7 @@ pub(super) struct MySql {
     /// Whether the server ignores the case of table names.
     pub(super) folds_case: bool,
     /// The user's privileges, if the server hides triggers from a user who lacks one.
-    pub(super) grants: Option<Grants>,
+    pub(super) grants: Option<ShownGrants>,
 }
 
 impl MySql {
@@ -83,10 +83,10 @@ impl MySql {
         let max_packet = facts.number::<usize>(0);
         let folds_case = facts.text(1) != "0";
         let mut grants = None;
-        if Grants::are_needed(facts.text(2)) {
+        if ShownGrants::are_needed(facts.text(2)) {
             let rows = connection.optional("SHOW GRANTS").await.map_err(classified)?;
             let lines = rows.iter().flatten().map(|row| row.text(0).to_owned()).collect();
-            grants = Some(Grants::new(lines, folds_case));
+            grants = Some(ShownGrants::new(lines, folds_case));
         }
 
         let request_bytes = if allow_several_statements(&mut connection).await? {

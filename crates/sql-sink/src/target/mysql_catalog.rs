@@ -11,13 +11,13 @@ use crate::sql::{
 };
 use crate::types::{ColumnType, Engine, Origin};
 
-/// The fields of a [`ForeignKey`], and the view that has them.
+/// The fields of a [`MySqlForeignKey`], and the view that has them.
 const FOREIGN_KEYS: &str =
     "SELECT constraint_schema, table_name, unique_constraint_schema, referenced_table_name,
         NOT (delete_rule IN ('RESTRICT', 'NO ACTION') AND update_rule IN ('RESTRICT', 'NO ACTION'))
     FROM information_schema.referential_constraints";
 
-struct ForeignKey {
+struct MySqlForeignKey {
     schema: String,
     child: String,
     parent_schema: String,
@@ -25,7 +25,7 @@ struct ForeignKey {
     has_action: bool,
 }
 
-impl ForeignKey {
+impl MySqlForeignKey {
     fn read(row: Vec<String>) -> Option<Self> {
         let [schema, child, parent_schema, parent, action] = row.try_into().ok()?;
         Some(Self { schema, child, parent_schema, parent, has_action: action == "1" })
@@ -142,7 +142,7 @@ impl MySql {
             other => other.map_err(classified)?,
         };
         let keys: Vec<_> =
-            results.pop().into_iter().flatten().filter_map(ForeignKey::read).collect();
+            results.pop().into_iter().flatten().filter_map(MySqlForeignKey::read).collect();
         let tables = names.into_iter().zip(results.as_chunks::<4>().0);
         Ok(tables.map(|(name, results)| self.table(name, results, &keys)).collect())
     }
@@ -151,7 +151,7 @@ impl MySql {
         &self,
         name: &TableName,
         results: &[Rows; 4],
-        foreign: &[ForeignKey],
+        foreign: &[MySqlForeignKey],
     ) -> Result<Table> {
         let [created, facts, columns, parts] = results;
         let fact = |at: usize| facts.first().and_then(|row| row.get(at)).map_or("", String::as_str);
@@ -224,8 +224,8 @@ impl MySql {
     }
 
     /// Returns the effect of `keys` on writes to a table while they are checked.
-    fn key_coupling(&self, name: &TableName, keys: &[ForeignKey]) -> Coupling {
-        let effect = |key: &ForeignKey| {
+    fn key_coupling(&self, name: &TableName, keys: &[MySqlForeignKey]) -> Coupling {
+        let effect = |key: &MySqlForeignKey| {
             let is_parent = self.is_table(name, &key.parent_schema, &key.parent);
             if is_parent && key.has_action {
                 Coupling::Actions
@@ -272,7 +272,7 @@ impl MySql {
 
         let mut results = self.results(&queries).await.map_err(classified)?;
         let rows = results.split_off(limited.len().min(results.len())).into_iter().flatten();
-        let mut keys: Vec<_> = rows.filter_map(ForeignKey::read).collect();
+        let mut keys: Vec<_> = rows.filter_map(MySqlForeignKey::read).collect();
 
         // A new description might not find a key from another database, and would fail again.
         let is_local = tables.iter().any(|table| table.name.schema.is_none());

@@ -28,7 +28,7 @@ const SLOWEST_UPLOAD: usize = 64 << 10;
 
 /// The result of a probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Activity {
+enum ProbedActivity {
     /// The session is running a statement, or has just ended one.
     Working,
     /// The session waits for the sink or is gone, or the server does not respond.
@@ -102,11 +102,11 @@ impl Watchdog {
 
             self.probed = Instant::now();
             let activity = timeout(INTERVAL, Box::pin(self.probe())).await;
-            match activity.unwrap_or(Activity::Silent) {
-                Activity::Working | Activity::Unknown => last_sign = Instant::now(),
-                Activity::Silent if last_sign.elapsed() >= allowed_silence(sent()) => return,
-                Activity::Silent => {}
-                Activity::Rejected => {
+            match activity.unwrap_or(ProbedActivity::Silent) {
+                ProbedActivity::Working | ProbedActivity::Unknown => last_sign = Instant::now(),
+                ProbedActivity::Silent if last_sign.elapsed() >= allowed_silence(sent()) => return,
+                ProbedActivity::Silent => {}
+                ProbedActivity::Rejected => {
                     tracing::warn!(
                         "the target rejects a second login, so a silent target is not detected \
                          until the sink's secrets change or it restarts"
@@ -133,7 +133,7 @@ impl Watchdog {
         }
     }
 
-    async fn probe(&self) -> Activity {
+    async fn probe(&self) -> ProbedActivity {
         let owner = literal(&self.owner);
         match &self.address {
             Address::Postgres(login) => probe_postgres(login, &owner).await,
@@ -154,11 +154,11 @@ fn silent() -> SinkError {
     retry(code::CONNECTION, what)
 }
 
-const fn of_count(working_sessions: usize) -> Activity {
-    if working_sessions == 0 { Activity::Silent } else { Activity::Working }
+const fn of_count(working_sessions: usize) -> ProbedActivity {
+    if working_sessions == 0 { ProbedActivity::Silent } else { ProbedActivity::Working }
 }
 
-async fn probe_postgres(login: &postgres::Login, owner: &str) -> Activity {
+async fn probe_postgres(login: &postgres::Login, owner: &str) -> ProbedActivity {
     let sql = format!(
         "SELECT 1 FROM pg_catalog.pg_stat_activity WHERE application_name = {owner}
          AND (wait_event_type IS DISTINCT FROM 'Client' OR state_change > now() - interval '{} s')",
@@ -167,18 +167,20 @@ async fn probe_postgres(login: &postgres::Login, owner: &str) -> Activity {
     let rows = async { Session::open(login).await?.rows(&sql).await.map_err(LoginError::Server) };
     match rows.await {
         Ok(rows) => of_count(rows.len()),
-        Err(LoginError::Transport(error)) if error.retry == Retry::Never => Activity::Rejected,
-        Err(LoginError::Transport(_)) => Activity::Silent,
+        Err(LoginError::Transport(error)) if error.retry == Retry::Never => {
+            ProbedActivity::Rejected
+        }
+        Err(LoginError::Transport(_)) => ProbedActivity::Silent,
         Err(LoginError::Server(error)) => match error.code().and_then(|it| it.code().get(..2)) {
-            None => Activity::Silent,
+            None => ProbedActivity::Silent,
             // A connection limit, a pooler's limit, or a shutdown that waits for the session.
-            Some("08" | "53" | "57") => Activity::Unknown,
-            Some(_) => Activity::Rejected,
+            Some("08" | "53" | "57") => ProbedActivity::Unknown,
+            Some(_) => ProbedActivity::Rejected,
         },
     }
 }
 
-async fn probe_mysql(login: &mysql::Login, owner: &str) -> Activity {
+async fn probe_mysql(login: &mysql::Login, owner: &str) -> ProbedActivity {
     let sql = format!(
         "SELECT 1 FROM information_schema.processlist WHERE id = IS_USED_LOCK({owner})
          AND (command <> 'Sleep' OR time < {})",
@@ -186,17 +188,17 @@ async fn probe_mysql(login: &mysql::Login, owner: &str) -> Activity {
     );
 
     // The session's server may be any of a list, and need no longer be the writable one.
-    let mut activity = Activity::Silent;
+    let mut activity = ProbedActivity::Silent;
     for server in login.servers() {
         let rows = match server.connect().await {
             Ok(mut connection) => connection.query(&sql).await.map_err(Into::into),
             Err(error) => Err(error),
         };
         match rows {
-            Ok(rows) if !rows.is_empty() => return Activity::Working,
-            Err(error) if error.retry == Retry::Never => return Activity::Rejected,
+            Ok(rows) if !rows.is_empty() => return ProbedActivity::Working,
+            Err(error) if error.retry == Retry::Never => return ProbedActivity::Rejected,
             Err(error) if error.code == mysql::code::CONNECTION_LIMIT => {
-                activity = Activity::Unknown;
+                activity = ProbedActivity::Unknown;
             }
             Ok(_) | Err(_) => {}
         }

@@ -9,7 +9,7 @@ use highwater_control::text::safe;
 use highwater_verify::{Database, Engine};
 
 use super::{SqlCutover, behaviour};
-use crate::kind::access::{Sides, is_copied};
+use crate::kind::access::{AccessSides, is_copied};
 use crate::kind::schema::LEVEL;
 use crate::privileges::{self, Fix};
 
@@ -17,9 +17,9 @@ use crate::privileges::{self, Fix};
 const ROUNDS: usize = 3;
 
 impl SqlCutover<'_> {
-    async fn sides(&self, pipeline: &Pipeline) -> Result<Sides, CommandError> {
+    async fn sides(&self, pipeline: &Pipeline) -> Result<AccessSides, CommandError> {
         let addresses = [self.source.address(), self.target.address()];
-        let mut sides = Sides::connect(addresses, self.timeout).await?;
+        let mut sides = AccessSides::connect(addresses, self.timeout).await?;
         sides.select_pipeline(pipeline, &self.narrowing).await?;
         sides.scope.has_large_objects = true;
         Ok(sides)
@@ -30,7 +30,7 @@ impl SqlCutover<'_> {
     async fn lift_freezes(
         &self,
         pipeline: &Pipeline,
-        sides: &mut Sides,
+        sides: &mut AccessSides,
     ) -> Result<Vec<Difference>, CommandError> {
         let mut questions = Vec::new();
         if !is_copied([&self.source, &self.target], &pipeline.sink) {
@@ -115,7 +115,7 @@ impl SqlCutover<'_> {
             // Only a new session has the new search path.
             let mut sides = self.sides(pipeline).await?;
             self.lift_freezes(pipeline, &mut sides).await?;
-            let Sides { mut source, mut target, scope } = sides;
+            let AccessSides { mut source, mut target, scope } = sides;
             let mut fixes = privileges::plan(&mut source, &mut target, &scope).await?.fixes;
             fixes.retain(|fix| self.applies(fix));
             if fixes.is_empty() || fixes == previous {
@@ -151,7 +151,7 @@ impl SqlCutover<'_> {
     ) -> Result<Vec<Difference>, CommandError> {
         let mut sides = self.sides(pipeline).await?;
         let mut differences = self.lift_freezes(pipeline, &mut sides).await?;
-        let Sides { mut source, mut target, scope } = sides;
+        let AccessSides { mut source, mut target, scope } = sides;
         let found =
             behaviour::compare(&mut source, &mut target, &scope.copies, is_sink_stopped).await?;
         for note in found.notes.iter() {

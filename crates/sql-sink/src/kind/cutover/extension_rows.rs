@@ -18,7 +18,7 @@ use highwater_verify::{Cause, Database, Engine, Error, TableName};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
-use crate::kind::document::Document;
+use crate::kind::document::StoredDocument;
 
 const ENGINE: Engine = Engine::Postgres;
 const WRITING: &str = "SELECT, INSERT, UPDATE, DELETE";
@@ -337,7 +337,7 @@ pub(in crate::kind) async fn copy(
 
     let mut target = Database::connect(endpoint.address(), "target", STATEMENT_TIMEOUT).await?;
     let copies = ConfigurationTable::list(&mut target).await?;
-    let document = Document { name: "extensions", sink: &pipeline.sink.name };
+    let document = StoredDocument { name: "extensions", sink: &pipeline.sink.name };
     let earlier: CopiedRows = document.read(&mut target).await?.unwrap_or_default();
 
     let mut run = ExtensionCopy {

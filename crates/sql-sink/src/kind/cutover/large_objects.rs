@@ -25,9 +25,9 @@ pub(super) struct Copied {
 }
 
 /// A running hash of the OIDs and contents of PostgreSQL large objects.
-struct Fingerprint(Sha256);
+struct LargeObjectHash(Sha256);
 
-impl Fingerprint {
+impl LargeObjectHash {
     fn new() -> Self {
         Self(Sha256::new())
     }
@@ -45,7 +45,7 @@ impl Fingerprint {
 
 /// Returns a hash of all large objects of a database.
 pub(super) async fn fingerprint(source: &mut Database) -> Result<String, CommandError> {
-    let mut hash = Fingerprint::new();
+    let mut hash = LargeObjectHash::new();
     let mut page = source.large_objects(None).await?;
     while let Some(last) = page.last() {
         hash.add(&page);
@@ -66,7 +66,7 @@ pub(super) async fn copy(
     selection: &LargeObjectSelection,
     may_replace: bool,
 ) -> Result<Copied, CommandError> {
-    let mut hash = Fingerprint::new();
+    let mut hash = LargeObjectHash::new();
     let mut written = 0;
     let mut previous = None;
     while let Some(page) = LargeObjectPage::read(source, target, previous.as_ref()).await? {

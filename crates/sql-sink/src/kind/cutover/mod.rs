@@ -40,8 +40,8 @@ use highwater_verify::{CopyOptions, CounterGap, Database, Engine, Listed, counte
 use serde_json::Value;
 
 use super::config::{configure_comparison, sink_settings};
-use super::copies::Copies;
-use super::schema::{LEVEL, Schema};
+use super::copies::TargetCopies;
+use super::schema::{LEVEL, SchemaCopySteps};
 use super::verifier::compare_scope;
 use crate::schema::{Omission, Reason, Stage};
 use crate::settings::ADOPTION;
@@ -134,7 +134,11 @@ impl CutoverTarget for SqlCutover<'_> {
     }
 
     fn copies<'a>(&'a mut self, pipeline: &'a Pipeline) -> Box<dyn TargetCheck + 'a> {
-        Box::new(Copies::new(&mut self.target, &pipeline.source.config, &pipeline.sink.config))
+        Box::new(TargetCopies::new(
+            &mut self.target,
+            &pipeline.source.config,
+            &pipeline.sink.config,
+        ))
     }
 
     async fn create_definitions(
@@ -148,7 +152,11 @@ impl CutoverTarget for SqlCutover<'_> {
 
         let configs = [&pipeline.source.config, &pipeline.sink.config];
         let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
-        let omissions = match Schema::of([&self.source, &self.target], configs, &self.narrowing) {
+        let omissions = match SchemaCopySteps::of(
+            [&self.source, &self.target],
+            configs,
+            &self.narrowing,
+        ) {
             Some(schema) => schema.finish(self.log.operator, stage).await?,
             None if self.source.engine == self.target.engine => Vec::new(),
             None => {

@@ -15,12 +15,12 @@ use highwater_verify::{
     Changes, CopyOptions, Database, Engine, ForeignKey, Listed, RowEffect, Scope, TableName,
 };
 
-use super::steps::Sessions;
+use super::steps::CutoverSessions;
 use super::{SqlCutover, extension_rows, marker};
 use crate::kind::access::record_privileges;
 use crate::kind::config::configure_comparison;
 use crate::kind::obstacles::listed;
-use crate::kind::schema::{Schema, failed};
+use crate::kind::schema::{SchemaCopySteps, failed};
 use crate::schema::{Omission, Reason};
 
 /// The `target_table` of the rehearsal's row in `highwater_tables`, as an SQL literal.
@@ -107,7 +107,7 @@ impl RehearsalTarget for SqlCutover<'_> {
         configure_comparison(&pipeline.sink, options);
         let captured = self.captured(pipeline, all, options).await?;
         let scope = captured.scope();
-        let mut sessions = Sessions {
+        let mut sessions = CutoverSessions {
             source: self.connect_source().await?,
             target: self.connect_target().await?,
             writer: self.target.connect_writable(self.timeout).await?,
@@ -146,7 +146,8 @@ impl SqlCutover<'_> {
         }
 
         let configs = [&pipeline.source.config, &pipeline.sink.config];
-        let Some(schema) = Schema::of([&self.source, &self.target], configs, &self.narrowing)
+        let Some(schema) =
+            SchemaCopySteps::of([&self.source, &self.target], configs, &self.narrowing)
         else {
             return Ok(Vec::new());
         };

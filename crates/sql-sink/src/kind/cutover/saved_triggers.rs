@@ -6,7 +6,7 @@ use highwater_control::kind::Reversal;
 use highwater_verify::{Cause, Database, Engine};
 use serde::{Deserialize, Serialize};
 
-use crate::kind::document::Document;
+use crate::kind::document::StoredDocument;
 use crate::kind::stored::{TABLES, has_table};
 use crate::target::mysql_registry_definition;
 
@@ -62,8 +62,8 @@ pub(super) async fn existing(database: &mut Database) -> Result<Vec<SavedTrigger
 }
 
 /// The rows have the pipeline's name instead of its sink's, so that they outlive the sink.
-const fn document(way_back: &str) -> Document<'_> {
-    Document { name: "triggers", sink: way_back }
+const fn document(way_back: &str) -> StoredDocument<'_> {
+    StoredDocument { name: "triggers", sink: way_back }
 }
 
 pub(super) async fn saved(

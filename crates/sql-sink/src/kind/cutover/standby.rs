@@ -12,7 +12,7 @@ use super::SqlCutover;
 use super::saved_triggers::{self, SavedTrigger};
 use crate::kind::checks::OFFSETS;
 use crate::kind::config::as_settings;
-use crate::kind::document::Document;
+use crate::kind::document::StoredDocument;
 use crate::kind::stored::{has_table, target_of};
 
 /// The values by which each sequence is ahead, for transactions that never reach the trail.
@@ -32,8 +32,8 @@ pub(super) struct StandbyRecord {
 }
 
 impl StandbyRecord {
-    const fn document(sink: &str) -> Document<'_> {
-        Document { name: "standby", sink }
+    const fn document(sink: &str) -> StoredDocument<'_> {
+        StoredDocument { name: "standby", sink }
     }
 
     pub(super) async fn read(old: &mut Database, sink: &str) -> Result<Self, CommandError> {

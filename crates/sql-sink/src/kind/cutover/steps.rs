@@ -27,21 +27,21 @@ use crate::kind::verifier::sinks_of;
 const NAMED_TABLES: usize = 10;
 
 /// The connections to the source and target databases that the cut-over steps use.
-pub(super) struct Sessions {
+pub(super) struct CutoverSessions {
     pub(super) source: Database,
     pub(super) target: Database,
     pub(super) writer: WritableSession,
 }
 
 /// The tables of a pipeline.
-pub(super) struct Captured<'a> {
+pub(super) struct PipelineTables<'a> {
     tables: Vec<Listed>,
     names: TargetNames,
     /// The source's other tables.
     left_out: Vec<&'a TableName>,
 }
 
-impl Captured<'_> {
+impl PipelineTables<'_> {
     pub(super) fn scope(&self) -> Scope<'_> {
         Scope { tables: &self.tables, names: &self.names, is_whole: self.left_out.is_empty() }
     }
@@ -54,7 +54,7 @@ impl SqlCutover<'_> {
         pipeline: &Pipeline,
         all: &'t [Listed],
         options: &CopyOptions,
-    ) -> Result<Captured<'t>, CommandError> {
+    ) -> Result<PipelineTables<'t>, CommandError> {
         let mut source = self.connect_source().await?;
         let mut tables = self.narrowing.tables(selected(&pipeline.source.config, all)?);
         let omitted = omitted_extension_tables(&mut source, &pipeline.source.config).await?;
@@ -70,7 +70,7 @@ impl SqlCutover<'_> {
             .filter(|name| source.engine == Engine::Postgres || name.schema == source.name)
             .filter(|name| !tables.iter().chain(&of_extensions).any(|table| table.name == **name))
             .collect();
-        Ok(Captured { tables, names, left_out })
+        Ok(PipelineTables { tables, names, left_out })
     }
 
     /// Lists the definitions that differ. Changes nothing.
@@ -98,12 +98,12 @@ impl SqlCutover<'_> {
 
     pub(super) async fn run_steps(
         &mut self,
-        captured: &Captured<'_>,
+        captured: &PipelineTables<'_>,
         options: &CopyOptions,
         marker: &mut Marker,
     ) -> Result<(), CommandError> {
-        let Captured { tables, names, left_out } = captured;
-        let mut sessions = Sessions {
+        let PipelineTables { tables, names, left_out } = captured;
+        let mut sessions = CutoverSessions {
             source: self.connect_source().await?,
             target: self.connect_target().await?,
             writer: self.target.connect_writable(self.timeout).await?,
@@ -132,10 +132,10 @@ impl SqlCutover<'_> {
 
     pub(super) async fn set_counters(
         &self,
-        sessions: &mut Sessions,
+        sessions: &mut CutoverSessions,
         scope: Scope<'_>,
     ) -> Result<(), CommandError> {
-        let Sessions { source, target, writer } = sessions;
+        let CutoverSessions { source, target, writer } = sessions;
         let mut count = 0;
         let mut source_grants = Vec::new();
         let mut target_grants = Vec::new();
@@ -183,7 +183,7 @@ impl SqlCutover<'_> {
 
     async fn copy_large_objects(
         &self,
-        Sessions { source, target, writer }: &mut Sessions,
+        CutoverSessions { source, target, writer }: &mut CutoverSessions,
         scope: Scope<'_>,
         options: &CopyOptions,
         marker: &mut Marker,

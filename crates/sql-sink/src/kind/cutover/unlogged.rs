@@ -66,7 +66,7 @@ pub(super) async fn written(source: &mut Database, marker: &Marker) -> Result<Ve
 }
 
 /// A column whose values are copied.
-struct Column {
+struct UnloggedColumn {
     name: String,
     parsed: ColumnType,
     /// The column's place in the primary key.
@@ -74,7 +74,7 @@ struct Column {
     mask: Option<Mask>,
 }
 
-impl Column {
+impl UnloggedColumn {
     /// Returns the expression for the text that the target's engine accepts.
     fn selection(&self, target: Engine) -> String {
         let name = Engine::Postgres.quoted(&self.name);
@@ -110,13 +110,13 @@ impl Column {
 }
 
 /// An unlogged table, and its copy.
-struct Table {
+struct UnloggedTable {
     name: TableName,
     copy: TableName,
-    columns: Vec<Column>,
+    columns: Vec<UnloggedColumn>,
 }
 
-impl Table {
+impl UnloggedTable {
     /// Returns the name under which the operator accepts the columns that are not `proven`, if any.
     fn unproven(&self, proven: Option<&BTreeSet<String>>) -> Option<String> {
         // A weaker mask may have taken the place of the former rule, so masked columns count too.
@@ -135,7 +135,7 @@ impl Table {
     fn creation(&self, engine: Engine, collation: &str) -> String {
         let mut key: Vec<_> = self.columns.iter().filter(|column| column.key.is_some()).collect();
         key.sort_by_key(|column| column.key);
-        let definition = |column: &Column| {
+        let definition = |column: &UnloggedColumn| {
             let declared = declare(engine, &column.parsed, column.key.map_or(0, |_| key.len()));
             let is_text =
                 matches!(ColumnType::parse(engine.into(), &declared).kind, SqlType::Text(_));
@@ -163,7 +163,7 @@ impl Table {
         engine: Engine,
         prefix: &str,
     ) -> Result<(), Error> {
-        let list = |part: &dyn Fn(&Column) -> String| {
+        let list = |part: &dyn Fn(&UnloggedColumn) -> String| {
             self.columns.iter().map(part).collect::<Vec<_>>().join(", ")
         };
 
@@ -238,7 +238,7 @@ async fn columns(
     table: &TableName,
     rules: &[ColumnRules; 2],
     options: &mut CopyOptions,
-) -> Result<Vec<Column>, Error> {
+) -> Result<Vec<UnloggedColumn>, Error> {
     let id = format!("{}::regclass::oid", source.engine.literal(&table.quoted(source.engine)));
     let parents = format!(
         "WITH RECURSIVE up(id) AS (SELECT {id} UNION SELECT inhparent FROM up JOIN pg_inherits ON inhrelid = id)
@@ -296,7 +296,7 @@ async fn columns(
         }
 
         if !is_left_out {
-            columns.push(Column { name, parsed, key: key.parse().ok(), mask: own.mask });
+            columns.push(UnloggedColumn { name, parsed, key: key.parse().ok(), mask: own.mask });
         }
     }
 
@@ -314,7 +314,7 @@ impl SqlCutover<'_> {
     async fn refuse_renames(
         &mut self,
         pipeline: &Pipeline,
-        tables: &[Table],
+        tables: &[UnloggedTable],
     ) -> Result<(), CommandError> {
         let mut hides_columns = !pipeline.sink.setting("field.exclude.list").is_empty();
         let mut hides_tables = false;
@@ -357,7 +357,7 @@ impl SqlCutover<'_> {
     async fn refuse_foreign_rows(
         &mut self,
         sink: &str,
-        tables: &[Table],
+        tables: &[UnloggedTable],
         existing: &[Listed],
     ) -> Result<(), CommandError> {
         let mut target = self.connect_target().await?;
@@ -366,7 +366,7 @@ impl SqlCutover<'_> {
         let claimed = marker::read_rows::<Vec<String>>(&mut target, &condition).await?.concat();
 
         let mut filled = Vec::new();
-        for Table { copy, .. } in tables {
+        for UnloggedTable { copy, .. } in tables {
             let name = copy.quoted(engine);
             if !claimed.contains(&name)
                 && existing.iter().any(|table| table.name == *copy)
@@ -385,7 +385,7 @@ impl SqlCutover<'_> {
         pipeline: &Pipeline,
         scope: Scope<'_>,
         options: &mut CopyOptions,
-    ) -> Result<Vec<Table>, CommandError> {
+    ) -> Result<Vec<UnloggedTable>, CommandError> {
         let mut source = self.connect_source().await?;
         let mut names = tables(&mut source).await?;
         names.retain(|name| scope.tables.iter().any(|table| table.name == *name));
@@ -407,7 +407,7 @@ impl SqlCutover<'_> {
             }
             let columns = columns(&mut source, &name, &rules, options).await?;
             if !columns.is_empty() {
-                tables.push(Table { name, copy, columns });
+                tables.push(UnloggedTable { name, copy, columns });
             }
         }
         Ok(tables)
@@ -473,7 +473,7 @@ impl SqlCutover<'_> {
         marker::store_row(&self.target, ROW, &marker.sink, &claims).await?;
 
         let mut source = self.connect_source().await?;
-        for Table { name, .. } in &tables {
+        for UnloggedTable { name, .. } in &tables {
             marker.unlogged_tables.insert(name.to_string(), row_versions(&mut source, name).await?);
         }
 

@@ -9,7 +9,7 @@ use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
 use highwater_verify::{Database, Engine, TableName};
 
-use crate::kind::document::Document;
+use crate::kind::document::StoredDocument;
 
 /// Lists each column with a hash of its ids and of all the names by which a rule can match it. The
 /// row of the table itself has an empty column.
@@ -22,8 +22,8 @@ const NAMES: &str = "
         UNION ALL SELECT 0, '') columns
     WHERE relkind = 'r' AND relpersistence = 'u'";
 
-const fn names_of(sink: &str) -> Document<'_> {
-    Document { name: "names", sink }
+const fn names_of(sink: &str) -> StoredDocument<'_> {
+    StoredDocument { name: "names", sink }
 }
 
 pub(in crate::kind) async fn record(

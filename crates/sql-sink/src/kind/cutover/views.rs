@@ -29,7 +29,7 @@ const SETTINGS: &str = "SET LOCAL TimeZone TO DEFAULT; SET LOCAL DateStyle TO DE
     SET LOCAL bytea_output TO DEFAULT; SET LOCAL lc_monetary TO DEFAULT;
     SET LOCAL row_security TO DEFAULT";
 
-struct View {
+struct CopiedView {
     name: String,
     /// Whether a refresh would fail under the source's owners and privileges.
     is_denied: bool,
@@ -37,7 +37,7 @@ struct View {
 
 impl SqlCutover<'_> {
     /// Lists the target's views that are populated in the source, in the order of their refresh.
-    async fn views(&self) -> Result<Vec<View>, CommandError> {
+    async fn views(&self) -> Result<Vec<CopiedView>, CommandError> {
         if [self.source.engine, self.target.engine] != [Engine::Postgres; 2] {
             return Ok(Vec::new());
         }
@@ -45,7 +45,7 @@ impl SqlCutover<'_> {
         let mut source = Database::connect(self.source.address(), "source", self.timeout).await?;
         let rows = source.rows(POPULATED).await?.into_iter().flat_map(<[String; 2]>::try_from);
         let mut views: Vec<_> =
-            rows.map(|[name, fails]| View { name, is_denied: fails == "t" }).collect();
+            rows.map(|[name, fails]| CopiedView { name, is_denied: fails == "t" }).collect();
         if !views.is_empty() {
             let mut target =
                 Database::connect(self.target.address(), "target", self.timeout).await?;

@@ -45,9 +45,9 @@ fn decode_with(decoder: &mut Decoder, records: &[LogRecord]) -> Option<String> {
     Some(format!("{} {:?} {} {is_trail}", change.shape.table, change.action, change.is_partial))
 }
 
-fn decode_by_pattern(first: &LogRecord, second: &LogRecord) -> Option<Event> {
+fn decode_by_pattern(first: &LogRecord, second: &LogRecord) -> Option<DecodedEvent> {
     let parsed = ChangeEvent::decode(0, None, first.value.as_deref(), &first.headers).unwrap();
-    let event = Event {
+    let event = DecodedEvent {
         shape: Shape::for_test("t"),
         operation: parsed.operation,
         before: None,
@@ -55,7 +55,7 @@ fn decode_by_pattern(first: &LogRecord, second: &LogRecord) -> Option<Event> {
         is_trail: true,
         is_partial: false,
     };
-    let mut patterns = Patterns::default();
+    let mut patterns = RecentPatterns::default();
     patterns.add(first, &parsed, &event);
     patterns.decode(second, &hw_header(&second.headers).unwrap())
 }

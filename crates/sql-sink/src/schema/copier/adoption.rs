@@ -4,11 +4,11 @@
 use super::Copier;
 use crate::error::Result;
 use crate::record::target_table;
-use crate::schema::changes::{Comparison, Created, Editor};
-use crate::schema::model::{Catalog, Column, Table};
-use crate::schema::reader::Reader;
-use crate::schema::runner::Runner;
-use crate::schema::wanted::Translator;
+use crate::schema::changes::{Created, DefinitionComparison, TableEditor};
+use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
+use crate::schema::reader::CatalogSession;
+use crate::schema::runner::DdlRunner;
+use crate::schema::wanted::TableTranslator;
 use crate::schema::{Stage, read_only, shared_engine, target_catalog};
 use crate::target::Target;
 
@@ -21,7 +21,7 @@ impl Copier {
         }
 
         let mut target = Target::connect(&self.settings).await?;
-        let mut runner = Runner::new(&mut target, &self.settings);
+        let mut runner = DdlRunner::new(&mut target, &self.settings);
         runner.lock(true).await?;
 
         let warnings = self.adopt_tables(&mut runner).await?;
@@ -34,17 +34,17 @@ impl Copier {
         Ok(warnings)
     }
 
-    async fn adopt_tables(&self, runner: &mut Runner<'_>) -> Result<Vec<String>> {
+    async fn adopt_tables(&self, runner: &mut DdlRunner<'_>) -> Result<Vec<String>> {
         let Self { settings, topic, selection, .. } = self;
         let mut session = read_only(&settings.address, "target").await?;
-        let mut reader = Reader::Separate(&mut session);
+        let mut reader = CatalogSession::Separate(&mut session);
         let mut target = target_catalog(settings, &mut reader).await?;
         let names = self.copy_names(&target)?;
         reader.fill(&mut target, &Vec::from_iter(names.values().cloned())).await?;
 
         let source = self.source(&Vec::from_iter(names.keys().cloned())).await?.catalog;
         let translator =
-            Translator::new(settings, [&source, &target], &names, selection.has_column_rules);
+            TableTranslator::new(settings, [&source, &target], &names, selection.has_column_rules);
 
         let mut warnings = Vec::new();
         for (name, copy) in &names {
@@ -58,7 +58,8 @@ impl Copier {
                 continue;
             }
 
-            let mut created = shared_parts(Editor { target: &target, table: actual }, own, &wanted);
+            let mut created =
+                shared_parts(TableEditor { target: &target, table: actual }, own, &wanted);
             created.target =
                 target_table(settings, topic, target.dialect(), &selection.database, name)?;
             runner.store().set_created(&created.target, &created).await?;
@@ -70,8 +71,12 @@ impl Copier {
 }
 
 /// Names a part of `actual` that would be rewritten only to resemble the source.
-fn other_design(source: &Table, wanted: &Table, actual: &Table) -> Option<String> {
-    let differs = |old: &&Column| {
+fn other_design(
+    source: &DefinedTable,
+    wanted: &DefinedTable,
+    actual: &DefinedTable,
+) -> Option<String> {
+    let differs = |old: &&DefinedColumn| {
         let Some(new) = wanted.column(&old.name) else { return false };
         let has_more_labels = !old.labels.is_empty()
             && old.labels.len() < new.labels.len()
@@ -94,7 +99,7 @@ fn other_design(source: &Table, wanted: &Table, actual: &Table) -> Option<String
     if has_own_partitions { Some("the partitions".to_owned()) } else { None }
 }
 
-fn shared_parts(editor: Editor<'_>, source: &Table, wanted: &Table) -> Created {
+fn shared_parts(editor: TableEditor<'_>, source: &DefinedTable, wanted: &DefinedTable) -> Created {
     let actual = editor.table;
     let mut created = Created { source: source.name.clone(), ..Created::default() };
 
@@ -107,7 +112,7 @@ fn shared_parts(editor: Editor<'_>, source: &Table, wanted: &Table) -> Created {
             .source
             .clone_from(&column.generated);
     }
-    created = Comparison { editor, wanted, created: &created, delivered: &[] }.claimed();
+    created = DefinitionComparison { editor, wanted, created: &created, delivered: &[] }.claimed();
 
     // A constraint rejects rows even if the sink's level would not have created it.
     for object in source.objects.iter().filter(|own| actual.object(&own.key()).is_some()) {
@@ -120,7 +125,7 @@ fn shared_parts(editor: Editor<'_>, source: &Table, wanted: &Table) -> Created {
 }
 
 /// Returns the ledger's keys of the enum types that both databases have, with the same labels.
-fn shared_enums(source: &Catalog, target: &Catalog) -> Vec<String> {
+fn shared_enums(source: &DefinitionCatalog, target: &DefinitionCatalog) -> Vec<String> {
     let shared = target.prerequisites.iter().filter(|own| {
         !own.labels.is_empty()
             && source.prerequisites.iter().any(|it| it.is_same(own) && it.labels == own.labels)

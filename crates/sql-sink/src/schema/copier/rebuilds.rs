@@ -7,7 +7,7 @@ use highwater_connector::ConnectorError;
 use super::Copier;
 use crate::error::Result;
 use crate::record::TableName;
-use crate::schema::runner::Runner;
+use crate::schema::runner::DdlRunner;
 use crate::schema::{Level, Omission, Stage, shared_engine};
 use crate::target::Target;
 use crate::types::Engine;
@@ -39,7 +39,7 @@ impl Copier {
         }
 
         let mut target = Target::connect(&self.settings).await?;
-        let mut runner = Runner::new(&mut target, &self.settings);
+        let mut runner = DdlRunner::new(&mut target, &self.settings);
         runner.lock(true).await?;
 
         if let Some(mut pass) = self.begin_pass(&mut runner, Stage::CaughtUp).await? {
@@ -59,7 +59,7 @@ impl Copier {
         }
 
         let mut target = Target::connect(&self.settings).await?;
-        let mut runner = Runner::new(&mut target, &self.settings);
+        let mut runner = DdlRunner::new(&mut target, &self.settings);
         runner.lock(true).await?;
 
         if let Some(pass) = self.begin_pass(&mut runner, Stage::CaughtUp).await? {

@@ -3,22 +3,22 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::item::{Class, Item};
+use super::item::{DefinitionItem, ItemClass};
 use super::spelling::{canonical, only_alias, tokens, unqualified};
-use super::{Inventory, Survey};
+use super::{DefinitionInventory, DefinitionSurvey};
 use crate::record::TableName;
 use crate::sql::Dialect as _;
 use crate::types::Engine;
 
 /// An item that is not the same in both databases.
 #[derive(Debug)]
-pub(super) enum Gap<'a> {
-    Missing(&'a Item),
-    Surplus(&'a Item),
-    Changed { source: Box<Cow<'a, Item>>, target: &'a Item },
+pub(super) enum DefinitionGap<'a> {
+    Missing(&'a DefinitionItem),
+    Surplus(&'a DefinitionItem),
+    Changed { source: Box<Cow<'a, DefinitionItem>>, target: &'a DefinitionItem },
 }
 
-impl Gap<'_> {
+impl DefinitionGap<'_> {
     /// Returns true if the gap can result from the translation between MySQL and MariaDB.
     fn may_be_translation(&self) -> bool {
         match (self, self.item().kind.as_str()) {
@@ -34,7 +34,7 @@ impl Gap<'_> {
     }
 
     /// Returns the source's item, or else the target's.
-    pub(super) fn item(&self) -> &Item {
+    pub(super) fn item(&self) -> &DefinitionItem {
         match self {
             Self::Missing(item) | Self::Surplus(item) => item,
             Self::Changed { source, .. } => source,
@@ -42,9 +42,9 @@ impl Gap<'_> {
     }
 }
 
-fn columns_by_table(items: &[Item]) -> BTreeMap<&TableName, Vec<&Item>> {
+fn columns_by_table(items: &[DefinitionItem]) -> BTreeMap<&TableName, Vec<&DefinitionItem>> {
     let mut tables = BTreeMap::<_, Vec<_>>::new();
-    for column in items.iter().filter(|item| item.class() == Class::Column) {
+    for column in items.iter().filter(|item| item.class() == ItemClass::Column) {
         if let Some(table) = &column.relation {
             tables.entry(table).or_default().push(column);
         }
@@ -52,12 +52,12 @@ fn columns_by_table(items: &[Item]) -> BTreeMap<&TableName, Vec<&Item>> {
     tables
 }
 
-impl Survey {
+impl DefinitionSurvey {
     /// Keeps the source's items that the target should have, under the names of the copies. The target
     /// must have been read.
     pub(super) fn select(
         &mut self,
-        mut source: Inventory,
+        mut source: DefinitionInventory,
         is_hidden: impl Fn(&TableName, &str) -> bool,
     ) {
         let names = &self.extent.names;
@@ -96,17 +96,17 @@ impl Survey {
         })
     }
 
-    pub(super) fn is_managed(&self, item: &Item) -> bool {
+    pub(super) fn is_managed(&self, item: &DefinitionItem) -> bool {
         item.root.as_ref().is_some_and(|root| self.managed.contains_key(root))
     }
 
     /// Returns true if Highwater has created an item of the target.
-    pub(super) fn owns(&self, item: &Item) -> bool {
+    pub(super) fn owns(&self, item: &DefinitionItem) -> bool {
         let created = item.root.as_ref().and_then(|root| self.managed.get(root));
         self.ledger.owns(item)
             || created.is_some_and(|created| match item.class() {
-                Class::PrimaryKey | Class::Identity | Class::Name => true,
-                Class::Default => created.defaults.contains_key(&item.name),
+                ItemClass::PrimaryKey | ItemClass::Identity | ItemClass::Name => true,
+                ItemClass::Default => created.defaults.contains_key(&item.name),
                 _ => created.objects.contains_key(&format!("{} {}", item.kind, item.name)),
             })
     }
@@ -130,17 +130,17 @@ impl Survey {
         tokens
     }
 
-    pub(super) fn is_equal(&self, source: &Item, target: &Item) -> bool {
+    pub(super) fn is_equal(&self, source: &DefinitionItem, target: &DefinitionItem) -> bool {
         let class = source.class();
-        if class == Class::TriggerOrder {
+        if class == ItemClass::TriggerOrder {
             let place = |name| target.fields.iter().position(|own| own == name);
             return source.fields.iter().filter_map(place).is_sorted();
         }
 
-        let spelled = |item: &Item| {
+        let spelled = |item: &DefinitionItem| {
             let mut tokens = tokens(&item.content, self.engine == Engine::MySql);
             if let Some(alias) = only_alias(&tokens)
-                && class == Class::View
+                && class == ItemClass::View
             {
                 tokens = unqualified(&tokens, |name| name == alias);
             }
@@ -151,7 +151,11 @@ impl Survey {
         let is_verbatim = || {
             matches!(
                 class,
-                Class::Routine | Class::Type | Class::Detail | Class::Name | Class::Other
+                ItemClass::Routine
+                    | ItemClass::Type
+                    | ItemClass::Detail
+                    | ItemClass::Name
+                    | ItemClass::Other
             ) && !self.is_relocated()
         };
 
@@ -162,7 +166,7 @@ impl Survey {
     }
 
     /// Lists the differences. An item that only one side has stands for its parts.
-    pub(super) fn gaps(&self) -> Vec<Gap<'_>> {
+    pub(super) fn gaps(&self) -> Vec<DefinitionGap<'_>> {
         let copies: BTreeSet<_> = self.extent.names.values().collect();
         let mut unpaired: BTreeMap<_, _> =
             self.target.items.iter().map(|item| (item.key(), item)).collect();
@@ -172,10 +176,13 @@ impl Survey {
         for source in &self.source.items {
             let key = source.key();
             match unpaired.remove(moved.get(&key).unwrap_or(&key)) {
-                None => gaps.push(Gap::Missing(source)),
+                None => gaps.push(DefinitionGap::Missing(source)),
                 Some(target) if self.is_equal(source, target) && !target.is_marker => {}
                 Some(target) => {
-                    gaps.push(Gap::Changed { source: Box::new(Cow::Borrowed(source)), target });
+                    gaps.push(DefinitionGap::Changed {
+                        source: Box::new(Cow::Borrowed(source)),
+                        target,
+                    });
                 }
             }
         }
@@ -184,19 +191,19 @@ impl Survey {
             unpaired.remove(&item.key());
         }
 
-        let is_relevant = |item: &&Item| match &item.root {
+        let is_relevant = |item: &&DefinitionItem| match &item.root {
             Some(root) => {
-                copies.contains(root) || self.extent.is_whole && item.class() == Class::Table
+                copies.contains(root) || self.extent.is_whole && item.class() == ItemClass::Table
             }
             None => self.extent.is_whole || self.owns(item),
         };
-        gaps.extend(unpaired.into_values().filter(is_relevant).map(Gap::Surplus));
+        gaps.extend(unpaired.into_values().filter(is_relevant).map(DefinitionGap::Surplus));
 
-        let lone = gaps.iter().filter(|gap| !matches!(gap, Gap::Changed { .. }));
+        let lone = gaps.iter().filter(|gap| !matches!(gap, DefinitionGap::Changed { .. }));
         let lone: BTreeSet<_> = lone.map(|gap| gap.item().key()).collect();
         gaps.retain(|gap| {
-            matches!(gap, Gap::Changed { .. })
-                || !matches!(gap.item().class(), Class::Name | Class::TriggerOrder)
+            matches!(gap, DefinitionGap::Changed { .. })
+                || !matches!(gap.item().class(), ItemClass::Name | ItemClass::TriggerOrder)
                     && !gap.item().containers().iter().any(|key| lone.contains(key))
         });
         if self.source.is_mariadb != self.target.is_mariadb {
@@ -213,8 +220,9 @@ impl Survey {
             return BTreeMap::new();
         }
 
-        let keys = |side: &Inventory| {
-            let keys = side.items.iter().filter(|it| it.relation.is_none()).map(Item::key);
+        let keys = |side: &DefinitionInventory| {
+            let keys =
+                side.items.iter().filter(|it| it.relation.is_none()).map(DefinitionItem::key);
             let pair = |key: String| (self.restored(&tokens(&key, false)).join(" "), key.clone());
             keys.map(pair).collect::<BTreeMap<_, _>>()
         };
@@ -224,24 +232,25 @@ impl Survey {
     }
 
     /// Lists the tables whose common columns are in another order.
-    fn column_orders(&self) -> Vec<Gap<'_>> {
+    fn column_orders(&self) -> Vec<DefinitionGap<'_>> {
         let copies = columns_by_table(&self.target.items);
         let mut gaps = Vec::new();
         for (table, columns) in columns_by_table(&self.source.items) {
             let Some(copied) = copies.get(table) else { continue };
-            let place = |column: &&Item| copied.iter().position(|own| own.name == column.name);
+            let place =
+                |column: &&DefinitionItem| copied.iter().position(|own| own.name == column.name);
             if columns.iter().filter_map(place).is_sorted() {
                 continue;
             }
 
-            let mut order = Item {
+            let mut order = DefinitionItem {
                 kind: "column order".to_owned(),
                 relation: Some(table.clone()),
                 root: Some(table.clone()),
-                ..Item::default()
+                ..DefinitionItem::default()
             };
             if self.engine == Engine::MySql {
-                let after = |pair: &[&Item]| {
+                let after = |pair: &[&DefinitionItem]| {
                     format!(
                         "{} AFTER {}",
                         pair[1].fields.concat(),
@@ -252,7 +261,10 @@ impl Survey {
                 order.alteration =
                     format!("ALTER TABLE {} {}", self.engine.qualified(table), clauses.join(", "));
             }
-            gaps.push(Gap::Changed { source: Box::new(Cow::Owned(order)), target: copied[0] });
+            gaps.push(DefinitionGap::Changed {
+                source: Box::new(Cow::Owned(order)),
+                target: copied[0],
+            });
         }
         gaps
     }

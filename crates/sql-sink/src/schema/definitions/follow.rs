@@ -6,20 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_database::ReadOnlySession;
 
-use super::compare::Gap;
-use super::item::{Class, Item};
-use super::repair::{Attempt, Moment, Planner};
-use super::{Extent, Survey};
+use super::compare::DefinitionGap;
+use super::item::{DefinitionItem, ItemClass};
+use super::repair::{RepairAttempt, RepairMoment, RepairPlanner};
+use super::{CopiedExtent, DefinitionSurvey};
 use crate::error::{Result, SinkError};
 use crate::evolve::Mapping;
-use crate::schema::runner::Runner;
+use crate::schema::runner::DdlRunner;
 use crate::schema::{Omission, Reason, Stage, read_only};
 use crate::types::Engine;
 
 /// One run of the copier. Whatever appears in the target during it counts as Highwater's, if the
 /// source has it too.
-pub(in crate::schema) struct Pass {
-    survey: Survey,
+pub(in crate::schema) struct CopierPass {
+    survey: DefinitionSurvey,
     target: ReadOnlySession,
     /// The keys of the changed items that have been repaired. A second repair would not help.
     repaired: BTreeSet<String>,
@@ -27,17 +27,18 @@ pub(in crate::schema) struct Pass {
     failures: Vec<Omission>,
 }
 
-impl Pass {
+impl CopierPass {
     /// Reads both databases, and claims the missing items.
     pub(in crate::schema) async fn begin(
-        runner: &mut Runner<'_>,
+        runner: &mut DdlRunner<'_>,
         source: &mut ReadOnlySession,
-        extent: Extent,
+        extent: CopiedExtent,
         copies_all: bool,
         copies_partitions: bool,
     ) -> Result<Self> {
         let mut target = read_only(&runner.settings.address, "target").await?;
-        let mut survey = Survey::new(target.engine(), extent, runner.store().records().await?);
+        let mut survey =
+            DefinitionSurvey::new(target.engine(), extent, runner.store().records().await?);
         let inventory = survey.read(source, &survey.extent.names, &survey.extent.roles).await?;
         survey.ledger.copies_all = copies_all && !survey.is_relocated();
         survey.ledger.copies_partitions = copies_partitions && !survey.is_relocated();
@@ -67,18 +68,19 @@ impl Pass {
     }
 
     /// Removes the outdated objects whose names the copier may need.
-    pub(in crate::schema) async fn clear_way(&mut self, runner: &mut Runner<'_>) -> Result<()> {
-        self.round(runner, Moment::First).await.map(drop)
+    pub(in crate::schema) async fn clear_way(&mut self, runner: &mut DdlRunner<'_>) -> Result<()> {
+        self.round(runner, RepairMoment::First).await.map(drop)
     }
 
     /// Removes the differences that the copier has left. Returns true if the target has changed, so
     /// that the copier must run again.
     pub(in crate::schema) async fn repair(
         &mut self,
-        runner: &mut Runner<'_>,
+        runner: &mut DdlRunner<'_>,
         stage: Stage,
     ) -> Result<bool> {
-        let moment = if stage == Stage::Cutover { Moment::Stopped } else { Moment::Later };
+        let moment =
+            if stage == Stage::Cutover { RepairMoment::Stopped } else { RepairMoment::Later };
         self.round(runner, moment).await
     }
 
@@ -92,7 +94,7 @@ impl Pass {
     }
 
     /// Records what has been created, and reports the failed repairs as rejected.
-    pub(in crate::schema) async fn end(mut self, runner: &mut Runner<'_>) -> Result<()> {
+    pub(in crate::schema) async fn end(mut self, runner: &mut DdlRunner<'_>) -> Result<()> {
         let name = |own: &Omission| format!("{} {}", own.kind, own.name);
         let reported: BTreeSet<_> = runner.rejected.iter().map(name).collect();
         self.failures.retain(|own| !reported.contains(&name(own)));
@@ -101,30 +103,30 @@ impl Pass {
         runner.store().set_ledger(&self.survey.ledger).await
     }
 
-    async fn round(&mut self, runner: &mut Runner<'_>, moment: Moment) -> Result<bool> {
+    async fn round(&mut self, runner: &mut DdlRunner<'_>, moment: RepairMoment) -> Result<bool> {
         let successes = runner.successes;
-        let mut planner = Planner::new(&self.survey);
-        planner.may_restart = moment == Moment::Later;
+        let mut planner = RepairPlanner::new(&self.survey);
+        planner.may_restart = moment == RepairMoment::Later;
         let mut gaps = self.survey.gaps();
         gaps.retain(|gap| planner.moment(gap) <= moment);
-        gaps.sort_by_key(|gap| !matches!(gap, Gap::Surplus(_)));
+        gaps.sort_by_key(|gap| !matches!(gap, DefinitionGap::Surplus(_)));
 
         let mut rewritten = Vec::new();
         let mut mappings = Vec::new();
-        if moment == Moment::Stopped && self.survey.engine == Engine::MySql {
+        if moment == RepairMoment::Stopped && self.survey.engine == Engine::MySql {
             mappings = runner.target.mappings(None).await?;
         }
 
         self.failures.clear();
         for gap in &gaps {
             let item = gap.item();
-            let is_changed = matches!(gap, Gap::Changed { .. });
+            let is_changed = matches!(gap, DefinitionGap::Changed { .. });
             if is_changed && self.repaired.contains(&item.key()) {
                 continue;
             }
 
             let plan = planner.plan(gap);
-            if let Gap::Changed { target, .. } = gap
+            if let DefinitionGap::Changed { target, .. } = gap
                 && target.is_marker
                 && !plan.attempts.is_empty()
             {
@@ -159,12 +161,13 @@ impl Pass {
     }
 
     /// Records how the target prints the items that it has just received in the source's words.
-    async fn record_spellings(&mut self, originals: &[Item]) -> Result<()> {
+    async fn record_spellings(&mut self, originals: &[DefinitionItem]) -> Result<()> {
         if !originals.is_empty() {
             self.refresh().await?;
         }
         for source in originals {
-            let is_copy = |own: &&Item| own.kind == source.kind && own.key() == source.key();
+            let is_copy =
+                |own: &&DefinitionItem| own.kind == source.kind && own.key() == source.key();
             if let Some(target) = self.survey.target.items.iter().find(is_copy) {
                 self.survey.ledger.record_spelling(source, target);
             }
@@ -176,8 +179,8 @@ impl Pass {
 /// Lets a resumed sink find a MySQL table by its name, before the table loses the sink's `comment`.
 /// It would otherwise look as if somebody had replaced it.
 async fn forget_marker(
-    runner: &mut Runner<'_>,
-    comment: &Item,
+    runner: &mut DdlRunner<'_>,
+    comment: &DefinitionItem,
     mappings: &mut [Mapping],
 ) -> Result<()> {
     let name = comment.relation.as_ref().map(|name| &name.table);
@@ -189,8 +192,8 @@ async fn forget_marker(
 }
 
 /// Returns true if a server may print the item differently from the statement that created it.
-fn is_respelled(item: &Item) -> bool {
-    use Class as C;
+fn is_respelled(item: &DefinitionItem) -> bool {
+    use ItemClass as C;
     let has_expressions = matches!(
         item.class(),
         C::View
@@ -208,7 +211,11 @@ fn is_respelled(item: &Item) -> bool {
 }
 
 /// Runs the statements, in PostgreSQL as one transaction. Returns the target's rejection.
-async fn run(runner: &mut Runner<'_>, attempt: &Attempt, item: &Item) -> Result<Option<SinkError>> {
+async fn run(
+    runner: &mut DdlRunner<'_>,
+    attempt: &RepairAttempt,
+    item: &DefinitionItem,
+) -> Result<Option<SinkError>> {
     if runner.settings.engine() == Engine::Postgres {
         return runner.attempt(&attempt.statements.join("; "), None).await;
     }
@@ -220,7 +227,7 @@ async fn run(runner: &mut Runner<'_>, attempt: &Attempt, item: &Item) -> Result<
     Ok(None)
 }
 
-fn omission(item: &Item, cause: String, definition: String) -> Omission {
+fn omission(item: &DefinitionItem, cause: String, definition: String) -> Omission {
     let name = item.key().split_off(item.kind.len() + 1);
     Omission { reason: Reason::Rejected(cause), kind: item.kind.clone(), name, definition }
 }

@@ -12,7 +12,7 @@ const RELATIONS: [&str; 4] = ["table", "view", "materialized view", "foreign tab
 
 /// A group of kinds that are judged and repaired alike.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Class {
+pub(super) enum ItemClass {
     Table,
     Column,
     ColumnOrder,
@@ -54,7 +54,7 @@ pub(super) enum Class {
 /// An object, or one property of an object. A statement is empty if there is none.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Item {
+pub(super) struct DefinitionItem {
     pub(super) kind: String,
     /// For a comment, the kind of its object.
     pub(super) commented_kind: Option<String>,
@@ -85,7 +85,7 @@ pub(super) struct Item {
     pub(super) sql_mode: Option<String>,
 }
 
-impl Item {
+impl DefinitionItem {
     /// Returns the kind and the full name, by which the operator accepts a difference.
     pub(super) fn key(&self) -> String {
         let Self { kind, name, .. } = self;
@@ -126,28 +126,28 @@ impl Item {
         keys
     }
 
-    pub(super) fn class(&self) -> Class {
+    pub(super) fn class(&self) -> ItemClass {
         match self.kind.as_str() {
-            "table" => Class::Table,
-            "column" => Class::Column,
-            "column order" => Class::ColumnOrder,
-            "primary key" => Class::PrimaryKey,
-            "NOT NULL of column" | "expression of column" => Class::ColumnRule,
-            "partitioning" => Class::Partitioning,
-            "default of column" | "clauses of column" => Class::Default,
-            "identity of column" => Class::Identity,
-            "index" | "statistics" => Class::Index,
-            "unique index" | "exclusion constraint" => Class::Unique,
-            "check constraint" | "foreign key" => Class::Constraint,
-            "trigger" | "rule" | "policy" => Class::Action,
+            "table" => ItemClass::Table,
+            "column" => ItemClass::Column,
+            "column order" => ItemClass::ColumnOrder,
+            "primary key" => ItemClass::PrimaryKey,
+            "NOT NULL of column" | "expression of column" => ItemClass::ColumnRule,
+            "partitioning" => ItemClass::Partitioning,
+            "default of column" | "clauses of column" => ItemClass::Default,
+            "identity of column" => ItemClass::Identity,
+            "index" | "statistics" => ItemClass::Index,
+            "unique index" | "exclusion constraint" => ItemClass::Unique,
+            "check constraint" | "foreign key" => ItemClass::Constraint,
+            "trigger" | "rule" | "policy" => ItemClass::Action,
             "row security" | "partition bounds" | "domain constraint" | "default of domain"
-            | "NOT NULL of domain" => Class::Property,
+            | "NOT NULL of domain" => ItemClass::Property,
             "forced row security"
             | "state of trigger"
             | "state of rule"
             | "parent"
             | "row type"
-            | "versioning" => Class::Switch,
+            | "versioning" => ItemClass::Switch,
             "option"
             | "replica identity"
             | "clustering"
@@ -156,23 +156,23 @@ impl Item {
             | "statistics of column"
             | "storage of column"
             | "compression of column"
-            | "options of column" => Class::Detail,
-            "name of" => Class::Name,
-            "sequence" => Class::Sequence,
-            "type" | "collation" => Class::Type,
-            "view" | "materialized view" => Class::View,
-            "function" | "procedure" | "package" | "package body" => Class::Routine,
-            "schema" | "extension" => Class::Container,
-            "event" | "event trigger" | "user mapping" | "subscription" => Class::Uncopied,
+            | "options of column" => ItemClass::Detail,
+            "name of" => ItemClass::Name,
+            "sequence" => ItemClass::Sequence,
+            "type" | "collation" => ItemClass::Type,
+            "view" | "materialized view" => ItemClass::View,
+            "function" | "procedure" | "package" | "package body" => ItemClass::Routine,
+            "schema" | "extension" => ItemClass::Container,
+            "event" | "event trigger" | "user mapping" | "subscription" => ItemClass::Uncopied,
             "publication"
             | "version of extension"
             | "tablespace"
             | "tablespace of index"
-            | "persistence" => Class::Local,
-            "order of triggers" => Class::TriggerOrder,
-            _ if self.is_security_label => Class::Uncopied,
-            _ if self.commented_kind.is_some() => Class::Detail,
-            _ => Class::Other,
+            | "persistence" => ItemClass::Local,
+            "order of triggers" => ItemClass::TriggerOrder,
+            _ if self.is_security_label => ItemClass::Uncopied,
+            _ if self.commented_kind.is_some() => ItemClass::Detail,
+            _ => ItemClass::Other,
         }
     }
 }

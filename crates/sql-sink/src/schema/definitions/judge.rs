@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 
 use highwater_control::kind::{Difference, Impact};
 
-use super::Survey;
-use super::compare::Gap;
-use super::item::{Class, Item};
-use super::repair::Planner;
+use super::DefinitionSurvey;
+use super::compare::DefinitionGap;
+use super::item::{DefinitionItem, ItemClass};
+use super::repair::RepairPlanner;
 use crate::record::DELETED;
 use crate::schema::text::mentions;
 use crate::settings::Level;
 use crate::types::Engine;
 
-impl Survey {
+impl DefinitionSurvey {
     /// Describes the gaps. If `is_finished` is true, no cut-over will remove any of them.
     pub(super) fn differences(&self, is_finished: bool) -> Vec<Difference> {
         let gaps = self.gaps();
-        let planner = Planner::new(self);
+        let planner = RepairPlanner::new(self);
         let renamed = self.renamed(&gaps);
         let mut differences = Vec::new();
         for gap in gaps.iter().filter(|gap| self.is_listed(gap)) {
@@ -28,12 +28,14 @@ impl Survey {
 
             let state = match gap {
                 _ if gap.item().is_unreadable => "cannot be read by the user",
-                Gap::Missing(_) => "is missing in the target",
-                Gap::Surplus(item) if self.source.hidden_kinds.contains(&item.kind.as_str()) => {
+                DefinitionGap::Missing(_) => "is missing in the target",
+                DefinitionGap::Surplus(item)
+                    if self.source.hidden_kinds.contains(&item.kind.as_str()) =>
+                {
                     "exists only in the target, or is hidden from the source's user"
                 }
-                Gap::Surplus(_) => "exists only in the target",
-                Gap::Changed { .. } => "differs from the source's",
+                DefinitionGap::Surplus(_) => "exists only in the target",
+                DefinitionGap::Changed { .. } => "differs from the source's",
             };
 
             let is_pending =
@@ -53,17 +55,19 @@ impl Survey {
     }
 
     /// Returns the keys of the indexes and constraints that differ only in their names.
-    fn renamed(&self, gaps: &[Gap<'_>]) -> BTreeSet<String> {
+    fn renamed(&self, gaps: &[DefinitionGap<'_>]) -> BTreeSet<String> {
         let mut keys = BTreeSet::new();
         for gap in gaps {
-            let Gap::Surplus(target) = gap else { continue };
-            let is_twin = |gap: &&Gap<'_>| {
-                matches!(gap, Gap::Missing(source) if source.kind == target.kind
+            let DefinitionGap::Surplus(target) = gap else { continue };
+            let is_twin = |gap: &&DefinitionGap<'_>| {
+                matches!(gap, DefinitionGap::Missing(source) if source.kind == target.kind
                     && source.relation == target.relation
                     && self.is_equal(source, target))
             };
-            if matches!(target.class(), Class::Index | Class::Unique | Class::Constraint)
-                && let Some(twin) = gaps.iter().find(is_twin)
+            if matches!(
+                target.class(),
+                ItemClass::Index | ItemClass::Unique | ItemClass::Constraint
+            ) && let Some(twin) = gaps.iter().find(is_twin)
             {
                 keys.extend([target.key(), twin.item().key()]);
             }
@@ -71,14 +75,16 @@ impl Survey {
         keys
     }
 
-    fn is_listed(&self, gap: &Gap<'_>) -> bool {
+    fn is_listed(&self, gap: &DefinitionGap<'_>) -> bool {
         let item = gap.item();
         match (gap, item.class()) {
-            (Gap::Changed { target, .. }, _) if target.is_marker => !item.content.is_empty(),
-            (_, Class::Name) => self.ledger.copies_all && self.is_managed(item),
-            (_, Class::Container) if self.is_relocated() => item.kind != "schema",
-            (Gap::Surplus(_), Class::Column) => item.name != DELETED,
-            (Gap::Missing(_), _) if item.root.is_none() => {
+            (DefinitionGap::Changed { target, .. }, _) if target.is_marker => {
+                !item.content.is_empty()
+            }
+            (_, ItemClass::Name) => self.ledger.copies_all && self.is_managed(item),
+            (_, ItemClass::Container) if self.is_relocated() => item.kind != "schema",
+            (DefinitionGap::Surplus(_), ItemClass::Column) => item.name != DELETED,
+            (DefinitionGap::Missing(_), _) if item.root.is_none() => {
                 self.extent.is_whole || self.extent.level.is_some()
             }
             _ => true,
@@ -86,18 +92,18 @@ impl Survey {
     }
 
     /// Returns true if the copier creates a missing item by itself.
-    fn is_created_later(&self, gap: &Gap<'_>) -> bool {
-        let Gap::Missing(item) = gap else { return false };
+    fn is_created_later(&self, gap: &DefinitionGap<'_>) -> bool {
+        let DefinitionGap::Missing(item) = gap else { return false };
         let is_dumped = self.copies_all() && self.engine == Engine::Postgres;
         let is_created = match item.class() {
-            Class::Index | Class::Unique | Class::Constraint | Class::Identity => {
+            ItemClass::Index | ItemClass::Unique | ItemClass::Constraint | ItemClass::Identity => {
                 is_dumped || self.extent.level == Some(Level::Full) && self.is_managed(item)
             }
-            Class::Action | Class::View | Class::Routine | Class::Sequence => {
+            ItemClass::Action | ItemClass::View | ItemClass::Routine | ItemClass::Sequence => {
                 is_dumped || self.copies_all() && !item.creation.is_empty()
             }
-            Class::Table => item.is_unlogged,
-            Class::Type | Class::Container | Class::Other => is_dumped,
+            ItemClass::Table => item.is_unlogged,
+            ItemClass::Type | ItemClass::Container | ItemClass::Other => is_dumped,
             _ => false,
         };
         is_created && !self.needs_excluded(item)
@@ -108,21 +114,25 @@ impl Survey {
     }
 
     /// Returns true if the sink's level causes the difference on purpose.
-    fn is_left_out(&self, gap: &Gap<'_>) -> bool {
+    fn is_left_out(&self, gap: &DefinitionGap<'_>) -> bool {
         let item = gap.item();
         match (self.extent.level, gap, item.class()) {
-            (None | Some(Level::Full), ..) | (.., Class::Local) => false,
-            (Some(Level::None), Gap::Missing(_), _) => !self.fails_inserts(item),
-            (_, Gap::Missing(_), Class::Column | Class::ColumnRule | Class::Unique) => false,
-            (_, Gap::Missing(_), Class::Index) => false,
-            (_, Gap::Surplus(_), Class::Column) => false,
-            (_, _, Class::PrimaryKey | Class::Column) => self.is_managed(item),
-            _ => matches!(gap, Gap::Missing(_)),
+            (None | Some(Level::Full), ..) | (.., ItemClass::Local) => false,
+            (Some(Level::None), DefinitionGap::Missing(_), _) => !self.fails_inserts(item),
+            (
+                _,
+                DefinitionGap::Missing(_),
+                ItemClass::Column | ItemClass::ColumnRule | ItemClass::Unique,
+            ) => false,
+            (_, DefinitionGap::Missing(_), ItemClass::Index) => false,
+            (_, DefinitionGap::Surplus(_), ItemClass::Column) => false,
+            (_, _, ItemClass::PrimaryKey | ItemClass::Column) => self.is_managed(item),
+            _ => matches!(gap, DefinitionGap::Missing(_)),
         }
     }
 
     /// Returns true if a missing item is the generation expression of a column that needs a value.
-    fn fails_inserts(&self, missing: &Item) -> bool {
+    fn fails_inserts(&self, missing: &DefinitionItem) -> bool {
         let has = |kind: &str| {
             let mut items = self.target.items.iter();
             items.any(|it| {
@@ -135,53 +145,62 @@ impl Survey {
     }
 
     /// Returns true if the item refers to a table or a column that the pipeline excludes.
-    fn needs_excluded(&self, item: &Item) -> bool {
-        let is_needed = |other: &Item| match (other.class(), &other.relation) {
-            (Class::Table, Some(name)) => mentions(&item.content, &name.table),
-            (Class::Column, Some(name)) => {
+    fn needs_excluded(&self, item: &DefinitionItem) -> bool {
+        let is_needed = |other: &DefinitionItem| match (other.class(), &other.relation) {
+            (ItemClass::Table, Some(name)) => mentions(&item.content, &name.table),
+            (ItemClass::Column, Some(name)) => {
                 mentions(&item.content, &other.name)
                     && (item.relation == other.relation || mentions(&item.content, &name.table))
             }
             _ => false,
         };
-        matches!(item.class(), Class::Index | Class::Unique | Class::Constraint | Class::View)
-            && self.excluded.iter().any(is_needed)
+        matches!(
+            item.class(),
+            ItemClass::Index | ItemClass::Unique | ItemClass::Constraint | ItemClass::View
+        ) && self.excluded.iter().any(is_needed)
     }
 
-    fn is_essential(&self, gap: &Gap<'_>) -> bool {
+    fn is_essential(&self, gap: &DefinitionGap<'_>) -> bool {
         let item = gap.item();
         match (gap, item.class()) {
             // A crash would empty the table.
-            (Gap::Surplus(_), Class::Local) => item.kind == "persistence",
-            (_, Class::Index | Class::Detail | Class::Name | Class::Local) => false,
-            (_, Class::Partitioning) => self.is_managed(item),
+            (DefinitionGap::Surplus(_), ItemClass::Local) => item.kind == "persistence",
+            (_, ItemClass::Index | ItemClass::Detail | ItemClass::Name | ItemClass::Local) => false,
+            (_, ItemClass::Partitioning) => self.is_managed(item),
             // An INSERT without a list of columns would fill the wrong ones.
-            (_, Class::ColumnOrder) => {
+            (_, ItemClass::ColumnOrder) => {
                 self.extent.level == Some(Level::Full) || !self.is_managed(item)
             }
-            (Gap::Surplus(_), Class::Table | Class::Column | Class::Sequence) => false,
-            (Gap::Surplus(_), Class::Property | Class::Action) => true,
-            (Gap::Surplus(_), Class::View | Class::Routine) => self.owns(item),
+            (
+                DefinitionGap::Surplus(_),
+                ItemClass::Table | ItemClass::Column | ItemClass::Sequence,
+            ) => false,
+            (DefinitionGap::Surplus(_), ItemClass::Property | ItemClass::Action) => true,
+            (DefinitionGap::Surplus(_), ItemClass::View | ItemClass::Routine) => self.owns(item),
             // The applications do not know the other objects of a shared database.
-            (Gap::Surplus(_), _) => item.root.is_some(),
-            (Gap::Missing(_), _) => !self.needs_excluded(item),
-            (Gap::Changed { .. }, _) => !item.is_unreadable,
+            (DefinitionGap::Surplus(_), _) => item.root.is_some(),
+            (DefinitionGap::Missing(_), _) => !self.needs_excluded(item),
+            (DefinitionGap::Changed { .. }, _) => !item.is_unreadable,
         }
     }
 
     /// Returns the statements with which the operator can remove the difference.
-    fn remedy(&self, gap: &Gap<'_>) -> Vec<String> {
+    fn remedy(&self, gap: &DefinitionGap<'_>) -> Vec<String> {
         let statements = match gap {
-            Gap::Surplus(target) if self.source.hidden_kinds.contains(&&*target.kind) => Vec::new(),
-            Gap::Surplus(target) => vec![target.removal.clone()],
+            DefinitionGap::Surplus(target) if self.source.hidden_kinds.contains(&&*target.kind) => {
+                Vec::new()
+            }
+            DefinitionGap::Surplus(target) => vec![target.removal.clone()],
             // A MySQL trigger would act on the sink's writes, and needs its own sql_mode.
             _ if self.is_relocated() || gap.item().sql_mode.is_some() => Vec::new(),
-            Gap::Missing(source) if source.class() == Class::Column => Vec::new(),
-            Gap::Missing(source) => vec![source.creation.clone()],
-            Gap::Changed { source, target } if source.alteration.is_empty() => {
+            DefinitionGap::Missing(source) if source.class() == ItemClass::Column => Vec::new(),
+            DefinitionGap::Missing(source) => vec![source.creation.clone()],
+            DefinitionGap::Changed { source, target } if source.alteration.is_empty() => {
                 vec![target.removal.clone(), source.creation.clone()]
             }
-            Gap::Changed { source, target } => vec![target.subject.clone() + &source.alteration],
+            DefinitionGap::Changed { source, target } => {
+                vec![target.subject.clone() + &source.alteration]
+            }
         };
 
         // A line break would be printed as an escape.

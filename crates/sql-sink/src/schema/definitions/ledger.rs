@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::item::{Class, Item};
+use super::item::{DefinitionItem, ItemClass};
 
 /// Complements the `Created` record of each table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::schema) struct Ledger {
+pub(in crate::schema) struct DefinitionLedger {
     /// The ids of the items.
     owned: BTreeSet<String>,
     /// The keys of the items that are about to be created. They are stored first, because after a
@@ -26,29 +26,29 @@ pub(in crate::schema) struct Ledger {
     pub(super) copies_partitions: bool,
 }
 
-fn digest(source: &Item, target: &Item) -> String {
+fn digest(source: &DefinitionItem, target: &DefinitionItem) -> String {
     let hash = Sha256::digest(format!("{}\0{}", source.content, target.content));
     base16ct::lower::encode_string(&hash[..16])
 }
 
-fn is_recorded(item: &Item) -> bool {
-    use Class::{Column, ColumnRule, Local, Name, Table, TriggerOrder, Uncopied};
+fn is_recorded(item: &DefinitionItem) -> bool {
+    use ItemClass::{Column, ColumnRule, Local, Name, Table, TriggerOrder, Uncopied};
     !matches!(item.class(), Table | Column | ColumnRule | Name | Uncopied | Local | TriggerOrder)
 }
 
-impl Ledger {
+impl DefinitionLedger {
     /// Takes over an item of the target. An extension stays the operator's, because it can hold data.
-    pub(super) fn adopt(&mut self, item: &Item) {
-        if is_recorded(item) && item.class() != Class::Container {
+    pub(super) fn adopt(&mut self, item: &DefinitionItem) {
+        if is_recorded(item) && item.class() != ItemClass::Container {
             self.owned.insert(item.id());
         }
     }
 
-    pub(super) fn owns(&self, item: &Item) -> bool {
+    pub(super) fn owns(&self, item: &DefinitionItem) -> bool {
         self.owned.contains(&item.id()) || self.claims.contains(&item.key())
     }
 
-    /// Returns true if Highwater has created the PostgreSQL object with this [`Item::id`].
+    /// Returns true if Highwater has created the PostgreSQL object with this [`DefinitionItem::id`].
     pub(in crate::schema) fn has_id(&self, id: &str) -> bool {
         self.owned.contains(id)
     }
@@ -62,22 +62,22 @@ impl Ledger {
     }
 
     /// Replaces the claims with the ids of those items that exist.
-    pub(super) fn settle(&mut self, target: &[Item]) {
-        self.owned = target.iter().filter(|item| self.owns(item)).map(Item::id).collect();
+    pub(super) fn settle(&mut self, target: &[DefinitionItem]) {
+        self.owned = target.iter().filter(|item| self.owns(item)).map(DefinitionItem::id).collect();
         self.claims.clear();
     }
 
     /// Claims what a pass may create: the items that the target lacks, and those that it may drop
     /// and create again.
-    pub(super) fn claim(&mut self, source: &[Item], target: &[Item]) {
+    pub(super) fn claim(&mut self, source: &[DefinitionItem], target: &[DefinitionItem]) {
         self.settle(target);
         let foreign: BTreeSet<_> =
-            target.iter().filter(|item| !self.owns(item)).map(Item::key).collect();
-        let keys = source.iter().filter(|item| is_recorded(item)).map(Item::key);
+            target.iter().filter(|item| !self.owns(item)).map(DefinitionItem::key).collect();
+        let keys = source.iter().filter(|item| is_recorded(item)).map(DefinitionItem::key);
         self.claims = keys.filter(|key| !foreign.contains(key)).collect();
     }
 
-    pub(super) fn record_spelling(&mut self, source: &Item, target: &Item) {
+    pub(super) fn record_spelling(&mut self, source: &DefinitionItem, target: &DefinitionItem) {
         if source.content == target.content {
             self.spellings.remove(&source.key());
         } else {
@@ -85,7 +85,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn has_spelling(&self, source: &Item, target: &Item) -> bool {
+    pub(super) fn has_spelling(&self, source: &DefinitionItem, target: &DefinitionItem) -> bool {
         self.spellings.get(&source.key()) == Some(&digest(source, target))
     }
 }

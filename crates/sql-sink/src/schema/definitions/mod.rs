@@ -25,13 +25,13 @@ use highwater_control::selection::is_bookkeeping;
 use highwater_database::{Address, ReadOnlySession};
 use sha2::{Digest as _, Sha256};
 
-pub(super) use self::follow::Pass;
-use self::item::Item;
-pub(super) use self::ledger::Ledger;
+pub(super) use self::follow::CopierPass;
+use self::item::DefinitionItem;
+pub(super) use self::ledger::DefinitionLedger;
 use super::changes::Created;
 use super::read_only;
-use super::reader::{Reader, unreadable_catalog};
-use super::store::Records;
+use super::reader::{CatalogSession, unreadable_catalog};
+use super::store::CreationRecords;
 use crate::error::Result;
 use crate::record::TableName;
 use crate::settings::Level;
@@ -39,8 +39,8 @@ use crate::types::Engine;
 
 /// The definitions of one database.
 #[derive(Default)]
-struct Inventory {
-    items: Vec<Item>,
+struct DefinitionInventory {
+    items: Vec<DefinitionItem>,
     /// The addresses of the PostgreSQL objects that depend on the object at each address.
     dependents: BTreeMap<String, Vec<String>>,
     /// The kinds of which MySQL may hide objects from the user.
@@ -49,7 +49,7 @@ struct Inventory {
 }
 
 /// The part of a source that a target should have.
-pub(crate) struct Extent {
+pub(crate) struct CopiedExtent {
     /// The full name of each selected table's copy.
     pub(crate) names: BTreeMap<TableName, TableName>,
     /// The target's schema for unqualified names. In MySQL, its database.
@@ -63,23 +63,23 @@ pub(crate) struct Extent {
 }
 
 /// Both databases' definitions, with everything else that is needed to judge them without I/O.
-struct Survey {
+struct DefinitionSurvey {
     engine: Engine,
-    extent: Extent,
+    extent: CopiedExtent,
     /// The source's items, under the names of the tables' copies.
-    source: Inventory,
-    target: Inventory,
+    source: DefinitionInventory,
+    target: DefinitionInventory,
     /// The source's items that the pipeline excludes.
-    excluded: Vec<Item>,
-    ledger: Ledger,
+    excluded: Vec<DefinitionItem>,
+    ledger: DefinitionLedger,
     /// The tables that Highwater has created.
     managed: BTreeMap<TableName, Created>,
     /// The columns of those tables for which the sink receives values.
     delivered: BTreeMap<TableName, Vec<String>>,
 }
 
-impl Survey {
-    fn new(engine: Engine, extent: Extent, records: Records) -> Self {
+impl DefinitionSurvey {
+    fn new(engine: Engine, extent: CopiedExtent, records: CreationRecords) -> Self {
         let mut managed = BTreeMap::new();
         let mut delivered = BTreeMap::new();
         for mut table in records.managed {
@@ -94,8 +94,8 @@ impl Survey {
             managed,
             delivered,
             extent,
-            source: Inventory::default(),
-            target: Inventory::default(),
+            source: DefinitionInventory::default(),
+            target: DefinitionInventory::default(),
             excluded: Vec::new(),
             ledger: records.ledger,
         }
@@ -106,8 +106,8 @@ impl Survey {
         session: &mut ReadOnlySession,
         names: &BTreeMap<TableName, TableName>,
         roles: &str,
-    ) -> Result<Inventory> {
-        let mut reader = Reader::Separate(session);
+    ) -> Result<DefinitionInventory> {
+        let mut reader = CatalogSession::Separate(session);
         let mut inventory = match self.engine {
             Engine::Postgres => postgres::read(&mut reader, roles).await?,
             Engine::MySql => mysql::read(&mut reader, names, &self.extent.default_schema).await?,
@@ -126,15 +126,16 @@ impl Survey {
 /// Returns a digest of the definitions of `tables`, and of all objects that belong to no table.
 pub(crate) async fn digest(source: &mut ReadOnlySession, tables: Vec<TableName>) -> Result<String> {
     let names: BTreeMap<_, _> = tables.into_iter().map(|name| (name.clone(), name)).collect();
-    let mut reader = Reader::Separate(source);
+    let mut reader = CatalogSession::Separate(source);
     let inventory = match reader.engine() {
         Engine::Postgres => postgres::read(&mut reader, "").await?,
         Engine::MySql => mysql::read(&mut reader, &names, "").await?,
     };
 
     // The address reveals a view that a migration has dropped and created again unchanged.
-    let line = |it: &Item| format!("{}\0{:?}\0{}\0", it.key(), it.address, it.content);
-    let is_selected = |it: &&Item| it.root.as_ref().is_none_or(|root| names.contains_key(root));
+    let line = |it: &DefinitionItem| format!("{}\0{:?}\0{}\0", it.key(), it.address, it.content);
+    let is_selected =
+        |it: &&DefinitionItem| it.root.as_ref().is_none_or(|root| names.contains_key(root));
     let mut lines: Vec<_> = inventory.items.iter().filter(is_selected).map(line).collect();
     lines.sort();
     Ok(base16ct::lower::encode_string(&Sha256::digest(lines.concat())))
@@ -142,7 +143,7 @@ pub(crate) async fn digest(source: &mut ReadOnlySession, tables: Vec<TableName>)
 
 /// The writer of a target.
 #[derive(Clone, Copy)]
-pub(crate) struct Writer<'a> {
+pub(crate) struct TargetWriter<'a> {
     pub(crate) sink: &'a str,
     /// Whether a cut-over has done all that it can, so that no difference is pending.
     pub(crate) is_finished: bool,
@@ -153,20 +154,20 @@ pub(crate) struct Writer<'a> {
 /// `is_hidden` tells whether the pipeline excludes or masks a column of a source table.
 pub(crate) async fn differences(
     [source, target]: [&Address; 2],
-    extent: Extent,
-    writer: Option<Writer<'_>>,
+    extent: CopiedExtent,
+    writer: Option<TargetWriter<'_>>,
     is_hidden: impl Fn(&TableName, &str) -> bool,
 ) -> Result<Vec<Difference>> {
     let mut source = read_only(source, "source").await?;
     let mut target = read_only(target, "target").await?;
     let engine = target.engine();
     let mut rows = Vec::new();
-    if let Some(Writer { sink, .. }) = writer {
-        let sql = Records::query(&engine.literal(sink));
+    if let Some(TargetWriter { sink, .. }) = writer {
+        let sql = CreationRecords::query(&engine.literal(sink));
         rows = target.rows(&sql).await.map_err(unreadable_catalog)?;
     }
 
-    let mut survey = Survey::new(engine, extent, Records::parse(rows));
+    let mut survey = DefinitionSurvey::new(engine, extent, CreationRecords::parse(rows));
     let inventory = survey.read(&mut source, &survey.extent.names, &survey.extent.roles).await?;
     survey.read_target(&mut target).await?;
     survey.select(inventory, is_hidden);

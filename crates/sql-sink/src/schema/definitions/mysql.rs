@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::Inventory;
-use super::item::Item;
+use super::DefinitionInventory;
+use super::item::DefinitionItem;
 use super::spelling::{tokens, unqualified};
 use crate::error::Result;
 use crate::record::TableName;
-use crate::schema::changes::Editor;
-use crate::schema::model::{Catalog, Column, Other, Table};
-use crate::schema::reader::Reader;
+use crate::schema::changes::TableEditor;
+use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog, OtherObject};
+use crate::schema::reader::CatalogSession;
 use crate::schema::text::{identifier, moved_definition, words};
 use crate::sql::{Dialect as _, MARKER};
-use crate::target::Grants;
+use crate::target::ShownGrants;
 use crate::types::Engine;
 
 const ENGINE: Engine = Engine::MySql;
@@ -20,10 +20,10 @@ const ENGINE: Engine = Engine::MySql;
 /// Reads the tables that are keys of `names`, and the other objects of the session's database. The
 /// statements are written for the tables that are its values, and for the database `destination`.
 pub(super) async fn read(
-    reader: &mut Reader<'_>,
+    reader: &mut CatalogSession<'_>,
     names: &BTreeMap<TableName, TableName>,
     destination: &str,
-) -> Result<Inventory> {
+) -> Result<DefinitionInventory> {
     let catalog = reader.empty_catalog().await?;
     let mut schemas: Vec<_> = names.keys().filter_map(|name| name.schema.as_deref()).collect();
     schemas.dedup();
@@ -49,14 +49,14 @@ pub(super) async fn read(
         let [schema, table, facts @ ..] = &row[..] else { continue };
         let name = &TableName { schema: Some(schema.clone()), table: table.clone() };
         let name = given.get(&folded(name)).copied().unwrap_or(name);
-        let parts = Parts { name, copy: names.get(name).unwrap_or(name) };
+        let parts = TableItems { name, copy: names.get(name).unwrap_or(name) };
         items.push(parts.item("table", "", ""));
         items.extend(parts.options(facts));
     }
 
     for table in reader.tables(&names.keys().cloned().collect()).await? {
         let Some(copy) = names.get(&table.name) else { continue };
-        let parts = Parts { name: &table.name, copy };
+        let parts = TableItems { name: &table.name, copy };
         items.extend(table.columns.iter().flat_map(|column| parts.column(column)));
         items.extend(parts.structure(&catalog, &table));
     }
@@ -65,35 +65,40 @@ pub(super) async fn read(
     items.extend(others.into_iter().map(|it| other(it, &catalog.default_schema, destination)));
     items.extend(trigger_orders(reader).await?);
 
-    let grants = Grants::new(reader.rows("SHOW GRANTS").await?.concat(), ignores_case);
+    let grants = ShownGrants::new(reader.rows("SHOW GRANTS").await?.concat(), ignores_case);
     let hidden = grants.hidden_kinds(&catalog.default_schema);
     let hidden_kinds = hidden.flat_map(|own| own.kinds).copied().collect();
-    Ok(Inventory { items, hidden_kinds, is_mariadb: catalog.is_mariadb, ..Inventory::default() })
+    Ok(DefinitionInventory {
+        items,
+        hidden_kinds,
+        is_mariadb: catalog.is_mariadb,
+        ..DefinitionInventory::default()
+    })
 }
 
 /// Returns an item for the triggers of each table and event. Their definitions do not show their order.
-async fn trigger_orders(reader: &mut Reader<'_>) -> Result<Vec<Item>> {
+async fn trigger_orders(reader: &mut CatalogSession<'_>) -> Result<Vec<DefinitionItem>> {
     let sql = "SELECT DATABASE(), event_object_table, CONCAT(action_timing, ' ', event_manipulation), trigger_name
         FROM information_schema.triggers WHERE trigger_schema = DATABASE() ORDER BY action_order";
     let mut items = BTreeMap::new();
     let rows = reader.rows(sql).await?.into_iter().flat_map(<[String; 4]>::try_from);
     for [schema, table, event, trigger] in rows {
         let name = &TableName { schema: Some(schema), table };
-        let item = Parts { name, copy: name }.item("order of triggers", &event, "");
+        let item = TableItems { name, copy: name }.item("order of triggers", &event, "");
         items.entry(item.key()).or_insert(item).fields.push(trigger);
     }
     Ok(items.into_values().collect())
 }
 
 /// Builds the items of one table.
-struct Parts<'a> {
+struct TableItems<'a> {
     name: &'a TableName,
     copy: &'a TableName,
 }
 
-impl Parts<'_> {
-    fn item(&self, kind: &str, name: &str, content: &str) -> Item {
-        Item {
+impl TableItems<'_> {
+    fn item(&self, kind: &str, name: &str, content: &str) -> DefinitionItem {
+        DefinitionItem {
             kind: kind.to_owned(),
             commented_kind: match kind {
                 "comment on table" => Some("table".to_owned()),
@@ -104,7 +109,7 @@ impl Parts<'_> {
             relation: Some(self.name.clone()),
             root: Some(self.name.clone()),
             content: content.to_owned(),
-            ..Item::default()
+            ..DefinitionItem::default()
         }
     }
 
@@ -112,11 +117,11 @@ impl Parts<'_> {
         format!("ALTER TABLE {} {clause}", ENGINE.qualified(self.copy))
     }
 
-    fn set_by(&self, clause: &str, item: Item) -> Item {
-        Item { creation: self.alter(clause), alteration: self.alter(clause), ..item }
+    fn set_by(&self, clause: &str, item: DefinitionItem) -> DefinitionItem {
+        DefinitionItem { creation: self.alter(clause), alteration: self.alter(clause), ..item }
     }
 
-    fn options(&self, facts: &[String]) -> Vec<Item> {
+    fn options(&self, facts: &[String]) -> Vec<DefinitionItem> {
         let [kind, engine, collation, comment, options] = facts else { return Vec::new() };
         // The sink recognizes its tables by such a comment.
         let shown = if comment.starts_with(MARKER) { "" } else { comment };
@@ -125,7 +130,10 @@ impl Parts<'_> {
             self.set_by(&format!("COLLATE {collation}"), self.item("option", "collate", collation)),
             self.set_by(
                 &format!("COMMENT {}", ENGINE.literal(shown)),
-                Item { is_marker: shown != comment, ..self.item("comment on table", "", shown) },
+                DefinitionItem {
+                    is_marker: shown != comment,
+                    ..self.item("comment on table", "", shown)
+                },
             ),
         ];
         for option in words(options) {
@@ -139,7 +147,7 @@ impl Parts<'_> {
         items
     }
 
-    fn column(&self, column: &Column) -> Vec<Item> {
+    fn column(&self, column: &DefinedColumn) -> Vec<DefinitionItem> {
         let mut clauses = words(&column.other_clauses);
         let comment = match clauses.iter().position(|word| *word == "COMMENT") {
             Some(at) => clauses.drain(at..clauses.len().min(at + 2)).collect(),
@@ -157,7 +165,7 @@ impl Parts<'_> {
         ];
 
         let clause = format!("MODIFY {}", column.definition(ENGINE));
-        let item = |(kind, content): &(&str, String)| Item {
+        let item = |(kind, content): &(&str, String)| DefinitionItem {
             column: Some(column.name.clone()),
             fields: vec![clause.clone()],
             ..self.set_by(&clause, self.item(kind, &column.name, content))
@@ -165,13 +173,13 @@ impl Parts<'_> {
         contents.iter().filter(|(_, content)| !content.is_empty()).map(item).collect()
     }
 
-    fn structure(&self, catalog: &Catalog, table: &Table) -> Vec<Item> {
-        let copy = Table { name: self.copy.clone(), ..Table::default() };
-        let editor = Editor { target: catalog, table: &copy };
+    fn structure(&self, catalog: &DefinitionCatalog, table: &DefinedTable) -> Vec<DefinitionItem> {
+        let copy = DefinedTable { name: self.copy.clone(), ..DefinedTable::default() };
+        let editor = TableEditor { target: catalog, table: &copy };
         let mut items = Vec::new();
         if !table.key.is_empty() {
             let key = &table.key_clause;
-            items.push(Item {
+            items.push(DefinitionItem {
                 creation: self.alter(&format!("ADD {key}")),
                 alteration: self.alter(&format!("DROP PRIMARY KEY, ADD {key}")),
                 removal: self.alter("DROP PRIMARY KEY"),
@@ -181,7 +189,7 @@ impl Parts<'_> {
 
         for object in &table.objects {
             let content = object.definition.replacen(&ENGINE.quoted(&object.name), "", 1);
-            items.push(Item {
+            items.push(DefinitionItem {
                 creation: editor.add_object(object).sql(),
                 removal: editor.drop_object(object).sql(),
                 ..self.item(object.kind.noun(), &object.name, &content)
@@ -190,7 +198,8 @@ impl Parts<'_> {
 
         if !table.partitioning.is_empty() {
             let removal = self.alter("REMOVE PARTITIONING");
-            let item = Item { removal, ..self.item("partitioning", "", &table.partitioning) };
+            let item =
+                DefinitionItem { removal, ..self.item("partitioning", "", &table.partitioning) };
             items.push(self.set_by(&table.partitioning, item));
         }
         items
@@ -219,8 +228,8 @@ fn portable_value(value: &str) -> String {
     }
 }
 
-fn other(other: Other, database: &str, destination: &str) -> Item {
-    let Other { kind, name, table, definition, sql_mode, .. } = other;
+fn other(other: OtherObject, database: &str, destination: &str) -> DefinitionItem {
+    let OtherObject { kind, name, table, definition, sql_mode, .. } = other;
     let own = unqualified(&tokens(&definition, true), |it| identifier(it) == database);
     let modes = sql_mode.iter().flat_map(|modes| modes.split(','));
     let modes = modes.filter(|mode| *mode != "NO_AUTO_CREATE_USER");
@@ -236,7 +245,7 @@ fn other(other: Other, database: &str, destination: &str) -> Item {
         _ => String::new(),
     };
 
-    Item {
+    DefinitionItem {
         removal: format!("DROP {} {}", kind.to_uppercase(), ENGINE.quoted(&name)),
         is_unreadable: definition.is_empty(),
         root: table,
@@ -246,6 +255,6 @@ fn other(other: Other, database: &str, destination: &str) -> Item {
         creation,
         alteration,
         sql_mode,
-        ..Item::default()
+        ..DefinitionItem::default()
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::Inventory;
+use super::DefinitionInventory;
 use crate::error::Result;
-use crate::schema::reader::{Reader, decoded};
+use crate::schema::reader::{CatalogSession, decoded};
 
 /// Lists the address of an object, and that of one that depends on it. What depends on a column also
 /// depends on its relation. A view takes the place of the rule that holds its query.
@@ -16,7 +16,10 @@ const DEPENDENCIES: &str = "
     WHERE refobjid >= 16384 ORDER BY 1, 2";
 
 /// Reads the database. Its policies get the names that `roles` has as `OLD=NEW,OLD=NEW`.
-pub(super) async fn read(reader: &mut Reader<'_>, roles: &str) -> Result<Inventory> {
+pub(super) async fn read(
+    reader: &mut CatalogSession<'_>,
+    roles: &str,
+) -> Result<DefinitionInventory> {
     let sql = include_str!("postgres.sql").replace(":'roles'", &reader.literal(roles));
     let items = decoded(&reader.rows(&sql).await?.concat())?;
     let mut dependents = BTreeMap::<_, Vec<_>>::new();
@@ -25,5 +28,5 @@ pub(super) async fn read(reader: &mut Reader<'_>, roles: &str) -> Result<Invento
             dependents.entry(needed).or_default().push(dependent);
         }
     }
-    Ok(Inventory { items, dependents, ..Inventory::default() })
+    Ok(DefinitionInventory { items, dependents, ..DefinitionInventory::default() })
 }

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Survey;
-use super::compare::Gap;
-use super::item::{Class, Item};
+use super::DefinitionSurvey;
+use super::compare::DefinitionGap;
+use super::item::{DefinitionItem, ItemClass};
 use crate::schema::partitions::mysql::adjustments;
 use crate::schema::text::mentions;
 use crate::settings::Level;
@@ -14,7 +14,7 @@ use crate::types::Engine;
 
 /// The earliest point at which a difference may be removed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Moment {
+pub(super) enum RepairMoment {
     /// Before the copier creates what is missing, which may need a free name.
     First,
     /// After the copier, which can make some changes more cheaply.
@@ -25,30 +25,30 @@ pub(super) enum Moment {
 
 /// One way to remove a difference.
 #[derive(Debug, Default)]
-pub(super) struct Attempt {
+pub(super) struct RepairAttempt {
     pub(super) statements: Vec<String>,
     /// The ids of the items that the statements drop. The copier creates them again if they are wanted.
     pub(super) dropped: Vec<String>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub(super) struct PlannedRepairs {
     /// The ways to try until one succeeds.
-    pub(super) attempts: Vec<Attempt>,
+    pub(super) attempts: Vec<RepairAttempt>,
     /// The key of somebody else's object that would have to be dropped.
     pub(super) obstacle: Option<String>,
 }
 
-impl Plan {
+impl PlannedRepairs {
     fn add(&mut self, sql: String) {
-        self.attempts.push(Attempt { statements: vec![sql], dropped: Vec::new() });
+        self.attempts.push(RepairAttempt { statements: vec![sql], dropped: Vec::new() });
     }
 }
 
-pub(super) struct Planner<'a> {
-    survey: &'a Survey,
+pub(super) struct RepairPlanner<'a> {
+    survey: &'a DefinitionSurvey,
     /// The target's items that can depend on others, by their addresses.
-    objects: BTreeMap<&'a str, &'a Item>,
+    objects: BTreeMap<&'a str, &'a DefinitionItem>,
     is_enabled: bool,
     /// The ids of the items that have been dropped since the target was read.
     pub(super) gone: BTreeSet<String>,
@@ -56,19 +56,19 @@ pub(super) struct Planner<'a> {
     pub(super) may_restart: bool,
 }
 
-impl<'a> Planner<'a> {
-    pub(super) fn new(survey: &'a Survey) -> Self {
+impl<'a> RepairPlanner<'a> {
+    pub(super) fn new(survey: &'a DefinitionSurvey) -> Self {
         let mut objects = BTreeMap::new();
         for item in &survey.target.items {
             let Some(address) = item.address.as_deref() else { continue };
             match item.class() {
-                Class::Detail
-                | Class::Name
-                | Class::Switch
-                | Class::Partitioning
-                | Class::Local => {}
+                ItemClass::Detail
+                | ItemClass::Name
+                | ItemClass::Switch
+                | ItemClass::Partitioning
+                | ItemClass::Local => {}
                 // A property can share the address of its object.
-                Class::Property | Class::ColumnRule | Class::Uncopied => {
+                ItemClass::Property | ItemClass::ColumnRule | ItemClass::Uncopied => {
                     objects.entry(address).or_insert(item);
                 }
                 _ => {
@@ -82,37 +82,44 @@ impl<'a> Planner<'a> {
         Self { survey, objects, is_enabled, gone: BTreeSet::new(), may_restart: false }
     }
 
-    pub(super) fn moment(&self, gap: &Gap<'_>) -> Moment {
+    pub(super) fn moment(&self, gap: &DefinitionGap<'_>) -> RepairMoment {
         let item = gap.item();
         match item.class() {
-            _ if self.survey.engine == Engine::MySql && item.root.is_some() => Moment::Stopped,
-            _ if matches!(gap, Gap::Missing(_)) && self.is_inline_check(item) => Moment::Stopped,
-            Class::Column | Class::ColumnRule | Class::PrimaryKey | Class::Switch => {
-                Moment::Stopped
+            _ if self.survey.engine == Engine::MySql && item.root.is_some() => {
+                RepairMoment::Stopped
             }
-            Class::Name | Class::View | Class::Routine | Class::Action | Class::Identity => {
-                Moment::First
+            _ if matches!(gap, DefinitionGap::Missing(_)) && self.is_inline_check(item) => {
+                RepairMoment::Stopped
             }
-            _ => Moment::Later,
+            ItemClass::Column
+            | ItemClass::ColumnRule
+            | ItemClass::PrimaryKey
+            | ItemClass::Switch => RepairMoment::Stopped,
+            ItemClass::Name
+            | ItemClass::View
+            | ItemClass::Routine
+            | ItemClass::Action
+            | ItemClass::Identity => RepairMoment::First,
+            _ => RepairMoment::Later,
         }
     }
 
-    pub(super) fn plan(&self, gap: &Gap<'_>) -> Plan {
-        let mut plan = Plan::default();
+    pub(super) fn plan(&self, gap: &DefinitionGap<'_>) -> PlannedRepairs {
+        let mut plan = PlannedRepairs::default();
         match gap {
             _ if !self.is_enabled || gap.item().is_unreadable => {}
-            Gap::Surplus(target) | Gap::Changed { target, .. }
+            DefinitionGap::Surplus(target) | DefinitionGap::Changed { target, .. }
                 if self.gone.contains(&target.id()) => {}
-            Gap::Missing(source) => self.create(source, &mut plan),
-            Gap::Surplus(target) => self.remove(target, &mut plan),
-            Gap::Changed { source, target } => self.change(source, target, &mut plan),
+            DefinitionGap::Missing(source) => self.create(source, &mut plan),
+            DefinitionGap::Surplus(target) => self.remove(target, &mut plan),
+            DefinitionGap::Changed { source, target } => self.change(source, target, &mut plan),
         }
         plan
     }
 
     /// Returns true for a part of a table's own definition, which follows the source with its table.
-    fn follows(&self, item: &Item) -> bool {
-        use Class as C;
+    fn follows(&self, item: &DefinitionItem) -> bool {
+        use ItemClass as C;
         let is_part = matches!(
             item.class(),
             C::Column
@@ -134,9 +141,9 @@ impl<'a> Planner<'a> {
 
     /// Returns true for a partitioning that follows the source although some columns are left out.
     /// It must use none of them, because its bounds could reveal their values.
-    fn is_visible_partitioning(&self, item: &Item) -> bool {
-        let Survey { ledger, delivered, source, excluded, .. } = self.survey;
-        if !ledger.copies_partitions || item.class() != Class::Partitioning {
+    fn is_visible_partitioning(&self, item: &DefinitionItem) -> bool {
+        let DefinitionSurvey { ledger, delivered, source, excluded, .. } = self.survey;
+        if !ledger.copies_partitions || item.class() != ItemClass::Partitioning {
             return false;
         }
         let Some(delivered) = item.root.as_ref().and_then(|root| delivered.get(root)) else {
@@ -144,8 +151,8 @@ impl<'a> Planner<'a> {
         };
 
         let clause = item.content.to_lowercase();
-        let is_revealed = |column: &Item| {
-            column.class() == Class::Column
+        let is_revealed = |column: &DefinitionItem| {
+            column.class() == ItemClass::Column
                 && column.relation == item.relation
                 && !delivered.contains(&column.name)
                 && mentions(&clause, &column.name.to_lowercase())
@@ -153,27 +160,27 @@ impl<'a> Planner<'a> {
         !source.items.iter().chain(excluded).any(is_revealed)
     }
 
-    fn may_change(&self, target: &Item) -> bool {
+    fn may_change(&self, target: &DefinitionItem) -> bool {
         // Below the full level, `reconcile` alone decides what a table has.
         self.survey.owns(target) && (self.survey.copies_all() || target.root.is_none())
     }
 
     /// Returns true for a constraint that `pg_dump` creates only together with its table.
-    fn is_inline_check(&self, item: &Item) -> bool {
+    fn is_inline_check(&self, item: &DefinitionItem) -> bool {
         self.survey.engine == Engine::Postgres
             && self.survey.copies_all()
             && item.kind == "check constraint"
     }
 
-    fn create(&self, source: &Item, plan: &mut Plan) {
+    fn create(&self, source: &DefinitionItem, plan: &mut PlannedRepairs) {
         let is_due = self.follows(source) || self.is_inline_check(source);
-        if is_due && source.class() != Class::Column && !source.creation.is_empty() {
+        if is_due && source.class() != ItemClass::Column && !source.creation.is_empty() {
             plan.add(source.creation.clone());
         }
     }
 
-    fn remove(&self, target: &Item, plan: &mut Plan) {
-        let Survey { engine, source, .. } = self.survey;
+    fn remove(&self, target: &DefinitionItem, plan: &mut PlannedRepairs) {
+        let DefinitionSurvey { engine, source, .. } = self.survey;
         // A routine that the user may not see looks like one that the source has dropped.
         let may_be_hidden = source.hidden_kinds.contains(&target.kind.as_str());
         let is_own_partitioning = self.is_visible_partitioning(target) && self.survey.owns(target);
@@ -184,26 +191,27 @@ impl<'a> Planner<'a> {
         if !target.removal.is_empty() {
             self.after_dependents(target, &[&target.removal], plan);
         } else if *engine == Engine::MySql && target.column.is_some() {
-            let is_column =
-                |own: &&Item| own.relation == target.relation && own.column == target.column;
+            let is_column = |own: &&DefinitionItem| {
+                own.relation == target.relation && own.column == target.column
+            };
             if let Some(column) = source.items.iter().find(is_column) {
                 plan.add(column.alteration.clone());
             }
         }
     }
 
-    fn change(&self, source: &Item, target: &Item, plan: &mut Plan) {
+    fn change(&self, source: &DefinitionItem, target: &DefinitionItem, plan: &mut PlannedRepairs) {
         if !(self.may_change(target) || target.root.is_some() && self.follows(source)) {
             return;
         }
 
-        if source.class() == Class::Partitioning
+        if source.class() == ItemClass::Partitioning
             && let Some(table) = &target.relation
             && let Some(clauses) = adjustments(&target.content, &source.content)
         {
             let table = self.survey.engine.qualified(table);
             let statements = clauses.iter().map(|it| format!("ALTER TABLE {table} {it}")).collect();
-            plan.attempts.push(Attempt { statements, dropped: Vec::new() });
+            plan.attempts.push(RepairAttempt { statements, dropped: Vec::new() });
         }
 
         let alteration = format!("{}{}", target.subject, source.alteration);
@@ -213,29 +221,38 @@ impl<'a> Planner<'a> {
 
         match source.class() {
             // The present value can be outside the new limits.
-            Class::Sequence | Class::Identity if self.may_restart => {
+            ItemClass::Sequence | ItemClass::Identity if self.may_restart => {
                 plan.add(format!("{alteration} RESTART"));
             }
-            Class::Sequence | Class::Identity | Class::Container | Class::Detail => {}
-            Class::Column if self.survey.engine == Engine::Postgres => {
+            ItemClass::Sequence
+            | ItemClass::Identity
+            | ItemClass::Container
+            | ItemClass::Detail => {}
+            ItemClass::Column if self.survey.engine == Engine::Postgres => {
                 self.after_dependents(target, &[&alteration], plan);
             }
-            Class::Type
+            ItemClass::Type
                 if !target.fields.is_empty() && source.fields.starts_with(&target.fields) =>
             {
                 let added = source.fields[target.fields.len()..].join(", ADD ATTRIBUTE ");
                 plan.add(format!("ALTER TYPE {} ADD ATTRIBUTE {added}", target.name));
             }
             // MySQL cannot undo the removal if the creation fails.
-            Class::PrimaryKey | Class::Partitioning if self.survey.engine == Engine::MySql => {}
+            ItemClass::PrimaryKey | ItemClass::Partitioning
+                if self.survey.engine == Engine::MySql => {}
             _ if target.removal.is_empty() => {}
             _ => self.after_dependents(target, &[&target.removal, &source.creation], plan),
         }
     }
 
     /// Adds the attempt that runs `statements` after removing whatever depends on `target`.
-    fn after_dependents(&self, target: &Item, statements: &[&String], plan: &mut Plan) {
-        let mut attempt = Attempt::default();
+    fn after_dependents(
+        &self,
+        target: &DefinitionItem,
+        statements: &[&String],
+        plan: &mut PlannedRepairs,
+    ) {
+        let mut attempt = RepairAttempt::default();
         let is_object =
             |address: &&str| self.objects.get(address).is_some_and(|own| own.kind == target.kind);
         if let Some(address) = target.address.as_deref().filter(is_object) {
@@ -260,9 +277,9 @@ impl<'a> Planner<'a> {
         &self,
         address: &str,
         seen: &mut BTreeSet<String>,
-        attempt: &mut Attempt,
-    ) -> Result<(), &'a Item> {
-        let is_column = self.objects.get(address).is_some_and(|it| it.class() == Class::Column);
+        attempt: &mut RepairAttempt,
+    ) -> Result<(), &'a DefinitionItem> {
+        let is_column = self.objects.get(address).is_some_and(|it| it.class() == ItemClass::Column);
         for dependent in self.survey.target.dependents.get(address).into_iter().flatten() {
             if !seen.insert(dependent.clone()) {
                 continue;
@@ -277,15 +294,18 @@ impl<'a> Planner<'a> {
             let sql = match item.class() {
                 _ if self.gone.contains(&item.id()) => continue,
                 // These hold data. The server adapts them, or rejects the statement.
-                Class::Table | Class::Sequence | Class::Identity | Class::PrimaryKey => continue,
-                Class::Column if is_column => continue,
+                ItemClass::Table
+                | ItemClass::Sequence
+                | ItemClass::Identity
+                | ItemClass::PrimaryKey => continue,
+                ItemClass::Column if is_column => continue,
                 // The column of a partition, which changes with that of its table.
-                Class::ColumnRule => {
+                ItemClass::ColumnRule => {
                     self.release(dependent, seen, attempt)?;
                     continue;
                 }
                 // The values wait as text until the copier has created their type again.
-                Class::Column if self.is_copied_column(item) => {
+                ItemClass::Column if self.is_copied_column(item) => {
                     format!("{}TYPE text", item.subject)
                 }
                 _ if self.survey.owns(item) && !item.removal.is_empty() => item.removal.clone(),
@@ -299,9 +319,9 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    fn is_copied_column(&self, column: &Item) -> bool {
+    fn is_copied_column(&self, column: &DefinitionItem) -> bool {
         let is_original =
-            |own: &Item| own.column == column.column && own.relation == column.relation;
+            |own: &DefinitionItem| own.column == column.column && own.relation == column.relation;
         self.survey.is_managed(column) && self.survey.source.items.iter().any(is_original)
     }
 }

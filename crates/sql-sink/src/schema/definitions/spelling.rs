@@ -33,13 +33,13 @@ fn quoted_length(text: &[u8], has_escapes: bool) -> usize {
 
 /// The text within one pair of parentheses or brackets, in which each inner pair is one part.
 #[derive(Default)]
-struct Group {
+struct BracketGroup {
     parts: Vec<String>,
     /// The parts of the first part, if that is a group.
     first: Vec<String>,
 }
 
-impl Group {
+impl BracketGroup {
     fn flattened(mut self) -> Vec<String> {
         // The parser joins `(a AND b) AND c`, which is how BETWEEN is printed at first.
         let joins = |word: &str, other: &str| {
@@ -57,8 +57,8 @@ impl Group {
 
 /// Returns one text for the equivalent ways in which a server prints an expression or a query.
 pub(super) fn canonical(tokens: &[&str]) -> String {
-    let mut outer: Vec<Group> = Vec::new();
-    let mut group = Group::default();
+    let mut outer: Vec<BracketGroup> = Vec::new();
+    let mut group = BracketGroup::default();
     for token in with_element_casts(tokens) {
         if token == "(" {
             outer.push(std::mem::take(&mut group));

@@ -2,29 +2,29 @@
 
 use highwater_control::kind::Impact;
 
-use super::repair::Planner;
+use super::repair::RepairPlanner;
 use super::*;
 
-fn item(kind: &str, name: &str, content: &str) -> Item {
-    Item {
+fn item(kind: &str, name: &str, content: &str) -> DefinitionItem {
+    DefinitionItem {
         kind: kind.to_owned(),
         name: name.to_owned(),
         address: Some(name.to_owned()),
         content: content.to_owned(),
         removal: format!("DROP {name}"),
-        ..Item::default()
+        ..DefinitionItem::default()
     }
 }
 
-fn survey(level: Level, source: &[Item], target: &[Item]) -> Survey {
-    let extent = Extent {
+fn survey(level: Level, source: &[DefinitionItem], target: &[DefinitionItem]) -> DefinitionSurvey {
+    let extent = CopiedExtent {
         names: BTreeMap::new(),
         default_schema: String::new(),
         roles: String::new(),
         is_whole: true,
         level: Some(level),
     };
-    let mut survey = Survey::new(Engine::Postgres, extent, Records::default());
+    let mut survey = DefinitionSurvey::new(Engine::Postgres, extent, CreationRecords::default());
     survey.source.items = source.to_vec();
     survey.target.items = target.to_vec();
     survey.ledger.copies_all = level == Level::Full;
@@ -71,7 +71,7 @@ fn an_object_is_dropped_only_if_highwater_created_it_and_its_dependents() {
         survey.target.dependents.insert("f".to_owned(), vec!["v".to_owned()]);
         survey.ledger.claim(&items, &items[existing]);
         survey.ledger.settle(&items);
-        let plan = Planner::new(&survey).plan(&survey.gaps()[0]);
+        let plan = RepairPlanner::new(&survey).plan(&survey.gaps()[0]);
         let sql: String = plan.attempts.iter().map(|it| it.statements.join("; ")).collect();
         assert_eq!(sql, expected);
     }

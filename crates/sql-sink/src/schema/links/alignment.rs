@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::choice::Retyping;
 use crate::error::Result;
 use crate::record::TableName;
-use crate::schema::changes::{Change, Created, Editor};
-use crate::schema::model::{Catalog, ObjectKind};
-use crate::schema::runner::Runner;
+use crate::schema::changes::{Created, DdlChange, TableEditor};
+use crate::schema::model::{DefinitionCatalog, ObjectKind};
+use crate::schema::runner::DdlRunner;
 use crate::schema::store::Managed;
-use crate::schema::wanted::Translator;
+use crate::schema::wanted::TableTranslator;
 use crate::types::Engine;
 
 /// Gives each group of connected columns the best type that its rows fit.
 ///
 /// Highwater's foreign keys on a changed column are dropped, and the caller creates them again.
 pub(in crate::schema) async fn align(
-    runner: &mut Runner<'_>,
-    translator: &Translator<'_>,
+    runner: &mut DdlRunner<'_>,
+    translator: &TableTranslator<'_>,
     managed: &[Managed],
 ) -> Result<()> {
     let target = translator.target;
@@ -54,15 +54,15 @@ pub(in crate::schema) async fn align(
 
 /// Runs each group of statements in one transaction. If a view blocks the change of one column, the
 /// others keep their types and their foreign keys.
-async fn run_atomically(runner: &mut Runner<'_>, groups: Vec<Vec<Change>>) -> Result<()> {
+async fn run_atomically(runner: &mut DdlRunner<'_>, groups: Vec<Vec<DdlChange>>) -> Result<()> {
     // The removal of a composite key is in several groups.
     let mut done = BTreeSet::<String>::new();
     for mut changes in groups {
         let pending: Vec<_> =
-            changes.iter().map(Change::sql).filter(|sql| !done.contains(sql)).collect();
+            changes.iter().map(DdlChange::sql).filter(|sql| !done.contains(sql)).collect();
         let Some(last) = changes.pop() else { continue };
 
-        let whole = Change::new(&last.kind, &last.name, pending.join("; "));
+        let whole = DdlChange::new(&last.kind, &last.name, pending.join("; "));
         match runner.attempt(&whole.text, None).await? {
             Some(error) => runner.reject(&whole, &error),
             None => done.extend(pending),
@@ -74,7 +74,7 @@ async fn run_atomically(runner: &mut Runner<'_>, groups: Vec<Vec<Change>>) -> Re
 /// Returns false if `choice` would change a table of an earlier release in a way that that release
 /// would not.
 pub(super) fn is_allowed(
-    target: &Catalog,
+    target: &DefinitionCatalog,
     records: &BTreeMap<TableName, &Created>,
     choice: &[Retyping<'_>],
 ) -> bool {
@@ -84,7 +84,7 @@ pub(super) fn is_allowed(
     })
 }
 
-async fn keeps_values(runner: &mut Runner<'_>, choice: &[Retyping<'_>]) -> Result<bool> {
+async fn keeps_values(runner: &mut DdlRunner<'_>, choice: &[Retyping<'_>]) -> Result<bool> {
     for change in choice {
         let Some(sql) = change.loss_query(runner.settings.engine()) else { continue };
 
@@ -99,15 +99,15 @@ async fn keeps_values(runner: &mut Runner<'_>, choice: &[Retyping<'_>]) -> Resul
 
 /// Returns the removals of the affected foreign keys, and then one statement for each table.
 fn statements(
-    target: &Catalog,
+    target: &DefinitionCatalog,
     records: &BTreeMap<TableName, &Created>,
     chosen: &[Retyping<'_>],
-) -> Vec<Change> {
+) -> Vec<DdlChange> {
     let changed: BTreeSet<_> = chosen.iter().map(|it| (&it.table.name, &it.old.name)).collect();
     let mut removals = Vec::new();
     let mut alterations = Vec::new();
     for table in &target.tables {
-        let editor = Editor { target, table };
+        let editor = TableEditor { target, table };
         for key in table.objects.iter().filter(|object| object.kind == ObjectKind::ForeignKey) {
             let is_own =
                 records.get(&table.name).is_some_and(|it| it.objects.contains_key(&key.key()));

@@ -1,10 +1,10 @@
 //! Chooses the target types of each group of connected columns, without I/O.
 
-use super::ColumnName;
-use crate::schema::changes::{Change, Editor};
-use crate::schema::model::{Column, Table};
+use super::KeyedColumnName;
+use crate::schema::changes::{DdlChange, TableEditor};
+use crate::schema::model::{DefinedColumn, DefinedTable};
 use crate::schema::objects::is_large;
-use crate::schema::wanted::{Translator, mysql_counter};
+use crate::schema::wanted::{TableTranslator, mysql_counter};
 use crate::sql::{Dialect as _, NARROWED};
 use crate::types::{ColumnType, Engine, SqlType, declare};
 
@@ -13,9 +13,9 @@ const MYSQL_DIGITS: u32 = 65;
 
 /// A change of one target column's type.
 pub(in crate::schema) struct Retyping<'a> {
-    pub(in crate::schema) table: &'a Table,
-    pub(in crate::schema) old: &'a Column,
-    pub(in crate::schema) new: Column,
+    pub(in crate::schema) table: &'a DefinedTable,
+    pub(in crate::schema) old: &'a DefinedColumn,
+    pub(in crate::schema) new: DefinedColumn,
 }
 
 /// The changes that make one group's types compatible. It is empty if they are already.
@@ -47,7 +47,7 @@ impl Retyping<'_> {
     }
 }
 
-impl Table {
+impl DefinedTable {
     /// Returns the table as it is after those of the `changes` that concern it.
     pub(in crate::schema) fn retyped(&self, changes: &[Retyping<'_>]) -> Self {
         let mut table = self.clone();
@@ -60,9 +60,9 @@ impl Table {
     }
 }
 
-impl Editor<'_> {
+impl TableEditor<'_> {
     /// Returns the SQL for those of the `changes` that concern this table.
-    pub(in crate::schema) fn retype(&self, changes: &[Retyping<'_>]) -> Option<Change> {
+    pub(in crate::schema) fn retype(&self, changes: &[Retyping<'_>]) -> Option<DdlChange> {
         let mut preparation = String::new();
         let mut clauses = Vec::new();
         for change in changes.iter().filter(|change| change.table.name == self.table.name) {
@@ -75,13 +75,13 @@ impl Editor<'_> {
             }
 
             // The column keeps its sequence, so no statement needs to attach that again.
-            let new = Column { sequence: String::new(), ..change.new.clone() };
+            let new = DefinedColumn { sequence: String::new(), ..change.new.clone() };
             clauses.extend(self.alter_column(&old, &new));
         }
 
         let text = clauses.iter().map(|it| it.text.as_str()).collect::<Vec<_>>().join(", ");
         let first = clauses.first()?;
-        Some(Change::new(
+        Some(DdlChange::new(
             "type of column",
             &first.name,
             format!("{preparation}{}{text}", first.start),
@@ -90,18 +90,18 @@ impl Editor<'_> {
 }
 
 /// Returns a narrowed column with the type that it had before, and `None` for any other column.
-pub(in crate::schema) fn unnarrowed(column: &Column) -> Option<Column> {
+pub(in crate::schema) fn unnarrowed(column: &DefinedColumn) -> Option<DefinedColumn> {
     let declared = column.other_clauses.strip_prefix(NARROWED)?.strip_suffix('\'')?;
-    Some(Column {
+    Some(DefinedColumn {
         name: column.name.clone(),
         declared: declared.to_owned(),
         collation: column.collation.clone(),
         is_nullable: column.is_nullable,
-        ..Column::default()
+        ..DefinedColumn::default()
     })
 }
 
-fn kind_of(engine: Engine, column: &Column) -> SqlType {
+fn kind_of(engine: Engine, column: &DefinedColumn) -> SqlType {
     ColumnType::parse(engine.into(), &column.declared).kind
 }
 
@@ -111,10 +111,10 @@ fn holds(wider: SqlType, other: SqlType) -> bool {
 
 /// A connected column's copy in the target.
 struct LinkedColumn<'a> {
-    table: &'a Table,
-    actual: &'a Column,
+    table: &'a DefinedTable,
+    actual: &'a DefinedColumn,
     /// The column before any narrowing.
-    original: Column,
+    original: DefinedColumn,
     source_kind: SqlType,
     key_width: usize,
     /// Whether MySQL is to number the table's new rows in this column.
@@ -123,7 +123,7 @@ struct LinkedColumn<'a> {
 
 impl<'a> LinkedColumn<'a> {
     fn retyped(&self, engine: Engine, declared: String) -> Option<Retyping<'a>> {
-        let mut new = Column { declared, ..self.actual.clone() };
+        let mut new = DefinedColumn { declared, ..self.actual.clone() };
         let kind = kind_of(engine, &new);
         if kind == kind_of(engine, self.actual) {
             return None;
@@ -154,12 +154,12 @@ impl<'a> LinkedColumn<'a> {
     }
 }
 
-impl Translator<'_> {
+impl TableTranslator<'_> {
     /// Returns the choices for each group of columns in the target's `tables`, the best one first.
     /// A later choice is for rows that do not fit an earlier one.
     pub(in crate::schema) fn type_choices<'a>(
         &self,
-        tables: &'a [Table],
+        tables: &'a [DefinedTable],
     ) -> Vec<Vec<TypeChoice<'a>>> {
         let mut all = Vec::new();
         for group in &self.links.groups {
@@ -172,8 +172,8 @@ impl Translator<'_> {
 
     fn linked_column<'a>(
         &self,
-        name: ColumnName<'_>,
-        tables: &'a [Table],
+        name: KeyedColumnName<'_>,
+        tables: &'a [DefinedTable],
     ) -> Option<LinkedColumn<'a>> {
         let source_table = self.source.table(name.table)?;
         // An enum gets its type from its labels.

@@ -13,43 +13,43 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use self::alignment::align;
 pub(super) use self::choice::unnarrowed;
-use super::model::{Catalog, ObjectKind};
+use super::model::{DefinitionCatalog, ObjectKind};
 use crate::record::TableName;
 use crate::types::{ColumnType, is_finer_than_microseconds};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct ColumnName<'a> {
+struct KeyedColumnName<'a> {
     table: &'a TableName,
     column: &'a str,
 }
 
 /// The source columns that are in a foreign key, or that a foreign key refers to.
 #[derive(Default)]
-pub(super) struct Links<'a> {
+pub(super) struct KeyLinks<'a> {
     /// The columns that are connected directly or indirectly. A counter outside all foreign keys is
     /// a group of its own.
-    groups: Vec<Vec<ColumnName<'a>>>,
+    groups: Vec<Vec<KeyedColumnName<'a>>>,
     /// For each connected column, the number of columns in its widest foreign key.
-    key_widths: BTreeMap<ColumnName<'a>, usize>,
+    key_widths: BTreeMap<KeyedColumnName<'a>, usize>,
 }
 
-impl<'a> Links<'a> {
+impl<'a> KeyLinks<'a> {
     /// Follows the foreign keys between the tables of `source`.
-    pub(super) fn new(source: &'a Catalog) -> Self {
-        let mut neighbours = BTreeMap::<ColumnName<'a>, Vec<ColumnName<'a>>>::new();
+    pub(super) fn new(source: &'a DefinitionCatalog) -> Self {
+        let mut neighbours = BTreeMap::<KeyedColumnName<'a>, Vec<KeyedColumnName<'a>>>::new();
         let mut key_widths = BTreeMap::new();
         for child in &source.tables {
             for counter in child.columns.iter().filter(|column| column.has_counter()) {
                 neighbours
-                    .entry(ColumnName { table: &child.name, column: &counter.name })
+                    .entry(KeyedColumnName { table: &child.name, column: &counter.name })
                     .or_default();
             }
 
             for key in child.objects.iter().filter(|object| object.kind == ObjectKind::ForeignKey) {
                 let Some(parent) = source.table(&key.parent) else { continue };
                 for (own, referenced) in key.columns.iter().zip(&key.parent_columns) {
-                    let own = ColumnName { table: &child.name, column: own };
-                    let referenced = ColumnName { table: &parent.name, column: referenced };
+                    let own = KeyedColumnName { table: &child.name, column: own };
+                    let referenced = KeyedColumnName { table: &parent.name, column: referenced };
                     for [from, to] in [[own, referenced], [referenced, own]] {
                         neighbours.entry(from).or_default().push(to);
                         let width = key_widths.entry(from).or_insert(0);
@@ -75,18 +75,22 @@ impl<'a> Links<'a> {
     }
 
     pub(super) fn connects(&self, table: &TableName, column: &str) -> bool {
-        let widths: &BTreeMap<ColumnName<'_>, usize> = &self.key_widths;
-        widths.contains_key(&ColumnName { table, column })
+        let widths: &BTreeMap<KeyedColumnName<'_>, usize> = &self.key_widths;
+        widths.contains_key(&KeyedColumnName { table, column })
     }
 
     /// Returns the columns of `table` that must be text, because they are connected to a primary key
     /// that stores its times as text. No later change of type could restore their last digits.
-    pub(super) fn textual_times(&self, source: &Catalog, table: &TableName) -> BTreeSet<String> {
-        let kind_of = |name: &ColumnName<'_>| {
+    pub(super) fn textual_times(
+        &self,
+        source: &DefinitionCatalog,
+        table: &TableName,
+    ) -> BTreeSet<String> {
+        let kind_of = |name: &KeyedColumnName<'_>| {
             let column = source.table(name.table)?.column(name.column)?;
             Some(ColumnType::parse(source.dialect(), &column.declared).kind)
         };
-        let is_key = |name: &&ColumnName<'_>| {
+        let is_key = |name: &&KeyedColumnName<'_>| {
             source.table(name.table).is_some_and(|own| own.key.iter().any(|it| it == name.column))
         };
 

@@ -3,13 +3,17 @@ use highwater_connector::Dialect;
 use super::alignment::is_allowed;
 use super::*;
 use crate::schema::changes::Created;
-use crate::schema::model::{Column, Object, Table};
-use crate::schema::wanted::Translator;
+use crate::schema::model::{DefinedColumn, DefinedTable, IndexOrConstraint};
+use crate::schema::wanted::TableTranslator;
 use crate::settings::WriteMode;
 use crate::types::Engine::{self, MySql, Postgres};
 
-fn catalog(engine: Engine, foreign: Option<Dialect>, tables: Vec<Table>) -> Catalog {
-    Catalog {
+fn catalog(
+    engine: Engine,
+    foreign: Option<Dialect>,
+    tables: Vec<DefinedTable>,
+) -> DefinitionCatalog {
+    DefinitionCatalog {
         engine,
         foreign,
         is_mariadb: false,
@@ -24,28 +28,28 @@ fn catalog(engine: Engine, foreign: Option<Dialect>, tables: Vec<Table>) -> Cata
 
 /// Returns Oracle tables of one column, which refer to each other in a cycle. The first has a
 /// primary key, and a `+` marks an identity.
-fn cycle(types: &[&str]) -> Catalog {
+fn cycle(types: &[&str]) -> DefinitionCatalog {
     let name = |at: usize| TableName {
         schema: Some("s".to_owned()),
         table: format!("t{}", at % types.len()),
     };
-    let table = |(at, declared): (usize, &&str)| Table {
+    let table = |(at, declared): (usize, &&str)| DefinedTable {
         name: name(at),
-        columns: vec![Column {
+        columns: vec![DefinedColumn {
             name: "c".to_owned(),
             declared: declared.replace('+', ""),
             identity: declared.matches('+').collect(),
-            ..Column::default()
+            ..DefinedColumn::default()
         }],
         key: if at == 0 { vec!["c".to_owned()] } else { Vec::new() },
-        objects: vec![Object {
+        objects: vec![IndexOrConstraint {
             kind: ObjectKind::ForeignKey,
             columns: vec!["c".to_owned()],
             parent: name(at + 1),
             parent_columns: vec!["c".to_owned()],
-            ..Object::default()
+            ..IndexOrConstraint::default()
         }],
-        ..Table::default()
+        ..DefinedTable::default()
     };
     catalog(Postgres, Some(Dialect::Oracle), types.iter().enumerate().map(table).collect())
 }
@@ -56,7 +60,7 @@ fn aligned(engine: Engine, types: &[&str], record: &Created) -> String {
     let target = catalog(engine, None, Vec::new());
     let names = source.tables.iter().map(|it| (it.name.clone(), it.name.clone())).collect();
     let records = source.tables.iter().map(|it| (it.name.clone(), record)).collect();
-    let translator = Translator {
+    let translator = TableTranslator {
         source: &source,
         target: &target,
         names: &names,
@@ -66,10 +70,10 @@ fn aligned(engine: Engine, types: &[&str], record: &Created) -> String {
         has_column_rules: false,
         selection: Default::default(),
         zero_dates: Default::default(),
-        links: Links::new(&source),
+        links: KeyLinks::new(&source),
         shared_names: Default::default(),
     };
-    let pass = |tables: &[Table]| {
+    let pass = |tables: &[DefinedTable]| {
         let mut choices = translator.type_choices(tables).into_iter().flatten();
         let choice = choices.find(|it| is_allowed(&target, &records, it)).unwrap_or_default();
         tables.iter().map(|table| table.retyped(&choice)).collect::<Vec<_>>()

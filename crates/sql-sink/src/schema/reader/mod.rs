@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use highwater_database::{Cause, ReadOnlySession, TextRows};
 
 pub(super) use self::postgres::decoded;
-use super::model::{Catalog, Other, Table};
+use super::model::{DefinedTable, DefinitionCatalog, OtherObject};
 use crate::error::{Result, SinkError, code, retry, stop};
 use crate::record::TableName;
 use crate::target::Target;
 use crate::types::Engine;
 
 /// The database session through which a catalog is queried for table definitions.
-pub(super) enum Reader<'a> {
+pub(super) enum CatalogSession<'a> {
     /// A read-only session, separate from the sink's. In PostgreSQL, the definitions that it
     /// returns have schema-qualified names.
     Separate(&'a mut ReadOnlySession),
@@ -23,7 +23,7 @@ pub(super) enum Reader<'a> {
     Own(&'a mut Target, Engine),
 }
 
-impl Reader<'_> {
+impl CatalogSession<'_> {
     pub(super) fn engine(&self) -> Engine {
         match self {
             Self::Separate(session) => session.engine(),
@@ -50,8 +50,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Returns a `Catalog` that has the database's engine and default schema, but no tables yet.
-    pub(super) async fn empty_catalog(&mut self) -> Result<Catalog> {
+    /// Returns a `DefinitionCatalog` that has the database's engine and default schema, but no tables yet.
+    pub(super) async fn empty_catalog(&mut self) -> Result<DefinitionCatalog> {
         let engine = self.engine();
         let sql = match engine {
             Engine::Postgres => "SELECT current_schema(), ''",
@@ -64,7 +64,7 @@ impl Reader<'_> {
         let [default_schema, version] = <[String; 2]>::try_from(facts.concat()).unwrap_or_default();
         let is_mariadb = version.contains("MariaDB");
 
-        Ok(Catalog {
+        Ok(DefinitionCatalog {
             engine,
             foreign: None,
             is_mariadb,
@@ -79,7 +79,11 @@ impl Reader<'_> {
 
     /// Adds to `catalog` the definitions of the tables in `names` that exist. Also adds the objects
     /// that tables can depend on, such as types and collations.
-    pub(super) async fn fill(&mut self, catalog: &mut Catalog, names: &[TableName]) -> Result<()> {
+    pub(super) async fn fill(
+        &mut self,
+        catalog: &mut DefinitionCatalog,
+        names: &[TableName],
+    ) -> Result<()> {
         let names = names.iter().map(|name| catalog.full_name(name)).collect();
         catalog.tables = self.tables(&names).await?;
         match catalog.engine {
@@ -91,7 +95,10 @@ impl Reader<'_> {
 
     /// Reads the definitions of the tables in `names`, and skips those that do not exist. Every
     /// name must include a schema.
-    pub(super) async fn tables(&mut self, names: &BTreeSet<TableName>) -> Result<Vec<Table>> {
+    pub(super) async fn tables(
+        &mut self,
+        names: &BTreeSet<TableName>,
+    ) -> Result<Vec<DefinedTable>> {
         match self.engine() {
             _ if names.is_empty() => Ok(Vec::new()),
             Engine::Postgres => postgres::tables(self, names).await,
@@ -99,7 +106,7 @@ impl Reader<'_> {
         }
     }
 
-    pub(super) async fn others(&mut self) -> Result<Vec<Other>> {
+    pub(super) async fn others(&mut self) -> Result<Vec<OtherObject>> {
         match self.engine() {
             Engine::Postgres => postgres::others(self).await,
             Engine::MySql => mysql::others(self).await,

@@ -4,33 +4,35 @@ use std::collections::BTreeSet;
 
 use highwater_connector::Retry;
 
-use super::Reader;
+use super::CatalogSession;
 use crate::error::Result;
 use crate::record::TableName;
-use crate::schema::model::{Column, Object, ObjectKind, Other, Table};
+use crate::schema::model::{
+    DefinedColumn, DefinedTable, IndexOrConstraint, ObjectKind, OtherObject,
+};
 use crate::schema::text::{identifier, items, split, string_value, words};
 use crate::sql::Dialect as _;
 use crate::types::Engine;
 
 /// Runs `SHOW CREATE` for `object` and returns the result row. The row is empty if the object does
 /// not exist or the user may not see it.
-async fn show(reader: &mut Reader<'_>, object: &str) -> Result<Vec<String>> {
+async fn show(reader: &mut CatalogSession<'_>, object: &str) -> Result<Vec<String>> {
     match reader.rows(&format!("SHOW CREATE {object}")).await {
         Err(error) if error.retry == Retry::Never => Ok(Vec::new()),
         rows => Ok(rows?.concat()),
     }
 }
 
-pub(super) async fn collations(reader: &mut Reader<'_>) -> Result<Vec<String>> {
+pub(super) async fn collations(reader: &mut CatalogSession<'_>) -> Result<Vec<String>> {
     // MariaDB lists its newer collations under their full names only in this table's third column.
     let sql = "SELECT * FROM information_schema.collation_character_set_applicability";
     Ok(reader.rows(sql).await?.concat())
 }
 
 pub(super) async fn tables(
-    reader: &mut Reader<'_>,
+    reader: &mut CatalogSession<'_>,
     names: &BTreeSet<TableName>,
-) -> Result<Vec<Table>> {
+) -> Result<Vec<DefinedTable>> {
     let mut tables = Vec::new();
     for name in names {
         let quoted = Engine::MySql.qualified(name);
@@ -56,10 +58,10 @@ pub(super) async fn tables(
 }
 
 /// Parses the output of `SHOW CREATE TABLE`. Returns `None` for a view.
-fn parse(name: &TableName, text: &str) -> Option<Table> {
+fn parse(name: &TableName, text: &str) -> Option<DefinedTable> {
     let parts = words(text.strip_prefix("CREATE TABLE")?);
     let [_, body, rest @ ..] = &parts[..] else { return None };
-    let mut table = Table { name: name.clone(), is_simple: true, ..Table::default() };
+    let mut table = DefinedTable { name: name.clone(), is_simple: true, ..DefinedTable::default() };
     for line in items(body) {
         let parts = words(line);
         if line.starts_with('`') {
@@ -88,16 +90,16 @@ fn parse(name: &TableName, text: &str) -> Option<Table> {
     Some(table)
 }
 
-fn column(line: &str, parts: &[&str]) -> Option<Column> {
+fn column(line: &str, parts: &[&str]) -> Option<DefinedColumn> {
     let [name, declared, rest @ ..] = parts else { return None };
     let mut rest = rest;
-    let mut column = Column {
+    let mut column = DefinedColumn {
         name: identifier(name),
         declared: (*declared).to_owned(),
         is_custom: declared.starts_with("enum(") || declared.starts_with("set("),
         is_nullable: true,
         line: line.to_owned(),
-        ..Column::default()
+        ..DefinedColumn::default()
     };
     if column.is_custom {
         column.labels = items(declared).into_iter().filter_map(string_value).collect();
@@ -152,13 +154,13 @@ fn column_list(list: &str) -> Vec<String> {
     items(list).into_iter().map(name).collect::<Option<_>>().unwrap_or_default()
 }
 
-fn object(table: &TableName, line: &str, parts: &[&str]) -> Option<Object> {
-    let named = |kind, name: &str, columns| Object {
+fn object(table: &TableName, line: &str, parts: &[&str]) -> Option<IndexOrConstraint> {
+    let named = |kind, name: &str, columns| IndexOrConstraint {
         kind,
         name: identifier(name),
         definition: line.to_owned(),
         columns,
-        ..Object::default()
+        ..IndexOrConstraint::default()
     };
 
     Some(match parts {
@@ -179,7 +181,7 @@ fn object(table: &TableName, line: &str, parts: &[&str]) -> Option<Object> {
             let mut names: Vec<_> =
                 split(parent, |letter| letter == '.').into_iter().map(identifier).collect();
             let parent_table = names.pop()?;
-            Object {
+            IndexOrConstraint {
                 parent: TableName {
                     schema: names.pop().or_else(|| table.schema.clone()),
                     table: parent_table,
@@ -197,7 +199,7 @@ fn object(table: &TableName, line: &str, parts: &[&str]) -> Option<Object> {
 
 /// Reads the routines, views, triggers and events of the session's database, in an order in which
 /// they can be created.
-pub(super) async fn others(reader: &mut Reader<'_>) -> Result<Vec<Other>> {
+pub(super) async fn others(reader: &mut CatalogSession<'_>) -> Result<Vec<OtherObject>> {
     let queries = [
         "SELECT LOWER(routine_type), routine_name, '', DATABASE() FROM information_schema.routines
          WHERE routine_schema = DATABASE() ORDER BY 1, 2",
@@ -232,7 +234,7 @@ pub(super) async fn others(reader: &mut Reader<'_>) -> Result<Vec<Other>> {
             } else {
                 Some(TableName { schema: Some(schema), table })
             };
-            others.push(Other { kind, name, table, definition, sql_mode: sql_mode.cloned() });
+            others.push(OtherObject { kind, name, table, definition, sql_mode: sql_mode.cloned() });
         }
     }
     Ok(others)

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 
-use super::Reader;
+use super::CatalogSession;
 use crate::error::{Result, code, stop};
 use crate::record::TableName;
-use crate::schema::model::{Other, Prerequisite, Table};
+use crate::schema::model::{DefinedTable, OtherObject, Prerequisite};
 
 const IS_USER_SCHEMA: &str = "nspname !~ '^pg_' AND nspname <> 'information_schema'";
 
@@ -53,7 +53,10 @@ fn action(event: &str, code: &str) -> String {
 const SEQUENCE_OPTIONS: &str = "format('INCREMENT %s MINVALUE %s MAXVALUE %s START %s CACHE %s%s',
     seqincrement, seqmin, seqmax, seqstart, seqcache, CASE WHEN seqcycle THEN ' CYCLE' END)";
 
-async fn parsed<T: DeserializeOwned>(reader: &mut Reader<'_>, query: &str) -> Result<Vec<T>> {
+async fn parsed<T: DeserializeOwned>(
+    reader: &mut CatalogSession<'_>,
+    query: &str,
+) -> Result<Vec<T>> {
     let sql = format!("SELECT json_strip_nulls(to_json(found)) FROM ({query}) found");
     decoded(&reader.rows(&sql).await?.concat())
 }
@@ -124,9 +127,9 @@ fn objects() -> String {
 }
 
 pub(super) async fn tables(
-    reader: &mut Reader<'_>,
+    reader: &mut CatalogSession<'_>,
     names: &BTreeSet<TableName>,
-) -> Result<Vec<Table>> {
+) -> Result<Vec<DefinedTable>> {
     let names = reader.literal(&serde_json::to_string(names).unwrap_or_default());
     let columns = columns();
     let objects = objects();
@@ -153,7 +156,7 @@ pub(super) async fn tables(
     parsed(reader, &query).await
 }
 
-pub(super) async fn prerequisites(reader: &mut Reader<'_>) -> Result<Vec<Prerequisite>> {
+pub(super) async fn prerequisites(reader: &mut CatalogSession<'_>) -> Result<Vec<Prerequisite>> {
     let [types, functions, collations, sequences] =
         ["pg_type", "pg_proc", "pg_collation", "pg_class"].map(is_standalone);
     let own_collation = collate("o.typcollation", "100");
@@ -208,7 +211,7 @@ pub(super) async fn prerequisites(reader: &mut Reader<'_>) -> Result<Vec<Prerequ
     parsed(reader, &query).await
 }
 
-pub(super) async fn others(reader: &mut Reader<'_>) -> Result<Vec<Other>> {
+pub(super) async fn others(reader: &mut CatalogSession<'_>) -> Result<Vec<OtherObject>> {
     let [relations, functions] = ["pg_class", "pg_proc"].map(is_standalone);
     let table = "json_build_object('schema', nspname, 'table', relname)";
     let query = format!(

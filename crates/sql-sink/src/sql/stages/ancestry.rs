@@ -28,7 +28,7 @@ pub(crate) struct Footprint {
 }
 
 /// A request for the stored parents of some rows.
-pub(crate) struct Lookup {
+pub(crate) struct ParentLookup {
     /// The columns in which the rows have `values`.
     pub(crate) by: TableColumns,
     pub(crate) values: Vec<KeyValues>,
@@ -172,13 +172,13 @@ impl<'a> Ancestry<'a> {
     }
 
     /// Returns the requests for the next level of ancestors. The graph is complete if there are none.
-    pub(crate) fn take_lookups(&mut self) -> Vec<Lookup> {
+    pub(crate) fn take_lookups(&mut self) -> Vec<ParentLookup> {
         let mut lookups = Vec::new();
         for (identity, values) in std::mem::take(&mut self.unread) {
             let by = &self.identities[identity];
             for (at, link) in self.links.iter().enumerate() {
                 if link.child.is_in(&by.table) {
-                    lookups.push(Lookup { by: by.clone(), values: values.clone(), link: at });
+                    lookups.push(ParentLookup { by: by.clone(), values: values.clone(), link: at });
                 }
             }
         }
@@ -186,7 +186,7 @@ impl<'a> Ancestry<'a> {
     }
 
     /// Adds a row that `lookup` has found. It has the values of `by`, and then those of the link.
-    pub(crate) fn add_stored(&mut self, lookup: &Lookup, row: Vec<String>) -> Option<()> {
+    pub(crate) fn add_stored(&mut self, lookup: &ParentLookup, row: Vec<String>) -> Option<()> {
         let links = self.links;
         let mut own: Vec<_> = row.into_iter().map(Some).collect();
         if own.len() <= lookup.by.columns.len() {

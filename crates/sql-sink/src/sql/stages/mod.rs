@@ -36,7 +36,7 @@ pub(crate) struct ParentEffect {
 
 /// Something whose changes must keep their order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Resource<'a> {
+enum OrderedResource<'a> {
     /// A row, by its number in the footprints.
     Row(usize),
     /// All tables that actions concern, if the dependencies of their rows are unknown.
@@ -50,30 +50,30 @@ enum Resource<'a> {
 #[derive(Default)]
 struct Claims<'a> {
     /// Conflicts with every other use.
-    written: Vec<Resource<'a>>,
+    written: Vec<OrderedResource<'a>>,
     /// Conflicts with writes.
-    read: Vec<Resource<'a>>,
+    read: Vec<OrderedResource<'a>>,
     /// Keeps the order of the statements, which can share a stage.
-    sequences: Vec<Resource<'a>>,
+    sequences: Vec<OrderedResource<'a>>,
 }
 
 impl<'a> Claims<'a> {
     fn of(change: &RowChange<'a>, is_in_family: bool, footprint: Option<&Footprint>) -> Self {
         let mut claims = Self::default();
         if let Some(footprint) = footprint {
-            claims.written.extend(footprint.own.iter().copied().map(Resource::Row));
-            claims.read.extend(footprint.ancestors.iter().copied().map(Resource::Row));
+            claims.written.extend(footprint.own.iter().copied().map(OrderedResource::Row));
+            claims.read.extend(footprint.ancestors.iter().copied().map(OrderedResource::Row));
         } else if is_in_family {
-            claims.written.push(Resource::Family);
+            claims.written.push(OrderedResource::Family);
         }
 
         let binding = change.binding;
         if !change.deletes_parent() {
             if !is_in_family || binding.table.unique_count > 1 {
-                claims.sequences.push(Resource::Table(&binding.table.name));
+                claims.sequences.push(OrderedResource::Table(&binding.table.name));
             }
             if binding.table.reordering.coupling > Coupling::None {
-                claims.sequences.push(Resource::TargetKeys);
+                claims.sequences.push(OrderedResource::TargetKeys);
             }
         }
         claims
@@ -110,8 +110,8 @@ pub(crate) fn stages(
 ) -> Vec<Vec<usize>> {
     let mut stages = Vec::<Vec<usize>>::new();
     let mut stages_of_group = HashMap::<Option<usize>, Vec<usize>>::new();
-    let mut last_write = HashMap::<Resource<'_>, usize>::new();
-    let mut last_read = HashMap::<Resource<'_>, usize>::new();
+    let mut last_write = HashMap::<OrderedResource<'_>, usize>::new();
+    let mut last_read = HashMap::<OrderedResource<'_>, usize>::new();
     for (index, change) in changes.iter().enumerate() {
         let is_in_family = family.contains(&change.binding.table.name);
         let claims = Claims::of(change, is_in_family, footprints.and_then(|all| all.get(index)));
@@ -125,7 +125,7 @@ pub(crate) fn stages(
         let mut preceding = claims.sequences.iter().filter_map(|it| last_write.get(it)).max();
         // Later changes may pass a delete, but an earlier one may still need its rows.
         if change.deletes_parent() {
-            preceding = preceding.max(last_write.get(&Resource::TargetKeys));
+            preceding = preceding.max(last_write.get(&OrderedResource::TargetKeys));
         }
         let earliest = conflict.max(preceding.copied()).unwrap_or(0);
 

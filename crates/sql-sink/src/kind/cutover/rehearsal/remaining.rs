@@ -13,7 +13,7 @@ use highwater_verify::{Cause, Engine, TableName};
 
 use crate::kind::cutover::SqlCutover;
 use crate::kind::obstacles::listed;
-use crate::kind::schema::{LEVEL, Schema, failed};
+use crate::kind::schema::{LEVEL, SchemaCopySteps, failed};
 
 /// The assumed bytes per second of a copy with its comparison, and of a scan inside the target.
 const COPY_RATE: f64 = 5e6;
@@ -120,7 +120,8 @@ impl SqlCutover<'_> {
         }
 
         let configs = [&pipeline.source.config, &pipeline.sink.config];
-        let Some(schema) = Schema::of([&self.source, &self.target], configs, &self.narrowing)
+        let Some(schema) =
+            SchemaCopySteps::of([&self.source, &self.target], configs, &self.narrowing)
         else {
             return Ok(Vec::new());
         };

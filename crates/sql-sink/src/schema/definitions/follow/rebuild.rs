@@ -5,24 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_database::ReadOnlySession;
 
-use super::{Pass, is_respelled, omission, run};
+use super::{CopierPass, is_respelled, omission, run};
 use crate::error::Result;
 use crate::record::TableName;
-use crate::schema::definitions::compare::Gap;
-use crate::schema::definitions::item::{Class, Item};
-use crate::schema::definitions::repair::Planner;
-use crate::schema::runner::Runner;
+use crate::schema::definitions::compare::DefinitionGap;
+use crate::schema::definitions::item::{DefinitionItem, ItemClass};
+use crate::schema::definitions::repair::RepairPlanner;
+use crate::schema::runner::DdlRunner;
 
 /// Returns true if removing the gap may take long, and does not disturb the sink.
-fn may_rebuild(gap: &Gap<'_>) -> bool {
+fn may_rebuild(gap: &DefinitionGap<'_>) -> bool {
     let item = gap.item();
     // The sink recognizes its tables by their comments.
-    item.commented_kind.is_none() && !matches!(item.class(), Class::TriggerOrder | Class::Switch)
+    item.commented_kind.is_none()
+        && !matches!(item.class(), ItemClass::TriggerOrder | ItemClass::Switch)
 }
 
 /// Returns true if MySQL copies the table to remove the gap, at least in most cases.
-fn is_slow(gap: &Gap<'_>) -> bool {
-    use Class as C;
+fn is_slow(gap: &DefinitionGap<'_>) -> bool {
+    use ItemClass as C;
     let class = gap.item().class();
     may_rebuild(gap)
         && matches!(
@@ -32,17 +33,17 @@ fn is_slow(gap: &Gap<'_>) -> bool {
 }
 
 /// Returns true if the sink has yet to add or rename this column.
-fn is_missing_column(gap: &Gap<'_>) -> bool {
-    matches!(gap, Gap::Missing(item) if item.class() == Class::Column)
+fn is_missing_column(gap: &DefinitionGap<'_>) -> bool {
+    matches!(gap, DefinitionGap::Missing(item) if item.class() == ItemClass::Column)
 }
 
-fn definition<'a>(items: &'a [Item], table: &TableName) -> Vec<[&'a String; 3]> {
+fn definition<'a>(items: &'a [DefinitionItem], table: &TableName) -> Vec<[&'a String; 3]> {
     let own = items.iter().filter(|item| item.relation.as_ref() == Some(table));
     own.map(|item| [&item.kind, &item.name, &item.content]).collect()
 }
 
 /// Tells the sink that the columns of `copy` were moved.
-async fn record_order(runner: &mut Runner<'_>, copy: &TableName) -> Result<()> {
+async fn record_order(runner: &mut DdlRunner<'_>, copy: &TableName) -> Result<()> {
     let mut mappings = runner.target.mappings(None).await?;
     mappings.retain(|it| it.table.table == copy.table && !it.is_dropped);
 
@@ -54,10 +55,10 @@ async fn record_order(runner: &mut Runner<'_>, copy: &TableName) -> Result<()> {
     Ok(())
 }
 
-impl Pass {
+impl CopierPass {
     /// Lists the tables that a cut-over would rebuild.
     pub(in crate::schema) fn pending_rebuilds(&self) -> BTreeSet<TableName> {
-        let planner = Planner::new(&self.survey);
+        let planner = RepairPlanner::new(&self.survey);
         let mut gaps = self.survey.gaps();
         gaps.retain(|gap| is_slow(gap) && !planner.plan(gap).attempts.is_empty());
         gaps.iter().filter_map(|gap| gap.item().relation.clone()).collect()
@@ -66,16 +67,19 @@ impl Pass {
     /// Removes the differences that may need a rebuild, while the sink runs. Returns the altered tables.
     pub(in crate::schema) async fn rebuild_tables(
         &mut self,
-        runner: &mut Runner<'_>,
+        runner: &mut DdlRunner<'_>,
         source: &mut ReadOnlySession,
     ) -> Result<BTreeSet<TableName>> {
-        let planner = Planner::new(&self.survey);
+        let planner = RepairPlanner::new(&self.survey);
         let mut gaps = self.survey.gaps();
         gaps.retain(may_rebuild);
 
         // Partitions need the final keys and types.
         gaps.sort_by_key(|gap| {
-            (!matches!(gap, Gap::Surplus(_)), gap.item().class() == Class::Partitioning)
+            (
+                !matches!(gap, DefinitionGap::Surplus(_)),
+                gap.item().class() == ItemClass::Partitioning,
+            )
         });
 
         // Under column rules, a missing column may be an excluded one.
@@ -105,7 +109,7 @@ impl Pass {
                 failure =
                     error.map(|it| omission(item, it.what.clone(), attempt.statements.join("; ")));
                 if failure.is_none() {
-                    if item.class() == Class::ColumnOrder {
+                    if item.class() == ItemClass::ColumnOrder {
                         record_order(runner, table).await?;
                     }
                     altered.insert(table.clone());
