@@ -40,7 +40,7 @@ pub(crate) enum KeyMode {
 /// The value of `schema.evolution`: the kinds of schema change that the sink may make in the
 /// target. Each variant also allows the changes of the variants before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Evolution {
+pub(crate) enum EvolutionMode {
     None,
     Basic,
     Widen,
@@ -49,7 +49,7 @@ pub(crate) enum Evolution {
 
 /// The value of `schema.copy`: how much of a source table's definition is copied to the target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Level {
+pub(crate) enum CopyLevel {
     None,
     Tables,
     Full,
@@ -59,7 +59,7 @@ pub(crate) enum Level {
 /// catalog to the target.
 #[derive(Clone, Debug)]
 pub(crate) struct SchemaCopy {
-    pub(crate) level: Level,
+    pub(crate) level: CopyLevel,
     /// The address and credentials of the source database, if the sink reads its catalog itself.
     pub(crate) source: Option<Address>,
     /// Whether the source connector reads the definitions.
@@ -70,9 +70,9 @@ impl SchemaCopy {
     fn new(config: &Config) -> Result<Self, Problem> {
         RoleMap::parse(config.text(ROLE_MAP)).map_err(|why| Problem::new(ROLE_MAP, why))?;
         let level = match config.text("schema.copy") {
-            "tables" => Level::Tables,
-            "full" => Level::Full,
-            _ => Level::None,
+            "tables" => CopyLevel::Tables,
+            "full" => CopyLevel::Full,
+            _ => CopyLevel::None,
         };
         if config.text("schema.source") == "connector" {
             return Ok(Self { level, source: None, uses_connector: true });
@@ -90,7 +90,7 @@ impl SchemaCopy {
             |why: String| Problem::new("schema.source.url", format!("cannot be used: {why}"));
         let source = match level {
             // This level reads only the order of keys, and works without it.
-            Level::None => address().ok(),
+            CopyLevel::None => address().ok(),
             _ => Some(address().map_err(invalid)?),
         };
         Ok(Self { level, source, uses_connector: false })
@@ -118,7 +118,7 @@ pub(crate) struct Settings {
     pub(crate) keeps_case: bool,
     /// Whether the names of MySQL tables keep their case even if those of columns do not.
     pub(crate) keeps_mysql_case: bool,
-    pub(crate) evolution: Evolution,
+    pub(crate) evolution: EvolutionMode,
     pub(crate) schema_copy: SchemaCopy,
     pub(crate) adopts_tables: bool,
     pub(crate) consented_drops: Vec<String>,
@@ -186,10 +186,10 @@ impl Settings {
             keeps_case: config.flag("quote.identifiers"),
             keeps_mysql_case: !config.flag("table.name.lowercase"),
             evolution: match config.text("schema.evolution") {
-                "none" => Evolution::None,
-                "basic" => Evolution::Basic,
-                "follow" => Evolution::Follow,
-                _ => Evolution::Widen,
+                "none" => EvolutionMode::None,
+                "basic" => EvolutionMode::Basic,
+                "follow" => EvolutionMode::Follow,
+                _ => EvolutionMode::Widen,
             },
             schema_copy: SchemaCopy::new(config)?,
             adopts_tables: config.flag(ADOPTION),
@@ -289,7 +289,7 @@ impl Settings {
     /// A sink with a list of columns needs the snapshot, from which it learns that it has left values out.
     /// Under a condition, a default can also move rows into the copy.
     pub(crate) fn applies_defaults(&self) -> bool {
-        self.evolution == Evolution::Follow
+        self.evolution == EvolutionMode::Follow
             && self.is_exact_copy()
             && !self.selection.lists_columns()
             && self.selection.shape().is_empty()

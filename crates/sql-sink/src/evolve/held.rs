@@ -5,9 +5,9 @@ use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
-use super::mapping::{MappedColumnState, Mapping, set_aside};
+use super::mapping::{MappedColumnState, TableMapping, set_aside};
 use crate::record::TableName;
-use crate::sql::{Dialect as _, Table};
+use crate::sql::{SinkDialect as _, Table};
 use crate::types::Engine;
 
 /// A drop that waits for consent.
@@ -41,7 +41,7 @@ impl fmt::Display for HeldDrop {
     }
 }
 
-impl Mapping {
+impl TableMapping {
     /// Returns the mapping of a table that keeps adopted rows of the table `name` until their drop has
     /// consent. `occasion` must differ for each removal of rows.
     pub(crate) fn held(name: &TableName, occasion: &str) -> Self {

@@ -1,11 +1,11 @@
-//! Defines `Mapping`, which links a source table and its columns to a target table and its columns.
+//! Defines `TableMapping`, which links a source table and its columns to a target table and its columns.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::record::{Partition, Shape, ShapeColumn, TableName};
+use crate::record::{MergedPartition, Shape, ShapeColumn, TableName};
 use crate::sql::{Column, Marker, Table};
 use crate::types::{Engine, SqlType};
 
@@ -16,7 +16,7 @@ use crate::types::{Engine, SqlType};
 /// means the target table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Mapping {
+pub(crate) struct TableMapping {
     pub(crate) id: String,
     /// The current name of the target table.
     pub(crate) table: TableName,
@@ -56,7 +56,7 @@ pub(crate) struct Mapping {
     pub(crate) has_own_rows: bool,
     /// The partition details, if this source table is a partition whose rows are written to the
     /// target table of its partitioned table.
-    pub(crate) member: Option<Member>,
+    pub(crate) member: Option<MappedPartition>,
     /// All columns of the target table, in table order.
     pub(crate) columns: Vec<MappedColumn>,
     /// The ids of the source table's key columns, sorted.
@@ -83,8 +83,8 @@ pub(crate) struct Mapping {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Member {
-    pub(crate) partition: Partition,
+pub(crate) struct MappedPartition {
+    pub(crate) partition: MergedPartition,
     /// A counter that orders partitions by when the sink first saw them. If two partitions have
     /// overlapping bounds, rows in the overlap belong to the one with the higher number.
     pub(crate) sequence: u64,
@@ -167,7 +167,7 @@ impl MappedColumn {
     }
 }
 
-impl Mapping {
+impl TableMapping {
     pub(crate) fn new(id: &str, shape: &Shape) -> Self {
         let table = shape.table.clone();
         let wanted = shape.table.clone();

@@ -21,8 +21,8 @@ mod step;
 mod tests;
 
 pub(crate) use held::HeldDrop;
-pub(crate) use mapping::{Mapping, Member, set_aside};
-pub(crate) use plan::Planner;
+pub(crate) use mapping::{MappedPartition, TableMapping, set_aside};
+pub(crate) use plan::EvolutionPlanner;
 pub(crate) use row_migration::RowMigration;
 pub(crate) use scope::Scopes;
-pub(crate) use step::Step;
+pub(crate) use step::EvolutionStep;

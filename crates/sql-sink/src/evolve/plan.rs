@@ -4,39 +4,39 @@
 use highwater_connector::remedy::{Action, RESTART};
 
 use super::mapping::{
-    MappedColumn, MappedColumnState, MappedSourceColumn, Mapping, new_name, set_aside,
+    MappedColumn, MappedColumnState, MappedSourceColumn, TableMapping, new_name, set_aside,
 };
-use super::step::Step;
+use super::step::EvolutionStep;
 use crate::error::{Result, code, stop};
-use crate::record::{Identity, Membership, Shape, ShapeColumn};
-use crate::settings::{Evolution, Settings};
+use crate::record::{Membership, Shape, ShapeColumn, SourceIdentity};
+use crate::settings::{EvolutionMode, Settings};
 use crate::sql::{Column, Table, addition, alterations, declared_type};
 use crate::types::{ColumnType, Engine, SqlType};
 
 /// A planner that chooses the next DDL statement to make a target table match its source table.
-/// Call `Mapping::locate` with `table` before using the planner.
-pub(crate) struct Planner<'a> {
+/// Call `TableMapping::locate` with `table` before using the planner.
+pub(crate) struct EvolutionPlanner<'a> {
     pub(crate) settings: &'a Settings,
     /// The collation clause for new text columns.
     pub(crate) collation: &'a str,
     pub(crate) shape: &'a Shape,
-    pub(crate) identity: &'a Identity,
+    pub(crate) identity: &'a SourceIdentity,
     pub(crate) table: &'a Table,
     /// Whether the wanted column layout (`shape`) comes from a schema change record instead of a
     /// row change.
     pub(crate) is_ddl: bool,
 }
 
-impl Planner<'_> {
+impl EvolutionPlanner<'_> {
     /// Returns the next statement to run, or `None` if the target table needs no more changes.
     ///
     /// A change that needs no statement, for example because a user has already made it, is only
     /// recorded in `mapping`.
-    pub(crate) fn next_step(&self, mapping: &mut Mapping) -> Result<Option<Step>> {
+    pub(crate) fn next_step(&self, mapping: &mut TableMapping) -> Result<Option<EvolutionStep>> {
         if let Some(step) = self.match_columns(mapping) {
             return Ok(Some(step));
         }
-        if self.settings.evolution != Evolution::Follow {
+        if self.settings.evolution != EvolutionMode::Follow {
             return Ok(self.copy_values(mapping)?.or_else(|| self.relax(mapping)));
         }
 
@@ -47,7 +47,7 @@ impl Planner<'_> {
             return Ok(Some(step));
         }
 
-        let extension = |mapping: &Mapping| {
+        let extension = |mapping: &TableMapping| {
             alterations(
                 self.settings,
                 self.collation,
@@ -58,7 +58,7 @@ impl Planner<'_> {
 
         Ok(self
             .retype(mapping)
-            .or_else(|| extension(mapping).map(Step::Extend))
+            .or_else(|| extension(mapping).map(EvolutionStep::Extend))
             .or_else(|| self.relax(mapping))
             .or_else(|| self.add_key(mapping)))
     }
@@ -67,14 +67,18 @@ impl Planner<'_> {
     /// the source column was dropped.
     ///
     /// The confirmation can arrive some time after the column disappears from the change records.
-    pub(crate) fn late_drop(&self, mapping: &mut Mapping) -> Option<Step> {
+    pub(crate) fn late_drop(&self, mapping: &mut TableMapping) -> Option<EvolutionStep> {
         let sources = mapping.columns.iter_mut().filter_map(|column| column.holds.as_mut());
         for source in sources.filter(|source| source.state == MappedColumnState::Withheld) {
             if self.identity.dropped.contains(&source.id) {
                 source.state = MappedColumnState::Obsolete;
             }
         }
-        if self.settings.evolution == Evolution::Follow { self.drop_column(mapping) } else { None }
+        if self.settings.evolution == EvolutionMode::Follow {
+            self.drop_column(mapping)
+        } else {
+            None
+        }
     }
 
     fn actual(&self, name: &str) -> Option<&Column> {
@@ -93,7 +97,7 @@ impl Planner<'_> {
 
     /// Returns the source columns that have an id but are not yet mapped to a target column. Each
     /// comes with its index in `shape`.
-    fn unmapped(&self, mapping: &Mapping) -> Vec<(usize, &ShapeColumn)> {
+    fn unmapped(&self, mapping: &TableMapping) -> Vec<(usize, &ShapeColumn)> {
         let is_new = |column: &ShapeColumn| {
             column.id.as_ref().is_some_and(|id| mapping.column(id).is_none())
         };
@@ -117,8 +121,8 @@ impl Planner<'_> {
     ///
     /// A target column that holds a different source column is not reassigned. Returns an `Inspect`
     /// step if a target column must first be checked for existing values.
-    pub(crate) fn match_columns(&self, mapping: &mut Mapping) -> Option<Step> {
-        let Identity { dropped, excluded, is_trail, .. } = self.identity;
+    pub(crate) fn match_columns(&self, mapping: &mut TableMapping) -> Option<EvolutionStep> {
+        let SourceIdentity { dropped, excluded, is_trail, .. } = self.identity;
         mapping.excluded.clone_from(excluded);
 
         let is_first = mapping.columns.iter().all(|column| column.holds.is_none());
@@ -135,7 +139,10 @@ impl Planner<'_> {
             match &column.holds {
                 // The source's new column is NULL in the existing rows, unless a snapshot follows.
                 None if !mapping.cleared.contains(&column.name) && !is_first && *is_trail => {
-                    step.get_or_insert(Step::Inspect { name: column.name.clone(), id: source.id });
+                    step.get_or_insert(EvolutionStep::Inspect {
+                        name: column.name.clone(),
+                        id: source.id,
+                    });
                     continue;
                 }
                 // A detached partition gets its columns only now.
@@ -175,7 +182,7 @@ impl Planner<'_> {
                 Some(wanted) => {
                     let is_case_only = wanted.name != column.name && wanted.name != source.name;
                     if self.occupant(&wanted.name) == Some(index)
-                        && !(is_case_only && self.settings.evolution == Evolution::Follow)
+                        && !(is_case_only && self.settings.evolution == EvolutionMode::Follow)
                     {
                         source.name.clone_from(&wanted.name);
                     }
@@ -196,7 +203,7 @@ impl Planner<'_> {
 
     /// Returns the step that drops the target's primary key, if the source's key has changed and
     /// the target still has the previous one.
-    fn drop_key(&self, mapping: &Mapping) -> Option<Step> {
+    fn drop_key(&self, mapping: &TableMapping) -> Option<EvolutionStep> {
         let (_, primary) = self.table.primary_key.as_ref()?;
         let is_key_column = |name: &String| {
             let column = mapping.columns.iter().find(|column| column.name == *name);
@@ -206,13 +213,13 @@ impl Planner<'_> {
         };
         let is_old = primary.len() == mapping.key.len() && primary.iter().all(is_key_column);
         if is_old && self.shape.is_complete && mapping.key != self.shape.key_ids() {
-            Some(Step::DropKey)
+            Some(EvolutionStep::DropKey)
         } else {
             None
         }
     }
 
-    fn drop_column(&self, mapping: &Mapping) -> Option<Step> {
+    fn drop_column(&self, mapping: &TableMapping) -> Option<EvolutionStep> {
         let is_dropped = |column: &&MappedColumn| {
             (mapping.is_surplus(&column.name)
                 || column.id().is_some_and(|id| self.identity.dropped.iter().any(|own| own == id)))
@@ -227,19 +234,22 @@ impl Planner<'_> {
         }
 
         let column = mapping.columns.iter().find(is_dropped)?;
-        Some(Step::Drop { name: column.name.clone() })
+        Some(EvolutionStep::Drop { name: column.name.clone() })
     }
 
     /// Returns the next column rename. If a renamed or new column needs a name that is taken, the
     /// column with that name is first renamed to a placeholder name.
-    fn rename(&self, mapping: &Mapping) -> Result<Option<Step>> {
+    fn rename(&self, mapping: &TableMapping) -> Result<Option<EvolutionStep>> {
         let mut taken = Vec::new();
         for (index, column) in mapping.columns.iter().enumerate() {
             let Some(to) = new_name(column, self.shape) else { continue };
             match self.occupant(to).filter(|occupant| *occupant != index) {
                 Some(occupant) => taken.push(occupant),
                 None => {
-                    return Ok(Some(Step::Rename { from: column.name.clone(), to: to.to_owned() }));
+                    return Ok(Some(EvolutionStep::Rename {
+                        from: column.name.clone(),
+                        to: to.to_owned(),
+                    }));
                 }
             }
         }
@@ -251,7 +261,7 @@ impl Planner<'_> {
         };
 
         let Some(source) = holds else {
-            let step = Step::Rename { from: name.clone(), to: set_aside(name, "") };
+            let step = EvolutionStep::Rename { from: name.clone(), to: set_aside(name, "") };
             let what = format!(
                 "the source has renamed a column to {name}, but table {} has a column of its own with that name",
                 self.table.name
@@ -259,10 +269,13 @@ impl Planner<'_> {
             let remedy = format!("drop that column, or rename it: {}", step.sql(self));
             return Err(stop(code::TABLE, what, remedy));
         };
-        Ok(Some(Step::Rename { from: name.clone(), to: set_aside(&source.name, &source.id) }))
+        Ok(Some(EvolutionStep::Rename {
+            from: name.clone(),
+            to: set_aside(&source.name, &source.id),
+        }))
     }
 
-    fn retype(&self, mapping: &mut Mapping) -> Option<Step> {
+    fn retype(&self, mapping: &mut TableMapping) -> Option<EvolutionStep> {
         let engine = self.settings.engine();
         for (at, wanted) in self.shape.columns.iter().enumerate() {
             let is_own = |column: &&mut MappedColumn| {
@@ -291,7 +304,7 @@ impl Planner<'_> {
                 && !is_custom
                 && !self.stays_wider(at, column, &source.declared)
             {
-                return Some(Step::Retype { name: name.clone(), declared });
+                return Some(EvolutionStep::Retype { name: name.clone(), declared });
             }
             source.declared = declared;
         }
@@ -325,13 +338,13 @@ impl Planner<'_> {
     /// Returns the step that removes NOT NULL from a target column, if one needs it. This applies
     /// to a column that the change records no longer contain, or that is no longer part of the
     /// source's key.
-    fn relax(&self, mapping: &Mapping) -> Option<Step> {
+    fn relax(&self, mapping: &TableMapping) -> Option<EvolutionStep> {
         let key = self.shape.key_ids();
         let blocks = |mapped: &&MappedColumn| {
             let (Some(source), Some(column)) = (&mapped.holds, self.actual(&mapped.name)) else {
                 return false;
             };
-            let has_left_key = self.settings.evolution == Evolution::Follow
+            let has_left_key = self.settings.evolution == EvolutionMode::Follow
                 && mapping.key.contains(&source.id)
                 && !key.contains(&source.id);
             let is_excluded = self.identity.excluded.contains(&source.id);
@@ -339,14 +352,14 @@ impl Planner<'_> {
                 && !(column.is_nullable || column.has_default || self.is_primary(&column.name))
         };
         let column = mapping.columns.iter().find(blocks)?;
-        if self.settings.evolution > Evolution::None {
-            Some(Step::Relax { name: column.name.clone() })
+        if self.settings.evolution > EvolutionMode::None {
+            Some(EvolutionStep::Relax { name: column.name.clone() })
         } else {
             None
         }
     }
 
-    fn add_key(&self, mapping: &mut Mapping) -> Option<Step> {
+    fn add_key(&self, mapping: &mut TableMapping) -> Option<EvolutionStep> {
         let key = self.shape.key_ids();
         if mapping.key == key || !self.shape.is_complete {
             return None;
@@ -363,7 +376,7 @@ impl Planner<'_> {
             .is_none_or(|partition| self.is_ddl && partition.membership != Membership::Column);
         if self.table.primary_key.is_none() && !names.is_empty() {
             if may_add {
-                return Some(Step::AddKey { names });
+                return Some(EvolutionStep::AddKey { names });
             }
             mapping.key.clear();
             return None;
@@ -379,7 +392,7 @@ impl Planner<'_> {
     /// The values of a renamed column are copied to a column with the new name. If the source has
     /// given an old column's name to a new column, the old values are set to NULL. If the
     /// substitute is not possible, an error stops the task.
-    fn copy_values(&self, mapping: &Mapping) -> Result<Option<Step>> {
+    fn copy_values(&self, mapping: &TableMapping) -> Result<Option<EvolutionStep>> {
         let is_obsolete = |column: &MappedColumn| {
             self.settings.is_exact_copy()
                 && column.holds.as_ref().is_some_and(|source| {
@@ -400,10 +413,10 @@ impl Planner<'_> {
             let may_copy = may_update(&from) && may_update(to) && !self.shape.key.contains(&at);
             let declared = column.holds.as_ref().map(|source| &source.declared);
             match occupant {
-                None if may_copy && self.settings.evolution > Evolution::None => {
+                None if may_copy && self.settings.evolution > EvolutionMode::None => {
                     let engine = self.settings.engine();
                     let table = self.table;
-                    return Ok(Some(Step::Extend(addition(
+                    return Ok(Some(EvolutionStep::Extend(addition(
                         engine,
                         self.collation,
                         self.shape,
@@ -417,7 +430,7 @@ impl Planner<'_> {
                         && (other.holds.is_none()
                             || is_obsolete(other) && other.declared == column.declared) =>
                 {
-                    return Ok(Some(Step::Copy { from, to: other.name.clone() }));
+                    return Ok(Some(EvolutionStep::Copy { from, to: other.name.clone() }));
                 }
                 _ => refused = Some(format!("has renamed column {from} to {to}")),
             }
@@ -429,7 +442,7 @@ impl Planner<'_> {
             };
             let is_nullable = self.actual(&other.name).is_some_and(|column| column.is_nullable);
             if is_obsolete(other) && may_update(&other.name) && is_nullable {
-                return Ok(Some(Step::Clear { name: other.name.clone() }));
+                return Ok(Some(EvolutionStep::Clear { name: other.name.clone() }));
             }
             refused.get_or_insert_with(|| {
                 format!("has given the name {} to another column", new.name)

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::mapping::{MappedColumn, Mapping};
-use crate::sql::whole_row::Values;
+use super::mapping::{MappedColumn, TableMapping};
+use crate::sql::whole_row::NamedValues;
 use crate::types::{ColumnType, Engine, SqlType};
 
 /// The effect of a schema change on each row of a target table.
@@ -11,7 +11,7 @@ pub(crate) struct RowMigration {
     /// The new name of each column that remains, by its old name.
     names: BTreeMap<String, String>,
     /// The values that the change has given to all existing rows.
-    pub(crate) added: Values,
+    pub(crate) added: NamedValues,
 }
 
 impl RowMigration {
@@ -19,8 +19,8 @@ impl RowMigration {
     /// dropped. Returns `None` if only the source knows a row's new values or key.
     pub(crate) fn between(
         engine: Engine,
-        old: &Mapping,
-        new: &Mapping,
+        old: &TableMapping,
+        new: &TableMapping,
         dropped: &[String],
     ) -> Option<Self> {
         if old.key != new.key || old.marker != new.marker || new.is_dropped {
@@ -51,13 +51,13 @@ impl RowMigration {
     }
 
     /// Returns the values of the remaining columns, under their new names.
-    pub(crate) fn renamed(&self, values: Values) -> Values {
+    pub(crate) fn renamed(&self, values: NamedValues) -> NamedValues {
         let rename = |(name, value)| Some((self.names.get(&name)?.clone(), value));
         values.into_iter().filter_map(rename).collect()
     }
 
     /// Returns a whole row as it is after the change.
-    pub(crate) fn row(&self, values: Values) -> Values {
+    pub(crate) fn row(&self, values: NamedValues) -> NamedValues {
         self.renamed(values).into_iter().chain(self.added.clone()).collect()
     }
 }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     /// Parses columns of the form `ID NAME TYPE`.
-    fn mapping(columns: &str) -> Mapping {
+    fn mapping(columns: &str) -> TableMapping {
         let column = |text: &str| {
             let [id, name, declared] = Vec::from_iter(text.split(' ')).try_into().unwrap();
             let holds =

@@ -3,8 +3,8 @@
 
 use highwater_connector::Limit;
 
-use super::{Mapping, Member};
-use crate::record::{Bound, Level, Membership, SOURCE_PARTITION};
+use super::{MappedPartition, TableMapping};
+use crate::record::{Bound, Membership, PartitionLevel, SOURCE_PARTITION};
 use crate::sql::{Column, Table, ValueList, literal, typed_literal};
 use crate::types::{Engine, SqlType, Unfit, fit};
 
@@ -13,9 +13,9 @@ use crate::types::{Engine, SqlType, Unfit, fit};
 pub(crate) struct Scopes<'a> {
     pub(crate) engine: Engine,
     pub(crate) connector: &'a str,
-    pub(crate) root: &'a Mapping,
+    pub(crate) root: &'a TableMapping,
     pub(crate) table: &'a Table,
-    pub(crate) members: Vec<&'a Member>,
+    pub(crate) members: Vec<&'a MappedPartition>,
 }
 
 impl Scopes<'_> {
@@ -24,9 +24,9 @@ impl Scopes<'_> {
     ///
     /// The condition excludes the rows of newer partitions with overlapping bounds. Such rows can
     /// arrive before the source reports that the older partition was dropped.
-    pub(crate) fn rows_of(&self, member: &Member) -> Option<String> {
+    pub(crate) fn rows_of(&self, member: &MappedPartition) -> Option<String> {
         let mut condition = self.claim(member)?;
-        let is_later = |other: &&&Member| other.sequence > member.sequence;
+        let is_later = |other: &&&MappedPartition| other.sequence > member.sequence;
         for later in self.rivals(member).iter().filter(is_later) {
             condition += &format!(" AND ({}) IS NOT TRUE", self.claim(later)?);
         }
@@ -35,7 +35,7 @@ impl Scopes<'_> {
 
     /// Returns an SQL condition that selects the target rows which older partitions left within the
     /// bounds of the new partition `member`. Returns `None` if no such rows can exist.
-    pub(crate) fn superseded_by(&self, member: &Member) -> Option<String> {
+    pub(crate) fn superseded_by(&self, member: &MappedPartition) -> Option<String> {
         let rivals = self.rivals(member);
         let earlier: Vec<_> = rivals.iter().filter_map(|other| self.claim(other)).collect();
         if earlier.is_empty() {
@@ -47,15 +47,17 @@ impl Scopes<'_> {
     }
 
     /// Returns the other partitions whose bounds may overlap those of `member`.
-    fn rivals(&self, member: &Member) -> Vec<&Member> {
-        let has_bounds = |member: &Member| member.partition.membership == Membership::Bounds;
+    fn rivals(&self, member: &MappedPartition) -> Vec<&MappedPartition> {
+        let has_bounds =
+            |member: &MappedPartition| member.partition.membership == Membership::Bounds;
         if !has_bounds(member) {
             return Vec::new();
         }
 
-        let is_rival = |other: &&Member| {
-            let is_disjoint =
-                |level: &Level| other.partition.levels.iter().any(|own| are_disjoint(level, own));
+        let is_rival = |other: &&MappedPartition| {
+            let is_disjoint = |level: &PartitionLevel| {
+                other.partition.levels.iter().any(|own| are_disjoint(level, own))
+            };
             other.partition.id != member.partition.id
                 && has_bounds(other)
                 && !member.partition.levels.iter().any(is_disjoint)
@@ -63,7 +65,7 @@ impl Scopes<'_> {
         self.members.iter().copied().filter(is_rival).collect()
     }
 
-    fn claim(&self, member: &Member) -> Option<String> {
+    fn claim(&self, member: &MappedPartition) -> Option<String> {
         let partition = &member.partition;
         match partition.membership {
             // Adopted rows do not name their partition.
@@ -91,7 +93,7 @@ impl Scopes<'_> {
         ids.iter().map(|id| self.table.column(self.engine, &self.root.column(id)?.name)).collect()
     }
 
-    fn level(&self, level: &Level) -> Option<String> {
+    fn level(&self, level: &PartitionLevel) -> Option<String> {
         let columns = self.columns(&level.columns)?;
         match &level.bound {
             Bound::Range { from, to } => {
@@ -119,7 +121,9 @@ impl Scopes<'_> {
                     let sibling =
                         member.partition.levels.iter().find(|other| other.parent == level.parent);
                     match sibling.filter(|sibling| sibling.bound != Bound::Default) {
-                        Some(Level { bound: Bound::Opaque, .. }) => terms.push(self.claim(member)?),
+                        Some(PartitionLevel { bound: Bound::Opaque, .. }) => {
+                            terms.push(self.claim(member)?)
+                        }
                         Some(sibling) => terms.push(self.level(sibling)?),
                         None => {}
                     }
@@ -189,7 +193,7 @@ impl Scopes<'_> {
 
 /// Returns true if two partitions of one table certainly share no row. The result is only used to
 /// shorten SQL conditions, so a false negative is harmless.
-fn are_disjoint(a: &Level, b: &Level) -> bool {
+fn are_disjoint(a: &PartitionLevel, b: &PartitionLevel) -> bool {
     // Dates and times of one column have one format, in which their text sorts like their values.
     let is_at_most = |end: &[Limit], start: &[Limit]| match (end, start) {
         _ if end == start => true,

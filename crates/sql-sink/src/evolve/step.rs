@@ -1,16 +1,16 @@
 //! Defines the steps of a schema change on a target table, the SQL of each step, and its effect on
-//! the stored `Mapping`.
+//! the stored `TableMapping`.
 
-use super::mapping::{MappedColumnState, Mapping};
-use super::plan::Planner;
+use super::mapping::{MappedColumnState, TableMapping};
+use super::plan::EvolutionPlanner;
 use crate::sql::Column;
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::types::{ColumnType, Engine, SqlType};
 
 /// One statement of a schema change on a target table. All column names are the names in the
 /// target.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Step {
+pub(crate) enum EvolutionStep {
     Rename {
         from: String,
         to: String,
@@ -50,8 +50,8 @@ pub(crate) enum Step {
     },
 }
 
-impl Step {
-    pub(crate) fn sql(&self, planner: &Planner<'_>) -> String {
+impl EvolutionStep {
+    pub(crate) fn sql(&self, planner: &EvolutionPlanner<'_>) -> String {
         let engine = planner.settings.engine();
         let table = planner.table;
         let quoted = engine.qualified(&table.name);
@@ -88,7 +88,7 @@ impl Step {
     }
 
     /// Updates `mapping` to reflect this schema change step, after its statement has run.
-    pub(crate) fn record(&self, mapping: &mut Mapping) {
+    pub(crate) fn record(&self, mapping: &mut TableMapping) {
         if let Self::Inspect { name, .. } = self {
             mapping.cleared.push(name.clone());
         }
@@ -127,7 +127,7 @@ impl Step {
     /// the target has rejected the conversion.
     ///
     /// Returns `None` if the step is not `Retype`, or if the column cannot safely be set to NULL.
-    pub(crate) fn without_values(&self, planner: &Planner<'_>) -> Option<Vec<String>> {
+    pub(crate) fn without_values(&self, planner: &EvolutionPlanner<'_>) -> Option<Vec<String>> {
         let Self::Retype { name, declared } = self else { return None };
         let engine = planner.settings.engine();
         let table = planner.table;
@@ -148,7 +148,7 @@ impl Step {
 }
 
 /// Returns the clause of ALTER TABLE that converts a column to another type.
-fn retyping(planner: &Planner<'_>, column: &Column, declared: &str) -> String {
+fn retyping(planner: &EvolutionPlanner<'_>, column: &Column, declared: &str) -> String {
     let engine = planner.settings.engine();
     let name = engine.quoted(&column.name);
     let kind = ColumnType::parse(engine.into(), declared).kind;

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::error::Result;
-use crate::record::{Bound, Identity, Level, Membership, Partition, Shape};
+use crate::record::{Bound, Membership, MergedPartition, PartitionLevel, Shape, SourceIdentity};
 use crate::settings::Settings;
 use crate::sql::{Column, Marker, Table, declared_type};
 use crate::types::{ColumnType, Engine};
@@ -17,7 +17,7 @@ use crate::types::{ColumnType, Engine};
 struct Model {
     settings: Settings,
     table: Table,
-    mapping: Mapping,
+    mapping: TableMapping,
     next_number: u32,
 }
 
@@ -30,7 +30,7 @@ impl Model {
         let values = values.map(|(key, value)| (key.to_owned(), value)).into();
         let settings =
             Settings::new(&crate::keys::highwater().parse(&values, &[]).unwrap(), false).unwrap();
-        let shape = Shape::described(&settings, columns, Identity::default());
+        let shape = Shape::described(&settings, columns, SourceIdentity::default());
         let key: Vec<_> = shape.key.iter().map(|at| shape.columns[*at].name.clone()).collect();
         let table = Table {
             name: shape.table.clone(),
@@ -44,7 +44,7 @@ impl Model {
             reordering: Default::default(),
         };
         let mut model =
-            Self { mapping: Mapping::new("t", &shape), settings, table, next_number: 1 };
+            Self { mapping: TableMapping::new("t", &shape), settings, table, next_number: 1 };
         model.extend(&shape);
         model.apply(columns, &[]).unwrap();
         model
@@ -83,42 +83,57 @@ impl Model {
         self.table.columns.iter_mut().find(|column| column.name == name).unwrap()
     }
 
-    fn execute(&mut self, step: &Step, shape: &Shape) {
+    fn execute(&mut self, step: &EvolutionStep, shape: &Shape) {
         match step {
-            Step::Rename { from, to } => {
+            EvolutionStep::Rename { from, to } => {
                 assert!(self.table.columns.iter().all(|column| column.name != *to), "{step:?}");
                 self.column(from).name.clone_from(to);
                 let key = self.table.primary_key.iter_mut().flat_map(|(_, key)| key);
                 key.filter(|name| *name == from).for_each(|name| name.clone_from(to));
             }
-            Step::Drop { name } => self.table.columns.retain(|column| column.name != *name),
-            Step::Retype { name, declared } => self.column(name).declared.clone_from(declared),
-            Step::Relax { name } => self.column(name).is_nullable = true,
-            Step::DropKey => self.table.primary_key = None,
-            Step::AddKey { names } => self.table.primary_key = Some((String::new(), names.clone())),
-            Step::Extend(_) => self.extend(shape),
-            Step::Copy { from, to } => self.column(to).detail = self.column(from).detail.clone(),
-            Step::Clear { name } => self.column(name).detail.clear(),
-            Step::Inspect { .. } => {}
+            EvolutionStep::Drop { name } => {
+                self.table.columns.retain(|column| column.name != *name)
+            }
+            EvolutionStep::Retype { name, declared } => {
+                self.column(name).declared.clone_from(declared)
+            }
+            EvolutionStep::Relax { name } => self.column(name).is_nullable = true,
+            EvolutionStep::DropKey => self.table.primary_key = None,
+            EvolutionStep::AddKey { names } => {
+                self.table.primary_key = Some((String::new(), names.clone()))
+            }
+            EvolutionStep::Extend(_) => self.extend(shape),
+            EvolutionStep::Copy { from, to } => {
+                self.column(to).detail = self.column(from).detail.clone()
+            }
+            EvolutionStep::Clear { name } => self.column(name).detail.clear(),
+            EvolutionStep::Inspect { .. } => {}
         }
         self.renumber();
     }
 
     fn shape(&self, columns: &str, dropped: &[String]) -> Arc<Shape> {
-        let identity =
-            Identity { dropped: dropped.to_vec(), is_trail: true, ..Identity::default() };
+        let identity = SourceIdentity {
+            dropped: dropped.to_vec(),
+            is_trail: true,
+            ..SourceIdentity::default()
+        };
         Shape::described(&self.settings, columns, identity)
     }
 
     /// Runs the planner's steps until the simulated table matches `shape`. If `crashes` returns
     /// true, the step is applied but not recorded in the mapping, as after a crash.
-    fn run(&mut self, shape: &Shape, mut crashes: impl FnMut() -> bool) -> Result<Vec<Step>> {
+    fn run(
+        &mut self,
+        shape: &Shape,
+        mut crashes: impl FnMut() -> bool,
+    ) -> Result<Vec<EvolutionStep>> {
         let mut steps = Vec::new();
         loop {
             assert_eq!(self.mapping.locate(self.settings.engine(), shape, &self.table), [""; 0]);
             let settings = &self.settings;
             let identity = shape.identity.as_ref().unwrap();
-            let planner = Planner {
+            let planner = EvolutionPlanner {
                 settings,
                 collation: "",
                 shape,
@@ -136,7 +151,7 @@ impl Model {
         }
     }
 
-    fn apply(&mut self, columns: &str, dropped: &[&str]) -> Result<Vec<Step>> {
+    fn apply(&mut self, columns: &str, dropped: &[&str]) -> Result<Vec<EvolutionStep>> {
         let dropped: Vec<_> = dropped.iter().map(|id| (*id).to_owned()).collect();
         self.run(&self.shape(columns, &dropped), || false)
     }
@@ -230,7 +245,7 @@ fn only_a_proved_drop_removes_a_column() {
     model.column("a").is_nullable = false;
     assert_eq!(
         model.apply("*1 id integer, 3 b text", &[]).unwrap(),
-        [Step::Relax { name: "a".to_owned() }]
+        [EvolutionStep::Relax { name: "a".to_owned() }]
     );
     model.apply("*1 id integer, 3 b text, 4 a text", &[]).unwrap();
     assert_eq!(model.contents(), format!("a=4 {}=2 b=3 id=1", set_aside("a", "2")));
@@ -241,7 +256,7 @@ fn only_a_proved_drop_removes_a_column() {
 #[test]
 fn an_unproven_column_keeps_the_column_of_its_name() {
     let mut model = Model::new("mysql", "follow", TABLE);
-    let retype = Step::Retype { name: "a".to_owned(), declared: "date".to_owned() };
+    let retype = EvolutionStep::Retype { name: "a".to_owned(), declared: "date".to_owned() };
     assert_eq!(model.apply("*4 id integer, 5 a date, 6 b text", &[]).unwrap(), [retype]);
     let proved = model.apply("*1 id integer, 2 a date, 3 b text", &["4", "5", "6"]);
     assert_eq!(proved.unwrap(), []);
@@ -251,10 +266,11 @@ fn an_unproven_column_keeps_the_column_of_its_name() {
 fn a_key_is_dropped_before_its_columns_change() {
     let mut model = Model::new("mysql", "follow", TABLE);
     let steps = model.apply("1 id integer, *2 a text, 3 b text", &[]).unwrap();
-    let retype = Step::Retype { name: "a".to_owned(), declared: "varchar(768)".to_owned() };
-    let relax = Step::Relax { name: "id".to_owned() };
-    let key = Step::AddKey { names: vec!["a".to_owned()] };
-    assert_eq!(steps, [Step::DropKey, retype, relax, key]);
+    let retype =
+        EvolutionStep::Retype { name: "a".to_owned(), declared: "varchar(768)".to_owned() };
+    let relax = EvolutionStep::Relax { name: "id".to_owned() };
+    let key = EvolutionStep::AddKey { names: vec!["a".to_owned()] };
+    assert_eq!(steps, [EvolutionStep::DropKey, retype, relax, key]);
 }
 
 #[test]
@@ -271,12 +287,13 @@ fn basic_keeps_names_and_moves_values_or_stops() {
     );
 }
 
-fn member(sequence: u64, bound: Bound) -> Member {
-    let levels = vec![Level { parent: "t".to_owned(), columns: vec!["1".to_owned()], bound }];
+fn member(sequence: u64, bound: Bound) -> MappedPartition {
+    let levels =
+        vec![PartitionLevel { parent: "t".to_owned(), columns: vec!["1".to_owned()], bound }];
     let name = Default::default();
     let source = None;
     let membership = Membership::Bounds;
-    let partition = Partition {
+    let partition = MergedPartition {
         id: sequence.to_string(),
         root: "t".to_owned(),
         name,
@@ -284,7 +301,7 @@ fn member(sequence: u64, bound: Bound) -> Member {
         levels,
         membership,
     };
-    Member { partition, sequence }
+    MappedPartition { partition, sequence }
 }
 
 #[test]
@@ -348,7 +365,8 @@ fn a_table_that_replaces_another_drops_the_columns_that_it_lacks() {
         for engine in ENGINES {
             let mut model = Model::new(engine, "follow", TABLE);
             let previous = model.mapping.clone();
-            model.mapping = Mapping { id: "u".to_owned(), drops_inherited, ..Mapping::default() };
+            model.mapping =
+                TableMapping { id: "u".to_owned(), drops_inherited, ..TableMapping::default() };
             model.mapping.inherit(&previous);
             model.apply("*1 id integer, 2 b text, 3 c text", &[]).unwrap();
             assert_eq!(model.contents(), expected);

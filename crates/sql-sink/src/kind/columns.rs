@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::config::as_settings;
 use super::obstacles::listed;
 use crate::record::{self, target_table};
-use crate::settings::{Evolution, Settings};
+use crate::settings::{EvolutionMode, Settings};
 use crate::types::{ColumnType, Engine, Origin, SqlType, declare};
 
 /// How many of a source column's values a target column can store.
@@ -277,7 +277,7 @@ impl ColumnCheck<'_> {
         let created = declare(engine, &source, key_columns);
 
         let is_widened = |own: &CatalogColumn| {
-            settings.evolution >= Evolution::Widen
+            settings.evolution >= EvolutionMode::Widen
                 && kind_of(&own.declared).union(source.kind).is_some()
         };
         let declared = match existing {

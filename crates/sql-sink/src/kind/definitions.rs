@@ -12,7 +12,7 @@ use crate::privileges::ROLE_MAP;
 use crate::record::TableName;
 use crate::schema::definitions::{CopiedExtent, TargetWriter, differences};
 use crate::schema::shaped::alters_tables;
-use crate::settings::Level;
+use crate::settings::CopyLevel;
 use crate::target::ShownGrants;
 
 /// Returns a sentence for each group of MySQL's definitions that a comparison or a full copy misses.
@@ -93,9 +93,9 @@ pub(super) async fn compare(
         roles: sink.and_then(|sink| sink.config[ROLE_MAP].as_str()).unwrap_or_default().to_owned(),
         is_whole: scope.is_whole,
         level: sink.map(|sink| match sink.setting(LEVEL).trim().to_lowercase().as_str() {
-            "full" => Level::Full,
-            "tables" => Level::Tables,
-            _ => Level::None,
+            "full" => CopyLevel::Full,
+            "tables" => CopyLevel::Tables,
+            _ => CopyLevel::None,
         }),
     };
 

@@ -25,7 +25,7 @@ use super::obstacles::listed;
 use super::replaced::{any_row, find_rows};
 use crate::error::SinkError;
 use crate::protection::statements::{self, ListedSinks};
-use crate::protection::{OwnCutover, Protection, TableKey, guarding_schemas, schema_of_code};
+use crate::protection::{OwnCutover, ProtectedName, Protection, guarding_schemas, schema_of_code};
 use crate::target::Target;
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -266,8 +266,8 @@ fn allowing_command(endpoint: &Endpoint, protection: &Protection) -> String {
     safe(format!("highwater allow-overwrite {url} --confirm {code}"))
 }
 
-fn key_of(table: &TableName) -> TableKey {
-    TableKey::new(&table.schema, &table.table)
+fn key_of(table: &TableName) -> ProtectedName {
+    ProtectedName::new(&table.schema, &table.table)
 }
 
 async fn default_schema(target: &mut Database) -> Result<String> {

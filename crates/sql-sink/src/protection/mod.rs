@@ -38,9 +38,9 @@ const RETAINED: char = '*';
 
 /// A target table's name, in the form in which it is compared. A sink may fold names.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct TableKey(String);
+pub(crate) struct ProtectedName(String);
 
-impl TableKey {
+impl ProtectedName {
     pub(crate) fn new(schema: &str, table: &str) -> Self {
         Self(qualified_name(schema, table).to_lowercase())
     }
@@ -95,9 +95,9 @@ struct SinkRows {
     cutover: Option<CutoverRow>,
     /// Whether an earlier sink of this name was cut over.
     was_moved: bool,
-    written: BTreeSet<TableKey>,
+    written: BTreeSet<ProtectedName>,
     /// The tables of earlier sinks of this name.
-    retained: BTreeSet<TableKey>,
+    retained: BTreeSet<ProtectedName>,
     exempt_from: Option<BTreeSet<String>>,
 }
 
@@ -116,7 +116,7 @@ impl SinkRows {
         self.own_cutover() != OwnCutover::None
     }
 
-    fn has_moved(&self, table: &TableKey) -> bool {
+    fn has_moved(&self, table: &ProtectedName) -> bool {
         self.retained.contains(table) || self.is_released() && self.written.contains(table)
     }
 }
@@ -158,7 +158,7 @@ impl Protection {
             let sink = sinks.entry(connector).or_default();
             match name.as_str() {
                 _ if !source_table.is_empty() => {
-                    sink.written.insert(TableKey::of_stored(&name, schema));
+                    sink.written.insert(ProtectedName::of_stored(&name, schema));
                 }
                 CUTOVER => {
                     sink.cutover = Some(serde_json::from_str(&json).unwrap_or_default());
@@ -172,9 +172,9 @@ impl Protection {
                 GRANT => grant = serde_json::from_str(&json).unwrap_or_default(),
                 _ => {
                     if let Some(table) = name.strip_prefix(RETAINED) {
-                        sink.retained.insert(TableKey::of_stored(table, schema));
+                        sink.retained.insert(ProtectedName::of_stored(table, schema));
                     } else if let Some(table) = name.strip_prefix('#') {
-                        sink.written.insert(TableKey::of_stored(table, schema));
+                        sink.written.insert(ProtectedName::of_stored(table, schema));
                     }
                 }
             }
@@ -221,12 +221,12 @@ impl Protection {
     }
 
     /// Returns true if `sink` must not write this table, even if it is empty or dropped.
-    pub(crate) fn is_moved(&self, sink: &str, table: &TableKey) -> bool {
+    pub(crate) fn is_moved(&self, sink: &str, table: &ProtectedName) -> bool {
         self.binding_cutovers(sink).iter().any(|rows| rows.has_moved(table))
     }
 
     /// Returns true if any sink has copied rows into this table.
-    pub(crate) fn is_copied(&self, table: &TableKey) -> bool {
+    pub(crate) fn is_copied(&self, table: &ProtectedName) -> bool {
         self.sinks
             .values()
             .any(|rows| rows.written.contains(table) || rows.retained.contains(table))

@@ -1,6 +1,6 @@
 use std::time::{Duration, SystemTime};
 
-use super::{OwnCutover, Protection, TableKey};
+use super::{OwnCutover, ProtectedName, Protection};
 use crate::types::Engine;
 
 const DONE: &str = r#"{"phase":"done","id":"1"}"#;
@@ -11,8 +11,8 @@ fn parse(rows: &[[&str; 4]]) -> Protection {
     Protection::parse(Engine::Postgres, "public", rows.collect())
 }
 
-fn orders() -> TableKey {
-    TableKey::new("public", "orders")
+fn orders() -> ProtectedName {
+    ProtectedName::new("public", "orders")
 }
 
 /// Returns the JSON that a statement stores.
@@ -26,7 +26,7 @@ fn every_phase_after_the_verification_protects_the_tables_from_every_sink() {
         let marker = format!(r#"{{"phase":"{phase}"}}"#);
         let protection = parse(&[["a", "=cutover", &marker, ""], WRITTEN]);
         assert!(protection.is_live("b") && protection.is_moved("b", &orders()), "{phase}");
-        assert!(!protection.is_moved("b", &TableKey::new("other", "orders")));
+        assert!(!protection.is_moved("b", &ProtectedName::new("other", "orders")));
         assert_ne!(protection.own_cutover("a"), OwnCutover::None);
     }
     assert!(parse(&[["a", "=cutover", "{", ""]]).is_live("b"));
@@ -39,7 +39,7 @@ fn every_phase_after_the_verification_protects_the_tables_from_every_sink() {
 fn a_successor_of_the_same_name_may_write_only_its_own_tables() {
     let protection = parse(&[["a", "=moved", DONE, ""], ["a", "*items", "", ""], WRITTEN]);
     assert_eq!(protection.own_cutover("a"), OwnCutover::None);
-    assert!(protection.is_moved("a", &TableKey::new("public", "items")));
+    assert!(protection.is_moved("a", &ProtectedName::new("public", "items")));
     assert!(!protection.is_moved("a", &orders()));
 }
 

@@ -16,13 +16,13 @@ pub(crate) struct Cascades {
     /// The id of the source table whose changes trigger the foreign key actions. It has the same
     /// form as [`Cascade::parent_id`].
     pub(crate) table_id: String,
-    pub(crate) keys: Vec<ForeignKey>,
+    pub(crate) keys: Vec<SourceForeignKey>,
 }
 
 /// A foreign key in the source database, with the id and name needed to find its child table in the
 /// target.
 #[derive(Debug)]
-pub(crate) struct ForeignKey {
+pub(crate) struct SourceForeignKey {
     pub(crate) source: Cascade,
     /// The id under which the sink stores the child table's `Mapping`.
     pub(crate) mapping_id: String,
@@ -32,7 +32,10 @@ pub(crate) struct ForeignKey {
 
 impl Cascades {
     /// Returns the foreign keys whose parent is the table `id`, each with its index in `keys`.
-    pub(crate) fn referring_to(&self, id: &str) -> impl Iterator<Item = (usize, &ForeignKey)> {
+    pub(crate) fn referring_to(
+        &self,
+        id: &str,
+    ) -> impl Iterator<Item = (usize, &SourceForeignKey)> {
         self.keys.iter().enumerate().filter(move |(_, key)| key.source.parent_id == id)
     }
 

@@ -39,7 +39,7 @@ pub(crate) struct DecodedRecord {
 /// A decoder that converts a sink task's records into row changes. It reads both Highwater's own
 /// envelopes and Kafka Connect values.
 #[derive(Default)]
-pub(crate) struct Decoder {
+pub(crate) struct ChangeDecoder {
     pub(super) patterns: RecentPatterns,
     trail: EnvelopeReader,
     connect: ConnectReader,
@@ -57,7 +57,7 @@ fn has_schema_id(json: &[u8]) -> bool {
     })
 }
 
-impl Decoder {
+impl ChangeDecoder {
     /// Returns true if the record is in Highwater's own format, so that the sink can decode its
     /// bytes without a Kafka Connect converter.
     pub(crate) fn reads_raw(record: &LogRecord) -> bool {

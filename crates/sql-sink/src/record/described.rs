@@ -7,12 +7,14 @@ use highwater_cdc::apply::ROW_ID;
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::{Cascade, Column, TableDescription, TableIdentity};
 
-use super::identity::{Bound, Identity, Level, Membership, Partition, description_before};
+use super::identity::{
+    Bound, Membership, MergedPartition, PartitionLevel, SourceIdentity, description_before,
+};
 use super::naming::EnvelopeNames;
 use super::shape::RecordFields;
-use super::{Cascades, ForeignKey, Provenance, Shape};
+use super::{Cascades, Provenance, Shape, SourceForeignKey};
 use crate::error::{Result, SinkError, code, stop};
-use crate::settings::{Evolution, KeyMode, Settings, WriteMode};
+use crate::settings::{EvolutionMode, KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType, dialect_of};
 
 /// The settings and record metadata that are needed, in addition to a table description, to build a
@@ -63,11 +65,11 @@ impl ShapeInputs<'_> {
 
         let table_id = id.clone()?;
         let server = self.source.name.as_deref().unwrap_or_default();
-        let identity = Identity::of(description, server, &self.generation, self.is_trail)?;
+        let identity = SourceIdentity::of(description, server, &self.generation, self.is_trail)?;
         let key = |source: &Cascade| {
             let child = self.of_table(&source.table).bare_shape().ok()?;
             let mapping_id = identity.scoped(&source.table_id);
-            Some(ForeignKey { source: source.clone(), mapping_id, child })
+            Some(SourceForeignKey { source: source.clone(), mapping_id, child })
         };
         Some(Arc::new(Cascades { table_id, keys: cascades.iter().filter_map(key).collect() }))
     }
@@ -182,9 +184,10 @@ impl ShapeInputs<'_> {
             self.has_rows || origin != Some(Origin::Oracle) || !fields.key.is_empty();
 
         // A history table has the columns of every version, so its names cannot be wrong.
-        if settings.write_mode != WriteMode::History || settings.evolution == Evolution::Follow {
+        if settings.write_mode != WriteMode::History || settings.evolution == EvolutionMode::Follow
+        {
             let server = self.source.name.as_deref().unwrap_or_default();
-            fields.identity = Identity::of(description, server, generation, *is_trail);
+            fields.identity = SourceIdentity::of(description, server, generation, *is_trail);
         }
 
         let root = self.root(description, &fields)?;
@@ -222,7 +225,8 @@ impl ShapeInputs<'_> {
             let column = &own.columns[own.fields.iter().position(|field| field == name)?];
             Some((column.id.clone()?, column.column_type.kind))
         };
-        let levels: Vec<_> = parents.iter().map(|parent| Level::of(parent, column)).collect();
+        let levels: Vec<_> =
+            parents.iter().map(|parent| PartitionLevel::of(parent, column)).collect();
 
         let key = own.key_ids();
 
@@ -245,7 +249,7 @@ impl ShapeInputs<'_> {
             Membership::Column
         };
 
-        let partition = Partition {
+        let partition = MergedPartition {
             id: identity.table_id.clone(),
             root: root_id.clone(),
             name: own.table.clone(),
@@ -254,7 +258,7 @@ impl ShapeInputs<'_> {
             membership,
         };
 
-        let identity = Identity {
+        let identity = SourceIdentity {
             table_id: root_id,
             is_dropped: false,
             partition: Some(partition),

@@ -19,7 +19,7 @@ pub(crate) const SOURCE_PARTITION: &str = "__source_partition";
 /// The ids and related metadata with which the sink recognizes a source table and its columns
 /// across renames and other schema changes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Identity {
+pub(crate) struct SourceIdentity {
     /// The source table's id, followed by a hash of the source connector's `topic.prefix` (see
     /// [`Self::scoped`]).
     pub(crate) table_id: String,
@@ -73,10 +73,10 @@ pub(crate) struct Identity {
     pub(crate) root: Option<Arc<Shape>>,
     /// The source partition that the rows come from. Set only if the rows are redirected to the
     /// target table of their partitioned table (see `root`).
-    pub(crate) partition: Option<Partition>,
+    pub(crate) partition: Option<MergedPartition>,
 }
 
-impl Identity {
+impl SourceIdentity {
     /// Reads the table and column ids from a source table's description. Returns `None` if the
     /// description has no ids.
     pub(super) fn of(
@@ -147,7 +147,7 @@ impl Identity {
 /// A partition of a source table whose rows are written to the target table of its partitioned
 /// table.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Partition {
+pub(crate) struct MergedPartition {
     pub(crate) id: String,
     /// The id of the outermost partitioned table.
     pub(crate) root: String,
@@ -156,16 +156,17 @@ pub(crate) struct Partition {
     /// The partition's full name in the source.
     pub(crate) source: Option<String>,
     /// The partition's bounds in each partitioned table that contains it.
-    pub(crate) levels: Vec<Level>,
+    pub(crate) levels: Vec<PartitionLevel>,
     pub(crate) membership: Membership,
 }
 
-impl Partition {
+impl MergedPartition {
     /// Returns true if this partition and `other` have identical bounds in the same partitioned
     /// tables, and also have the same `Membership`.
     pub(crate) fn has_place_of(&self, other: &Self) -> bool {
-        let is_same =
-            |(own, other): (&Level, &Level)| own.parent == other.parent && own.bound == other.bound;
+        let is_same = |(own, other): (&PartitionLevel, &PartitionLevel)| {
+            own.parent == other.parent && own.bound == other.bound
+        };
         self.membership == other.membership
             && self.levels.len() == other.levels.len()
             && self.levels.iter().zip(&other.levels).all(is_same)
@@ -189,7 +190,7 @@ pub(crate) enum Membership {
 /// A partition's bounds within one of the partitioned tables that contain it. Nested partitioning
 /// has several levels.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Level {
+pub(crate) struct PartitionLevel {
     /// The id of the partitioned table.
     pub(crate) parent: String,
     /// The ids of the partition key's columns. Empty if they are unknown.
@@ -212,7 +213,7 @@ pub(crate) enum Bound {
     Opaque,
 }
 
-impl Level {
+impl PartitionLevel {
     /// Reads a partition's bounds within `parent`. `column` looks up a column by name, and returns
     /// its id and type if the records contain it.
     pub(crate) fn of(parent: &Parent, column: impl Fn(&str) -> Option<(String, SqlType)>) -> Self {

@@ -26,9 +26,11 @@ mod trail;
 use std::sync::Arc;
 
 use crate::types::Text;
-pub(crate) use cascade::{Cascades, ForeignKey, ParentChange};
-pub(crate) use decoder::{Decoder, key_change};
-pub(crate) use identity::{Bound, Identity, Level, Membership, Partition, SOURCE_PARTITION};
+pub(crate) use cascade::{Cascades, ParentChange, SourceForeignKey};
+pub(crate) use decoder::{ChangeDecoder, key_change};
+pub(crate) use identity::{
+    Bound, Membership, MergedPartition, PartitionLevel, SOURCE_PARTITION, SourceIdentity,
+};
 pub(crate) use naming::{NameFormat, TableName, source_table};
 pub(crate) use provenance::Provenance;
 pub(crate) use shape::{DELETED, Shape, ShapeColumn, target_table};

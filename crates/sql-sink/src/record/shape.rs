@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use highwater_cdc::apply::{HISTORY_COLUMNS, key_text};
 
 use super::naming::EnvelopeNames;
-use super::{Cell, Identity, Membership, Partition, Provenance, Row, SOURCE_PARTITION, TableName};
+use super::{
+    Cell, Membership, MergedPartition, Provenance, Row, SOURCE_PARTITION, SourceIdentity, TableName,
+};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType, dialect_of};
@@ -55,7 +57,7 @@ pub(crate) struct Shape {
     /// Whether the column types come from a description of the source table. If not, a text field
     /// may hold a value of any type.
     pub(crate) is_described: bool,
-    pub(crate) identity: Option<Identity>,
+    pub(crate) identity: Option<SourceIdentity>,
     /// The foreign keys whose actions, such as `ON DELETE CASCADE`, a change to this table can
     /// trigger. The source does not log the effects of these actions.
     pub(super) cascades: Option<Arc<super::Cascades>>,
@@ -80,7 +82,7 @@ pub(super) struct RecordFields {
     pub(super) key: Vec<String>,
     pub(super) is_complete: bool,
     pub(super) is_described: bool,
-    pub(super) identity: Option<Identity>,
+    pub(super) identity: Option<SourceIdentity>,
     /// The column id of each field.
     pub(super) ids: HashMap<String, String>,
 }
@@ -180,7 +182,7 @@ impl Shape {
 
     /// Returns the source partition that the rows come from, if they are written to the target
     /// table of its partitioned table.
-    pub(crate) fn partition(&self) -> Option<&Partition> {
+    pub(crate) fn partition(&self) -> Option<&MergedPartition> {
         self.identity.as_ref()?.partition.as_ref()
     }
 
@@ -330,7 +332,11 @@ pub(super) fn table_name(
 impl Shape {
     /// Builds a test shape for a table named `t`. Each entry in `columns` is `ID NAME TYPE`, with a
     /// PostgreSQL type. A `*` before the id marks a key column.
-    pub(crate) fn described(settings: &Settings, columns: &str, identity: Identity) -> Arc<Self> {
+    pub(crate) fn described(
+        settings: &Settings,
+        columns: &str,
+        identity: SourceIdentity,
+    ) -> Arc<Self> {
         let mut fields =
             RecordFields { is_complete: true, identity: Some(identity), ..RecordFields::default() };
         for column in columns.split(", ") {

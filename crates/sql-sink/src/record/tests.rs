@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::{Value, json};
 
-use super::Decoder;
+use super::ChangeDecoder;
 use crate::error::code;
 use crate::settings::Settings;
 
@@ -157,7 +157,7 @@ fn log_record() -> impl Strategy<Value = LogRecord> {
 /// Converts a log record into the record that the worker would give to the sink. Returns `None` if
 /// the converter rejects it.
 fn converted(original: LogRecord) -> Option<SinkRecord> {
-    if Decoder::reads_raw(&original) {
+    if ChangeDecoder::reads_raw(&original) {
         return Some(SinkRecord::raw(original));
     }
     as_values(original)
@@ -202,7 +202,7 @@ fn insert(header_end: &str, envelope_end: &str) -> LogRecord {
 #[test]
 fn each_record_of_a_mixed_trail_is_read_in_its_own_format() {
     let settings = settings(&[]);
-    let mut decoder = Decoder::default();
+    let mut decoder = ChangeDecoder::default();
     let mut shape_of = |record: SinkRecord| {
         let hw = hw_header(&record.original.headers);
         let decoded = decoder.decode((&settings, &Log), &record, hw.as_ref()).now_or_never();
@@ -217,7 +217,7 @@ fn each_record_of_a_mixed_trail_is_read_in_its_own_format() {
         ("", "", true),
     ] {
         let record = insert(header_end, envelope_end);
-        assert_eq!(Decoder::reads_raw(&record), is_source, "{record:?}");
+        assert_eq!(ChangeDecoder::reads_raw(&record), is_source, "{record:?}");
         // A sink with transforms receives Connect values in either format.
         for received in [converted(record.clone()), as_values(record.clone())] {
             let is_same_shape = Arc::ptr_eq(&shape_of(received.unwrap()), &described);
@@ -234,7 +234,7 @@ proptest! {
         extra in select(&SETTINGS[..]),
         records in prop::collection::vec(log_record(), 1..6),
     ) {
-        let (settings, mut decoder) = (settings(extra), Decoder::default());
+        let (settings, mut decoder) = (settings(extra), ChangeDecoder::default());
         for record in records.into_iter().filter_map(converted) {
             let hw = hw_header(&record.original.headers);
             match decoder.decode((&settings, &Log), &record, hw.as_ref()).now_or_never().unwrap() {

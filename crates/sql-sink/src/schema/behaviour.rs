@@ -8,7 +8,7 @@ use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstr
 use super::text::{distinct_name, words};
 use super::wanted::TableTranslator;
 use crate::record::TableName;
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::types::{ColumnType, Engine, SqlType, nearest_collation};
 
 /// Returns true for a MySQL column with `ON UPDATE CURRENT_TIMESTAMP`.

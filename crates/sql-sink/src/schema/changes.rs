@@ -9,7 +9,7 @@ use super::model::{
 };
 use super::wanted::plain;
 use crate::record::TableName;
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::types::Engine;
 
 /// A stored record of the indexes, constraints, defaults and generated columns that Highwater

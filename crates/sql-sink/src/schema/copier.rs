@@ -21,12 +21,12 @@ use super::runner::DdlRunner;
 use super::script::Script;
 use super::store::SchemaCopyState;
 use super::wanted::TableTranslator;
-use super::{Level, partitions, read_only, shared_engine, target_catalog};
+use super::{CopyLevel, partitions, read_only, shared_engine, target_catalog};
 use crate::error::{Result, code, stop};
 use crate::privileges::ROLE_MAP;
 use crate::record::{TableName, target_table};
 use crate::settings::Settings;
-use crate::target::{Target, Wanted};
+use crate::target::{PrefetchRequest, Target};
 use crate::types::Engine;
 
 /// Lists the routines and views of a PostgreSQL database. Each row has the name, spelled as by
@@ -299,7 +299,7 @@ impl Copier {
         self.store_pipeline(&mut runner).await?;
 
         // The records are queued, and sent together.
-        runner.target.prefetch(&Wanted::default(), false).await?;
+        runner.target.prefetch(&PrefetchRequest::default(), false).await?;
         for created in &script.tables {
             runner.store().set_created(&created.target, created).await?;
         }
@@ -455,7 +455,7 @@ impl Copier {
             return Ok(None);
         }
 
-        let is_full = settings.schema_copy.level == Level::Full;
+        let is_full = settings.schema_copy.level == CopyLevel::Full;
         let Some(engine) = shared_engine(settings) else { return Ok(None) };
         if !is_full && stage != Stage::Cutover {
             return Ok(None);
@@ -521,7 +521,7 @@ impl Copier {
         let outcome = reconcile(runner, session, &source.catalog, &mut managed, scope).await?;
         // As with `pg_dump`, the tables that the operator has created also get their triggers.
         let covers_all = shared_engine(&self.settings) == Some(Engine::MySql)
-            && self.settings.schema_copy.level == Level::Full;
+            && self.settings.schema_copy.level == CopyLevel::Full;
         let mut script = Script::default();
         if let Some(entries) = &self.entries {
             let is_due = |entry: &&DumpEntry| match entry.phase {

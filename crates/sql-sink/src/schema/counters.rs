@@ -14,7 +14,7 @@ use super::read_only;
 use super::reader::CatalogSession;
 use crate::error::Result;
 use crate::record::{TableName, source_table};
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::types::Engine;
 
 /// A table that a sink has written.

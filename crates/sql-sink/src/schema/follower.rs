@@ -17,11 +17,11 @@ use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
 use super::reader::CatalogSession;
 use super::reconcile::{ReconcileScope, needs_loosening, reconcile};
 use super::runner::DdlRunner;
-use super::store::{Managed, Store};
+use super::store::{CreationStore, Managed};
 use super::text::mentions;
-use super::{Level, Reason, partitions, read_only, shared_engine};
+use super::{CopyLevel, Reason, partitions, read_only, shared_engine};
 use crate::error::{Result, SinkError, code, retry, stop};
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::record::{SOURCE_PARTITION, Shape, TableName, source_table};
 use crate::settings::Settings;
 use crate::sql::{NewColumn, TableToCreate};
@@ -51,7 +51,7 @@ const LOGIN_CODES: [&str; 2] = ["CDC-5002", "SQLSERVER_LOGIN"];
 
 /// The event that makes the sink check the source's catalog for changed definitions.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub(crate) enum CheckOccasion {
     /// A routine check after a batch or while the sink is idle. It is skipped if the polling
     /// interval has not yet elapsed.
     Periodic,
@@ -63,7 +63,7 @@ pub(crate) enum Occasion {
 }
 
 /// The sink's topic, through whose source connector it can read definitions.
-pub(crate) struct Trail {
+pub(crate) struct FollowedTrail {
     pub(crate) context: Arc<dyn SinkContext>,
     pub(crate) topic: String,
 }
@@ -72,7 +72,7 @@ pub(crate) struct Trail {
 pub(crate) struct Follower {
     /// The source's tables that have left the sink's selection. Their copies stay as they are.
     pub(crate) departed: Arc<BTreeSet<String>>,
-    pub(crate) trail: Option<Trail>,
+    pub(crate) trail: Option<FollowedTrail>,
     keeper: SessionKeeper,
     due: Instant,
     /// The last time at which a check had something to apply.
@@ -150,10 +150,10 @@ impl Follower {
         &mut self,
         target: &mut Target,
         settings: &Settings,
-        occasion: Occasion,
+        occasion: CheckOccasion,
     ) -> Result<bool> {
-        let is_early = occasion == Occasion::Periodic && Instant::now() < self.due;
-        if settings.schema_copy.level == Level::None || is_early {
+        let is_early = occasion == CheckOccasion::Periodic && Instant::now() < self.due;
+        if settings.schema_copy.level == CopyLevel::None || is_early {
             return Ok(false);
         }
 
@@ -164,7 +164,7 @@ impl Follower {
         }
 
         let mut runner = DdlRunner::new(target, settings);
-        if !runner.lock(occasion != Occasion::Periodic).await? {
+        if !runner.lock(occasion != CheckOccasion::Periodic).await? {
             return Ok(false);
         }
 
@@ -222,7 +222,7 @@ impl Follower {
             return Ok(());
         }
 
-        let mut store = Store { target, connector: &settings.connector };
+        let mut store = CreationStore { target, connector: &settings.connector };
         if store.hold_narrowing().await? == self.narrowing {
             return Ok(());
         }
@@ -238,10 +238,10 @@ impl Follower {
         &mut self,
         target: &mut Target,
         settings: &Settings,
-        altered: Vec<Mapping>,
-        all: &BTreeMap<String, Mapping>,
+        altered: Vec<TableMapping>,
+        all: &BTreeMap<String, TableMapping>,
     ) -> bool {
-        if settings.schema_copy.level == Level::None || !self.may_log_in(settings).await {
+        if settings.schema_copy.level == CopyLevel::None || !self.may_log_in(settings).await {
             return false;
         }
         if settings.schema_copy.source.is_none() {
@@ -253,7 +253,7 @@ impl Follower {
             self.due = self.due.max(Instant::now() + INTERVAL);
         }
 
-        let store = Store { target, connector: &settings.connector };
+        let store = CreationStore { target, connector: &settings.connector };
         self.examine(store, settings, &altered, all).await.unwrap_or_else(|error| {
             self.note_failure(settings, &error);
             false
@@ -262,10 +262,10 @@ impl Follower {
 
     async fn examine(
         &self,
-        mut store: Store<'_>,
+        mut store: CreationStore<'_>,
         settings: &Settings,
-        altered: &[Mapping],
-        all: &BTreeMap<String, Mapping>,
+        altered: &[TableMapping],
+        all: &BTreeMap<String, TableMapping>,
     ) -> Result<bool> {
         let mut managed = store.managed_among(altered).await?;
         if managed.is_empty() {
@@ -324,7 +324,7 @@ impl Follower {
                 key.clone_from_slice(&own);
             }
             // At the other levels, a later check corrects the order.
-            None if settings.schema_copy.level == Level::None => tracing::warn!(
+            None if settings.schema_copy.level == CopyLevel::None => tracing::warn!(
                 connector = settings.connector,
                 "the key of {name} was not read from the source, so its copy has the order of the columns"
             ),
@@ -390,14 +390,14 @@ impl Follower {
         let plain = table.statement(settings.engine());
         let name = &shape.table;
         // Only the catalog shows that a record under a table's own name is of a partitioned one.
-        let is_mirror = settings.schema_copy.level == Level::Full
+        let is_mirror = settings.schema_copy.level == CopyLevel::Full
             && shared_engine(settings) == Some(Engine::Postgres)
             && settings.is_exact_copy()
             && settings.selection.shape().is_empty()
             && shape.column_by_id(SOURCE_PARTITION).is_none()
             && shape.source.as_ref().is_some_and(|(_, table)| source_table(table) == *name);
 
-        let mut store = Store { target, connector: &settings.connector };
+        let mut store = CreationStore { target, connector: &settings.connector };
         if !is_mirror || !self.may_log_in(settings).await {
             return Ok(plain);
         }
@@ -501,7 +501,7 @@ impl Follower {
         }
 
         // Nothing follows the source at this level, and no check would clear the warning.
-        if settings.schema_copy.level == Level::None {
+        if settings.schema_copy.level == CopyLevel::None {
             return;
         }
 
@@ -517,7 +517,7 @@ impl Follower {
         ));
     }
 
-    async fn apply(&mut self, runner: &mut DdlRunner<'_>, occasion: Occasion) -> Result<()> {
+    async fn apply(&mut self, runner: &mut DdlRunner<'_>, occasion: CheckOccasion) -> Result<()> {
         let settings = runner.settings;
         let started = Instant::now();
         let mut managed = runner.store().managed().await?;
@@ -531,7 +531,7 @@ impl Follower {
         let names: Vec<_> = managed.iter().map(|it| &it.source).chain(&prepared).cloned().collect();
         let source = read_source(&self.keeper, settings, self.trail.as_ref(), &names).await?;
         // Only a full copy has the defaults and sequences for which a grant is needed.
-        let is_full = settings.schema_copy.level == Level::Full;
+        let is_full = settings.schema_copy.level == CopyLevel::Full;
         let is_affected = is_full && !source.unread.is_empty() || source.has_unread_constraints;
         self.unread = if is_affected {
             Some(format!("some definitions do not follow the source: {}", source.unread.join("; ")))
@@ -541,7 +541,10 @@ impl Follower {
 
         self.due = self.due.max(Instant::now() + started.elapsed() * PAUSE_FACTOR);
         let is_retry = self.retry_at.is_some_and(|at| at <= started);
-        if occasion == Occasion::Periodic && !is_retry && self.applied.as_ref() == Some(&source) {
+        if occasion == CheckOccasion::Periodic
+            && !is_retry
+            && self.applied.as_ref() == Some(&source)
+        {
             if settings.schema_copy.source.is_none() {
                 let quiet = MAX_QUIET_INTERVAL.min(self.changed_at.elapsed() / 2);
                 self.due = self.due.max(started + quiet);
@@ -551,16 +554,16 @@ impl Follower {
         self.changed_at = started;
 
         let scope = ReconcileScope {
-            tightens: occasion == Occasion::Periodic
+            tightens: occasion == CheckOccasion::Periodic
                 && !runner.store().has_running_snapshot().await?,
-            skips_lagging: occasion != Occasion::Failure,
+            skips_lagging: occasion != CheckOccasion::Failure,
             adds_foreign_keys: !settings.checks_foreign_keys,
             has_column_rules: !runner.store().pipeline().await?.has_all_columns,
         };
 
         self.applied = None;
         let mut session = read_only(&settings.current_address().await, "target").await?;
-        let is_settled = occasion == Occasion::Periodic;
+        let is_settled = occasion == CheckOccasion::Periodic;
         partitions::extend_prepared(runner, &mut session, &source, &prepared, is_settled).await?;
         let outcome = reconcile(runner, &mut session, &source, &mut managed, scope).await?;
         if scope.tightens {
@@ -580,7 +583,7 @@ impl Follower {
 
 /// Returns true if the target gets the foreign keys of a source of another engine.
 fn translates_keys(settings: &Settings) -> bool {
-    settings.schema_copy.level == Level::Full
+    settings.schema_copy.level == CopyLevel::Full
         && settings.is_exact_copy()
         && shared_engine(settings).is_none()
 }
@@ -641,7 +644,7 @@ fn add_generated(table: &mut TableToCreate, source: &DefinedTable, created: &mut
 async fn read_source(
     keeper: &SessionKeeper,
     settings: &Settings,
-    trail: Option<&Trail>,
+    trail: Option<&FollowedTrail>,
     names: &[TableName],
 ) -> Result<DefinitionCatalog> {
     if let Some(address) = &settings.current_source().await {
@@ -657,7 +660,7 @@ async fn read_source(
     }
 
     let read = match trail {
-        Some(Trail { context, topic }) => context.source_definitions(topic).await,
+        Some(FollowedTrail { context, topic }) => context.source_definitions(topic).await,
         None => Ok(None),
     };
     let read = read.map_err(|error| read_failure(&error))?;

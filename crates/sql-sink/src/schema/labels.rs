@@ -8,7 +8,7 @@ use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, Prerequisite,
 use super::runner::DdlRunner;
 use crate::error::Result;
 use crate::record::TableName;
-use crate::sql::{Dialect as _, literal};
+use crate::sql::{SinkDialect as _, literal};
 use crate::types::Engine;
 
 const ENGINE: Engine = Engine::Postgres;

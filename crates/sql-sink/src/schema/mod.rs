@@ -49,15 +49,15 @@ use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ReadOnlySession};
 
 pub use self::copier::{Copier, Preview, Selection, SourceTable, Stage};
-pub(crate) use self::follower::{Follower, Occasion, Trail};
+pub(crate) use self::follower::{CheckOccasion, FollowedTrail, Follower};
 use self::model::DefinitionCatalog;
 pub use self::model::{Omission, Reason};
 pub(crate) use self::obstacles::Obstacles;
 use self::reader::{CatalogSession, unreadable_catalog};
 pub(crate) use self::runner::define;
-pub(crate) use self::store::Store;
+pub(crate) use self::store::CreationStore;
 use crate::error::Result;
-use crate::settings::{Level, Settings};
+use crate::settings::{CopyLevel, Settings};
 use crate::types::Engine;
 
 /// The timeout for each catalog query.

@@ -11,7 +11,7 @@ use super::model::{
 use super::text::{distinct_name, mentions, short_name};
 use super::wanted::TableTranslator;
 use crate::record::TableName;
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::types::{ColumnType, Engine, SqlType};
 
 /// The maximum size of an entry in an InnoDB index.

@@ -11,14 +11,14 @@ use super::links::unnarrowed;
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};
 use super::objects::is_large;
 use super::reader::CatalogSession;
-use super::store::Store;
+use super::store::CreationStore;
 use super::text::mentions;
 use super::wanted::plain;
-use super::{Level, partitions, target_catalog};
+use super::{CopyLevel, partitions, target_catalog};
 use crate::error::{Cause, Result, SinkError};
 use crate::record::{Cell, TableName};
 use crate::settings::Settings;
-use crate::sql::{Dialect as _, literal};
+use crate::sql::{SinkDialect as _, literal};
 use crate::target::{Target, Violation};
 use crate::types::Engine;
 
@@ -28,8 +28,8 @@ use crate::types::Engine;
 /// It is used only for tables that Highwater created, and reads the catalog through the sink's own
 /// session.
 pub(crate) struct Obstacles<'a> {
-    store: Store<'a>,
-    level: Level,
+    store: CreationStore<'a>,
+    level: CopyLevel,
     catalog: DefinitionCatalog,
     table: DefinedTable,
     created: Created,
@@ -55,9 +55,9 @@ impl<'a> Obstacles<'a> {
         settings: &'a Settings,
         name: &TableName,
     ) -> Result<Option<Self>> {
-        let mut store = Store { target, connector: &settings.connector };
+        let mut store = CreationStore { target, connector: &settings.connector };
         let level = settings.schema_copy.level;
-        if level == Level::None {
+        if level == CopyLevel::None {
             return Ok(None);
         }
         let Some(created) = store.created(name).await? else { return Ok(None) };
@@ -279,7 +279,7 @@ impl<'a> Obstacles<'a> {
 
         // MySQL rejects the removal of a key that has an auto-increment column.
         let has_default = |column: &&DefinedColumn| {
-            self.level == Level::Full
+            self.level == CopyLevel::Full
                 && (names.contains(&&*column.name)
                     || names.is_empty() && !column.identity.is_empty())
         };
@@ -337,7 +337,7 @@ impl<'a> Obstacles<'a> {
     /// Returns statements that drop the foreign keys which refer to this table, if Highwater
     /// created them.
     async fn foreign_keys(&mut self) -> Result<Vec<String>> {
-        if self.level != Level::Full {
+        if self.level != CopyLevel::Full {
             return Ok(Vec::new());
         }
 
@@ -380,7 +380,7 @@ impl<'a> Obstacles<'a> {
 ///
 /// Only objects that Highwater created from `pg_dump` output are dropped.
 pub(super) async fn dependents(
-    store: &mut Store<'_>,
+    store: &mut CreationStore<'_>,
     table: &DefinedTable,
     columns: Option<&[&str]>,
 ) -> Result<Vec<String>> {

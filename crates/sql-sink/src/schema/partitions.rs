@@ -18,7 +18,7 @@ use super::reader::CatalogSession;
 use super::runner::DdlRunner;
 use crate::error::Result;
 use crate::record::TableName;
-use crate::sql::{Dialect as _, literal};
+use crate::sql::{SinkDialect as _, literal};
 use crate::types::Engine;
 
 /// The start of the name of a partition that the source does not have.

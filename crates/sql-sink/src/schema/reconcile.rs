@@ -16,7 +16,7 @@ use super::runner::DdlRunner;
 use super::shaped::alters_tables;
 use super::store::Managed;
 use super::wanted::{TableTranslator, WantedDefinition};
-use super::{Level, labels, obstacles, target_catalog};
+use super::{CopyLevel, labels, obstacles, target_catalog};
 use crate::error::{Cause, Result};
 use crate::record::TableName;
 use crate::settings::{Settings, WriteMode};
@@ -67,7 +67,7 @@ impl<'a> TableTranslator<'a> {
         unrenamed.retain(|table, _| settings.selection.copy_name(&table.to_string()).is_none());
         let mut relocation = SchemaRelocation::new(source, target, &unrenamed);
 
-        let is_full = settings.schema_copy.level == Level::Full;
+        let is_full = settings.schema_copy.level == CopyLevel::Full;
         // Such a source's records can lack columns even without rules.
         let has_column_rules = has_column_rules
             || source.foreign.is_some()
@@ -334,7 +334,7 @@ async fn apply_step(
 
     // The sink relaxes only a table with a stored record, and a new column type leaves that unchanged.
     // In a full copy, views and foreign keys can depend on a table that has no objects of its own.
-    let lacks_record = !managed.is_stored && runner.settings.schema_copy.level == Level::Full;
+    let lacks_record = !managed.is_stored && runner.settings.schema_copy.level == CopyLevel::Full;
     if created != managed.created || !changes.is_empty() || lacks_record {
         runner.store().set_created(&managed.name, &created).await?;
         managed.is_stored = true;

@@ -8,7 +8,7 @@ use sha1::{Digest as _, Sha1};
 
 use super::changes::DdlChange;
 use super::model::{Omission, Reason};
-use super::store::{Managed, Store};
+use super::store::{CreationStore, Managed};
 use crate::error::{Cause, Result, SinkError, code};
 use crate::record::TableName;
 use crate::settings::Settings;
@@ -72,8 +72,8 @@ impl<'a> DdlRunner<'a> {
         Self { target, settings, successes: 0, rejected: Vec::new() }
     }
 
-    pub(super) fn store(&mut self) -> Store<'_> {
-        Store { target: self.target, connector: &self.settings.connector }
+    pub(super) fn store(&mut self) -> CreationStore<'_> {
+        CreationStore { target: self.target, connector: &self.settings.connector }
     }
 
     /// Lists the partitioned tables that the operator has created, and that get new partitions.

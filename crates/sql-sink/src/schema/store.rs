@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::changes::Created;
 use super::definitions::DefinitionLedger;
 use crate::error::Result;
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::record::{TableName, source_table};
 use crate::sql::{Marker, created_row, literal};
 use crate::target::Target;
@@ -108,16 +108,19 @@ impl CreationRecords {
         let mappings = documents.split_off(".").into_values();
         let mappings: Vec<_> =
             mappings.filter_map(|json| serde_json::from_str(&json).ok()).collect();
-        Self { managed: Store::combine(documents, &mappings), ledger: ledger.unwrap_or_default() }
+        Self {
+            managed: CreationStore::combine(documents, &mappings),
+            ledger: ledger.unwrap_or_default(),
+        }
     }
 }
 
-pub(crate) struct Store<'a> {
+pub(crate) struct CreationStore<'a> {
     pub(crate) target: &'a mut Target,
     pub(crate) connector: &'a str,
 }
 
-impl Store<'_> {
+impl CreationStore<'_> {
     async fn rows(&mut self, condition: &str) -> Result<BTreeMap<String, String>> {
         let sql = format!(
             "SELECT target_table, source_name FROM highwater_tables WHERE connector = {} AND target_table {condition}",
@@ -273,12 +276,15 @@ impl Store<'_> {
     }
 
     /// Like [`Self::managed`], for the tables of `mappings` only. There must be at least one.
-    pub(super) async fn managed_among(&mut self, mappings: &[Mapping]) -> Result<Vec<Managed>> {
+    pub(super) async fn managed_among(
+        &mut self,
+        mappings: &[TableMapping],
+    ) -> Result<Vec<Managed>> {
         let names: Vec<_> = mappings.iter().map(|mapping| created_row(&mapping.table)).collect();
         Ok(Self::combine(self.rows(&format!("IN ({})", names.join(", "))).await?, mappings))
     }
 
-    fn combine(mut rows: BTreeMap<String, String>, mappings: &[Mapping]) -> Vec<Managed> {
+    fn combine(mut rows: BTreeMap<String, String>, mappings: &[TableMapping]) -> Vec<Managed> {
         let mut managed = Vec::new();
         let parse = |json: String| serde_json::from_str::<Created>(&json).ok();
         for mapping in

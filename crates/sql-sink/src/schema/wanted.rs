@@ -15,7 +15,7 @@ use super::text::{mentions, short_name, words};
 use super::{behaviour, defaults};
 use crate::record::TableName;
 use crate::settings::WriteMode;
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::types::{ColumnType, Engine, SqlType, TEXTUAL_TIME, declare};
 
 /// Derives the definitions of target tables from their source tables, using both catalogs and the

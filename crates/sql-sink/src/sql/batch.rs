@@ -40,7 +40,7 @@ pub(crate) enum Verb {
 /// A group of row changes that can share a statement, because they have the same table, operation
 /// and columns.
 #[derive(Debug)]
-pub(crate) struct Step<'a> {
+pub(crate) struct BatchStep<'a> {
     pub(crate) binding: &'a Binding,
     pub(crate) verb: Verb,
     /// The indexes of the columns for which the new rows have values.
@@ -50,7 +50,7 @@ pub(crate) struct Step<'a> {
     pub(crate) rows: Vec<(&'a Row, &'a Row)>,
 }
 
-impl Step<'_> {
+impl BatchStep<'_> {
     /// Returns true if the step can remove or change a value to which a foreign key may refer.
     pub(crate) fn may_cascade(&self) -> bool {
         match self.verb {
@@ -130,15 +130,17 @@ fn verb_and_rows<'a>(binding: &Binding, action: &'a Action) -> Option<(Verb, &'a
 #[derive(Default)]
 struct TableOrder {
     shape: Option<u64>,
-    /// The indexes, in ascending order, of the statement groups (`Step`s) that use this table's
+    /// The indexes, in ascending order, of the statement groups (`BatchStep`s) that use this table's
     /// current column layout.
     steps: Vec<usize>,
 }
 
 /// Groups row changes into steps, each of which can be applied with one kind of statement.
 /// Table-wide actions, such as a truncate, are ignored.
-pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>) -> Vec<Step<'a>> {
-    let mut steps = Vec::<Step<'a>>::new();
+pub(crate) fn steps<'a>(
+    changes: impl Iterator<Item = (&'a Binding, &'a Action)>,
+) -> Vec<BatchStep<'a>> {
+    let mut steps = Vec::<BatchStep<'a>>::new();
     let hasher = RandomState::default();
     let mut tables = HashMap::<(&TableName, Option<&str>), TableOrder>::new();
     let mut last_linked = 0;
@@ -194,7 +196,12 @@ pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>
         let index =
             order.steps[first..].iter().copied().take(CANDIDATES).find(fits).unwrap_or(steps.len());
         if index == steps.len() {
-            steps.push(Step { binding, verb, columns: present(new).collect(), rows: Vec::new() });
+            steps.push(BatchStep {
+                binding,
+                verb,
+                columns: present(new).collect(),
+                rows: Vec::new(),
+            });
             order.steps.push(index);
         }
 

@@ -2,8 +2,8 @@
 //! in the target.
 
 use super::key_list::{KeyList, KeyListColumn};
-use super::spelling::{Spelling, may_equal};
-use super::whole_row::Values;
+use super::spelling::{CharacterKinds, may_equal};
+use super::whole_row::NamedValues;
 use super::{Column, Table, join, literal, typed_literal};
 use crate::record::DELETED;
 use crate::types::{Engine, SqlType};
@@ -80,7 +80,7 @@ impl ChildRows<'_> {
     ///
     /// Only a NULL or a different integer rules out a match. Values of other types can be equal
     /// although their texts differ.
-    pub(crate) fn may_refer(&self, row: &Values, parents: &[KeyValues]) -> bool {
+    pub(crate) fn may_refer(&self, row: &NamedValues, parents: &[KeyValues]) -> bool {
         let may_equal = |(column, wanted): (&&Column, &String)| match row.get(&column.name) {
             Some(Some(value)) => value == wanted || !matches!(column.kind, SqlType::Integer(_)),
             Some(None) => false,
@@ -135,9 +135,9 @@ impl ChildRows<'_> {
     }
 
     /// Returns a query that finds which kinds of characters occur in `column`. Its result has a 0
-    /// or 1 for each field of [`Spelling`].
+    /// or 1 for each field of [`CharacterKinds`].
     pub(crate) fn spelling(&self, column: &Column) -> String {
-        let flags = join(Spelling::PATTERNS, ", ", |pattern| {
+        let flags = join(CharacterKinds::PATTERNS, ", ", |pattern| {
             format!("MAX(CASE WHEN {} THEN 1 ELSE 0 END)", self.contains(column, pattern))
         });
         let ignores_case = match self.engine {
@@ -205,11 +205,11 @@ impl ChildRows<'_> {
             return format!("{name} IN ({list})");
         }
 
-        if texts.iter().any(|text| Spelling::of(text).has_other) {
+        if texts.iter().any(|text| CharacterKinds::of(text).has_other) {
             return format!("{name} IS NOT NULL");
         }
         let list = join(texts, ", ", |text| literal(&text.to_ascii_lowercase()));
-        let is_other = self.contains(column, Spelling::OTHER);
+        let is_other = self.contains(column, CharacterKinds::OTHER);
         format!("(lower({}) IN ({list}) OR {is_other})", self.exact_text(&name))
     }
 

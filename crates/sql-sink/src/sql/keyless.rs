@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use super::batch::present;
-use super::{Binding, Step, Verb};
+use super::{BatchStep, Binding, Verb};
 use crate::record::{Action, Row};
 use crate::types::Engine;
 
@@ -26,7 +26,7 @@ struct NetEffect<'a> {
 pub(crate) fn net_steps<'a>(
     engine: Engine,
     changes: &[(&'a Binding, &'a Action)],
-) -> Option<Vec<Step<'a>>> {
+) -> Option<Vec<BatchStep<'a>>> {
     let (binding, _) = *changes.first()?;
     let is_alike = |(other, _): &(&Binding, _)| other.shape.id == binding.shape.id;
     let finds_rows = |(_, action): &(_, &Action)| !matches!(action, Action::Insert(_));
@@ -94,8 +94,11 @@ pub(crate) fn net_steps<'a>(
 ///
 /// The returned flag is true if updates were merged. The caller must then check that every old row
 /// is found, because an update can depend on the result of an earlier update.
-pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Step<'_>>, bool) {
-    let can_merge = |step: &Step<'_>| {
+pub(crate) fn merge_runs(
+    steps: Vec<BatchStep<'_>>,
+    merges_updates: bool,
+) -> (Vec<BatchStep<'_>>, bool) {
+    let can_merge = |step: &BatchStep<'_>| {
         let keeps_identity = |(old, new): &(&Row, &Row)| !step.binding.changes_identity(old, new);
         (step.verb == Verb::DeleteOne || step.verb == Verb::UpdateOne && merges_updates)
             && !step.columns.is_empty()
@@ -103,7 +106,7 @@ pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Ste
             && step.rows.first().is_some_and(keeps_identity)
     };
 
-    let mut merged = Vec::<Step<'_>>::new();
+    let mut merged = Vec::<BatchStep<'_>>::new();
     let mut last_linked = None;
     let mut has_updates = false;
     for step in steps {
@@ -112,7 +115,7 @@ pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Ste
             continue;
         }
 
-        let continues = |run: &&mut Step<'_>| {
+        let continues = |run: &&mut BatchStep<'_>| {
             run.binding.shape.id == step.binding.shape.id
                 && run.verb == step.verb
                 && run.columns == step.columns
@@ -131,17 +134,18 @@ pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Ste
 }
 
 fn add_to_step<'a>(
-    steps: &mut Vec<Step<'a>>,
+    steps: &mut Vec<BatchStep<'a>>,
     binding: &'a Binding,
     verb: Verb,
     old: &'a Row,
     new: &'a Row,
 ) {
-    let fits =
-        |step: &&mut Step<'_>| step.verb == verb && present(new).eq(step.columns.iter().copied());
+    let fits = |step: &&mut BatchStep<'_>| {
+        step.verb == verb && present(new).eq(step.columns.iter().copied())
+    };
     match steps.iter_mut().find(fits) {
         Some(step) => step.rows.push((old, new)),
-        None => steps.push(Step {
+        None => steps.push(BatchStep {
             binding,
             verb,
             columns: present(new).collect(),

@@ -28,7 +28,7 @@ mod table;
 mod value_list;
 pub(crate) mod whole_row;
 
-pub(crate) use batch::{Step, Verb, steps};
+pub(crate) use batch::{BatchStep, Verb, steps};
 pub(crate) use bulk_insert::BulkInsert;
 pub(crate) use cascade::{ChildRows, KeyValues, ParentRows};
 pub(crate) use copy::CopyIn;
@@ -38,8 +38,10 @@ pub(crate) use mysql_keyless::BulkChange;
 pub(crate) use net::{Coupling, Reordering, UniqueValues, net_changes};
 pub(crate) use new_table::{NewColumn, TableToCreate};
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys, removal_count};
-pub(crate) use spelling::Spelling;
-pub(crate) use stages::{Ancestry, Footprint, Link, ParentEffect, RowChange, TableColumns, stages};
+pub(crate) use spelling::CharacterKinds;
+pub(crate) use stages::{
+    Ancestry, Footprint, OrderedChange, ParentEffect, ReplayedKey, TableColumns, stages,
+};
 pub(crate) use table::{
     Binding, Column, MARKER, Marker, NARROWED, Table, addition, alterations, creation,
     declared_type, position, redefinition,
@@ -57,7 +59,7 @@ const MOVING: &str = "highwater_moving";
 
 /// The way in which the sink interprets the number of rows that a statement affected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Count {
+pub(crate) enum CountCheck {
     Ignored,
     /// The statement's row count is the number of rows that it inserted with some column values
     /// missing.
@@ -78,17 +80,17 @@ pub(crate) enum Count {
 pub(crate) struct Statement<'a> {
     pub(crate) sql: String,
     pub(crate) arrays: Vec<Vec<Option<&'a str>>>,
-    pub(crate) count: Count,
+    pub(crate) count: CountCheck,
 }
 
 impl From<String> for Statement<'_> {
     fn from(sql: String) -> Self {
-        Self { sql, arrays: Vec::new(), count: Count::Ignored }
+        Self { sql, arrays: Vec::new(), count: CountCheck::Ignored }
     }
 }
 
 /// The SQL that differs between the engines.
-pub(crate) trait Dialect {
+pub(crate) trait SinkDialect {
     /// Returns the quoted name of a table, with its schema.
     fn qualified(self, name: &TableName) -> String;
 
@@ -97,7 +99,11 @@ pub(crate) trait Dialect {
 
     /// Returns the SQL statements for a group of row changes. `keys` is set while the table's
     /// snapshot is running.
-    fn statements<'a>(self, step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>>;
+    fn statements<'a>(
+        self,
+        step: &BatchStep<'a>,
+        keys: Option<&SnapshotKeys>,
+    ) -> Vec<Statement<'a>>;
 
     /// Returns the statements that delete all rows of `tables`. If a table has a condition in
     /// `scopes`, only the matching rows are deleted.
@@ -108,7 +114,7 @@ pub(crate) trait Dialect {
     fn clear(self, tables: &[&str], scopes: &[Option<String>], is_soft: bool) -> Vec<String>;
 }
 
-impl Dialect for Engine {
+impl SinkDialect for Engine {
     fn qualified(self, name: &TableName) -> String {
         join(name.schema.iter().chain([&name.table]), ".", |part| self.quoted(part))
     }
@@ -136,7 +142,11 @@ impl Dialect for Engine {
         }
     }
 
-    fn statements<'a>(self, step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>> {
+    fn statements<'a>(
+        self,
+        step: &BatchStep<'a>,
+        keys: Option<&SnapshotKeys>,
+    ) -> Vec<Statement<'a>> {
         match self {
             Self::Postgres => postgres::statements(step, keys),
             Self::MySql => mysql::statements(step, keys),

@@ -3,7 +3,9 @@
 
 use super::key_list::{KeyList, KeyListColumn};
 use super::mysql_keyless::change_one;
-use super::{Column, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join, literal};
+use super::{
+    BatchStep, Column, CountCheck, SNAPSHOT_KEYS, SnapshotKeys, Statement, Verb, join, literal,
+};
 use crate::record::Row;
 use crate::types::{Engine, SqlType, is_number};
 
@@ -11,7 +13,7 @@ use crate::types::{Engine, SqlType, is_number};
 /// `max_allowed_packet`.
 pub(super) const STATEMENT_BYTES: usize = 256 << 10;
 
-fn value(step: &Step<'_>, row: &Row, at: usize) -> String {
+fn value(step: &BatchStep<'_>, row: &Row, at: usize) -> String {
     let value = row[at].text().zip(step.binding.column(at));
     value.map_or_else(|| "NULL".to_owned(), |(text, column)| typed_literal(column, text))
 }
@@ -31,28 +33,28 @@ pub(super) fn typed_literal(column: &Column, text: &str) -> String {
     }
 }
 
-fn has_key(step: &Step<'_>, alias: &str, row: &Row) -> String {
+fn has_key(step: &BatchStep<'_>, alias: &str, row: &Row) -> String {
     let equal =
         |at: &usize| format!("{alias}{} = {}", step.binding.quoted(*at), compared(step, row, *at));
     format!("({})", join(&step.binding.shape.key, " AND ", equal))
 }
 
-pub(super) fn compared(step: &Step<'_>, row: &Row, at: usize) -> String {
+pub(super) fn compared(step: &BatchStep<'_>, row: &Row, at: usize) -> String {
     match step.binding.column(at).map(|column| column.kind) {
         Some(SqlType::Json) => format!("CAST({} AS JSON)", value(step, row, at)),
         _ => value(step, row, at),
     }
 }
 
-fn names(step: &Step<'_>) -> String {
+fn names(step: &BatchStep<'_>) -> String {
     join(step.inserted(), ", ", |at| step.binding.quoted(at).to_owned())
 }
 
-fn values(step: &Step<'_>, row: &Row, columns: &[usize]) -> String {
+fn values(step: &BatchStep<'_>, row: &Row, columns: &[usize]) -> String {
     join(columns, ",", |at| value(step, row, *at))
 }
 
-pub(super) fn assignments(step: &Step<'_>, row: &Row) -> String {
+pub(super) fn assignments(step: &BatchStep<'_>, row: &Row) -> String {
     join(step.assigned(), ", ", |at| {
         format!("{} = {}", step.binding.quoted(at), value(step, row, at))
     })
@@ -61,7 +63,7 @@ pub(super) fn assignments(step: &Step<'_>, row: &Row) -> String {
 /// Builds multi-row statements of the form `head item,item ... tail`, with one `item` for each new
 /// row. Starts another statement when [`STATEMENT_BYTES`] is reached.
 fn listing<'a>(
-    step: &Step<'_>,
+    step: &BatchStep<'_>,
     [head, tail]: [&str; 2],
     item: impl Fn(&Row) -> String,
 ) -> Vec<Statement<'a>> {
@@ -78,7 +80,7 @@ fn listing<'a>(
 
 /// Builds statements of the form `head condition tail`, whose conditions together select the rows
 /// with the new rows' keys.
-fn by_key<'a>(step: &Step<'_>, alias: &str, [head, tail]: [&str; 2]) -> Vec<Statement<'a>> {
+fn by_key<'a>(step: &BatchStep<'_>, alias: &str, [head, tail]: [&str; 2]) -> Vec<Statement<'a>> {
     let binding = step.binding;
     let column = |at: &usize| {
         let name = format!("{alias}{}", binding.quoted(*at));
@@ -105,7 +107,10 @@ fn by_key<'a>(step: &Step<'_>, alias: &str, [head, tail]: [&str; 2]) -> Vec<Stat
     groups.iter().map(|keys| format!("{head}{}{tail}", list.condition(keys)).into()).collect()
 }
 
-pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>> {
+pub(super) fn statements<'a>(
+    step: &BatchStep<'a>,
+    keys: Option<&SnapshotKeys>,
+) -> Vec<Statement<'a>> {
     let table = &step.binding.name;
     let insert = |tail: &str| {
         let head = format!("INSERT INTO {table} ({}) VALUES ", names(step));
@@ -164,7 +169,7 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
 /// MySQL also applies this clause to a row with a different key, if that row conflicts in another
 /// unique index or under a case-insensitive collation. To protect such a row, the clause
 /// deliberately raises error 1242 with a subquery that returns two rows.
-fn on_duplicate(step: &Step<'_>) -> String {
+fn on_duplicate(step: &BatchStep<'_>) -> String {
     let key = &step.binding.shape.key;
     let quoted = |at: usize| step.binding.quoted(at);
     let is_same = join(key, " AND ", |at| {
@@ -182,7 +187,7 @@ fn on_duplicate(step: &Step<'_>) -> String {
 }
 
 fn update<'a>(
-    step: &Step<'_>,
+    step: &BatchStep<'_>,
     old: &Row,
     new: &Row,
     moves: bool,
@@ -199,7 +204,7 @@ fn update<'a>(
         let sql = format!(
             "DELETE t FROM {table} t, {table} m WHERE {is_new} AND {moved} AND NOT {is_old}"
         );
-        statements.push(Statement { count: Count::Displaced, ..sql.into() });
+        statements.push(Statement { count: CountCheck::Displaced, ..sql.into() });
         condition = format!("{condition} OR {}", has_key(step, "", old));
     }
 
@@ -214,7 +219,7 @@ fn update<'a>(
             names(step),
             values(step, new, &step.inserted()),
         );
-        let count = if step.is_partial() { Count::Incomplete } else { Count::Ignored };
+        let count = if step.is_partial() { CountCheck::Incomplete } else { CountCheck::Ignored };
         statements.push(Statement { count, ..sql.into() });
     }
     statements

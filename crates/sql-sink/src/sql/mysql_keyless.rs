@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::mysql::{STATEMENT_BYTES, assignments, compared};
-use super::{Column, Count, Statement, Step, Verb, join, literal};
+use super::{BatchStep, Column, CountCheck, Statement, Verb, join, literal};
 use crate::record::Row;
 use crate::types::SqlType;
 
@@ -26,7 +26,7 @@ fn is_searchable(column: &Column, text: &str) -> bool {
 
 /// Returns the value of column `at` of `row` as MySQL stores it. For example, a `char` column drops
 /// trailing spaces.
-fn stored(step: &Step<'_>, row: &Row, at: usize) -> String {
+fn stored(step: &BatchStep<'_>, row: &Row, at: usize) -> String {
     match step.binding.column(at).filter(|column| column.declared.starts_with("char")) {
         Some(_) => format!("RTRIM({})", compared(step, row, at)),
         None => compared(step, row, at),
@@ -34,7 +34,7 @@ fn stored(step: &Step<'_>, row: &Row, at: usize) -> String {
 }
 
 /// Returns the condition that a row has exactly the values of `old`.
-fn equals(step: &Step<'_>, old: &Row) -> String {
+fn equals(step: &BatchStep<'_>, old: &Row) -> String {
     join(step.matched(), " AND ", |at| {
         let name = step.binding.quoted(at);
         let value = stored(step, old, at);
@@ -49,7 +49,7 @@ fn equals(step: &Step<'_>, old: &Row) -> String {
 
 /// Returns an SQL condition that narrows the search for `rows` by using an index. The condition may
 /// also match other rows.
-fn candidates(step: &Step<'_>, rows: &[&Row]) -> String {
+fn candidates(step: &BatchStep<'_>, rows: &[&Row]) -> String {
     let listed = |at: usize| {
         let column = step.binding.column(at)?;
         let name = step.binding.quoted(at);
@@ -73,7 +73,7 @@ fn candidates(step: &Step<'_>, rows: &[&Row]) -> String {
         + "TRUE"
 }
 
-fn finds(step: &Step<'_>, old: &Row) -> String {
+fn finds(step: &BatchStep<'_>, old: &Row) -> String {
     if step.binding.needs_no_values() {
         return "TRUE".to_owned();
     }
@@ -81,7 +81,7 @@ fn finds(step: &Step<'_>, old: &Row) -> String {
 }
 
 /// Returns the statement that updates or deletes one row that equals `old`.
-pub(super) fn change_one<'a>(step: &Step<'_>, old: &Row, new: &Row) -> Statement<'a> {
+pub(super) fn change_one<'a>(step: &BatchStep<'_>, old: &Row, new: &Row) -> Statement<'a> {
     let table = &step.binding.name;
     let mut condition = finds(step, old);
     let others = join(step.unmatched(), ", ", |name| format!("IFNULL(SHA2({name}, 256), '-')"));
@@ -95,12 +95,12 @@ pub(super) fn change_one<'a>(step: &Step<'_>, old: &Row, new: &Row) -> Statement
     match step.verb {
         // An update that changes nothing counts no row.
         Verb::UpdateOne => Statement {
-            count: if old == new { Count::Ignored } else { Count::Found(1) },
+            count: if old == new { CountCheck::Ignored } else { CountCheck::Found(1) },
             ..format!("UPDATE {table} SET {} WHERE {condition} LIMIT 1", assignments(step, new))
                 .into()
         },
         _ => Statement {
-            count: Count::Found(1),
+            count: CountCheck::Found(1),
             ..format!("DELETE FROM {table} WHERE {condition} LIMIT 1").into()
         },
     }
@@ -108,7 +108,7 @@ pub(super) fn change_one<'a>(step: &Step<'_>, old: &Row, new: &Row) -> Statement
 
 /// Formats a column's new value as a branch of a `CASE` expression. MySQL converts all branches to
 /// one type, so numbers with a fraction are quoted to prevent rounding.
-fn branch(step: &Step<'_>, row: &Row, at: usize) -> String {
+fn branch(step: &BatchStep<'_>, row: &Row, at: usize) -> String {
     match (step.binding.column(at).map(|column| column.kind), row[at].text()) {
         (Some(SqlType::Decimal(_) | SqlType::Float32 | SqlType::Float64), Some(text)) => {
             literal(text)
@@ -132,13 +132,13 @@ struct IdenticalRows<'a> {
 /// The shared statement changes all duplicates of a row. A query therefore counts each row's
 /// duplicates first.
 pub(crate) struct BulkChange<'s, 'a> {
-    step: &'s Step<'a>,
+    step: &'s BatchStep<'a>,
     rows: Vec<IdenticalRows<'a>>,
 }
 
 impl<'s, 'a> BulkChange<'s, 'a> {
     /// Splits a step into groups whose statements have a limited size.
-    pub(crate) fn of(step: &'s Step<'a>) -> Vec<Self> {
+    pub(crate) fn of(step: &'s BatchStep<'a>) -> Vec<Self> {
         let mut changes = HashMap::<&Row, Vec<&Row>>::new();
         for (old, new) in &step.rows {
             changes.entry(*old).or_default().push(*new);
@@ -246,7 +246,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
             _ => format!("DELETE FROM {table}"),
         };
         let sql = format!("{head} WHERE {condition} LIMIT {}", new.len());
-        Statement { count: Count::Found(self.counted(old, new)), ..sql.into() }
+        Statement { count: CountCheck::Found(self.counted(old, new)), ..sql.into() }
     }
 
     /// Returns the statements that change every duplicate of the old rows in `shared`, in one table
@@ -261,8 +261,9 @@ impl<'s, 'a> BulkChange<'s, 'a> {
         let rows: Vec<_> = shared.iter().map(|copies| copies.old).collect();
         let index = self.index_among(&rows);
         let condition = format!("{} AND {index} IS NOT NULL", candidates(step, &rows));
-        let count =
-            Count::Found(shared.iter().map(|copies| self.counted(copies.old, &copies.new)).sum());
+        let count = CountCheck::Found(
+            shared.iter().map(|copies| self.counted(copies.old, &copies.new)).sum(),
+        );
         if step.verb == Verb::DeleteOne {
             let sql = format!("DELETE FROM {table} WHERE {condition}");
             return vec![Statement { count, ..sql.into() }];

@@ -1,6 +1,6 @@
 //! Writes the `CREATE TABLE` statement of a copy, whether records or a catalog describe its columns.
 
-use super::{Dialect as _, MARKER, join};
+use super::{MARKER, SinkDialect as _, join};
 use crate::record::TableName;
 use crate::types::Engine;
 

@@ -1,14 +1,16 @@
 //! Builds the PostgreSQL statements for a group of row changes. Each column's values are sent as
 //! one text array, so a statement is prepared once for any number of rows.
 
-use super::{Binding, Column, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join};
+use super::{
+    BatchStep, Binding, Column, CountCheck, SNAPSHOT_KEYS, SnapshotKeys, Statement, Verb, join,
+};
 use crate::record::Row;
 use crate::types::{Engine, SqlType};
 
 /// The array parameters of a statement, which it reads as a table named `s`. In that table, `n3` is
 /// column 3 of the new row, and `o3` is column 3 of the old row.
 struct ArraySource<'s, 'a> {
-    step: &'s Step<'a>,
+    step: &'s BatchStep<'a>,
     old: &'s [usize],
     new: &'s [usize],
 }
@@ -48,7 +50,7 @@ impl<'a> ArraySource<'_, 'a> {
         format!("(SELECT {}) s", join((1_usize..).zip(self.names()), ", ", column))
     }
 
-    fn statement(&self, sql: String, count: Count) -> Statement<'a> {
+    fn statement(&self, sql: String, count: CountCheck) -> Statement<'a> {
         let array = |side: fn(&(&'a Row, &'a Row)) -> &'a Row, at: usize| {
             self.step.rows.iter().map(|rows| side(rows)[at].text()).collect()
         };
@@ -58,19 +60,19 @@ impl<'a> ArraySource<'_, 'a> {
     }
 }
 
-fn value(step: &Step<'_>, side: char, at: usize) -> String {
+fn value(step: &BatchStep<'_>, side: char, at: usize) -> String {
     format!("s.{side}{at}::{}", step.binding.column(at).map_or("text", |column| &column.detail))
 }
 
 /// Returns a SQL condition that is true if the row `alias` has the change's old key (`side` is `o`)
 /// or new key (`n`).
-fn has_key(step: &Step<'_>, alias: char, side: char) -> String {
+fn has_key(step: &BatchStep<'_>, alias: char, side: char) -> String {
     let equal =
         |at: &usize| format!("{alias}.{} = {}", step.binding.quoted(*at), value(step, side, *at));
     format!("({})", join(&step.binding.shape.key, " AND ", equal))
 }
 
-fn assignments(step: &Step<'_>, value: impl Fn(usize) -> String) -> String {
+fn assignments(step: &BatchStep<'_>, value: impl Fn(usize) -> String) -> String {
     join(step.assigned(), ", ", |at| format!("{} = {}", step.binding.quoted(at), value(at)))
 }
 
@@ -79,7 +81,7 @@ fn column_list(names: &str) -> String {
     if names.is_empty() { String::new() } else { format!(" ({names})") }
 }
 
-fn insert<'a>(step: &Step<'a>, tail: &str, count: Count) -> Statement<'a> {
+fn insert<'a>(step: &BatchStep<'a>, tail: &str, count: CountCheck) -> Statement<'a> {
     let source = ArraySource { step, old: &[], new: &step.columns };
     let sql = format!(
         "INSERT INTO {}{} OVERRIDING SYSTEM VALUE SELECT {} FROM {}{tail}",
@@ -91,26 +93,30 @@ fn insert<'a>(step: &Step<'a>, tail: &str, count: Count) -> Statement<'a> {
     source.statement(sql, count)
 }
 
-pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>> {
+pub(super) fn statements<'a>(
+    step: &BatchStep<'a>,
+    keys: Option<&SnapshotKeys>,
+) -> Vec<Statement<'a>> {
     let table = &step.binding.rows;
     let key = &step.binding.shape.key;
     let by_key = ArraySource { step, old: &[], new: key };
     let is_new = || has_key(step, 't', 'n');
     let mut statements = match step.verb {
-        Verb::Insert => vec![insert(step, "", Count::Ignored)],
+        Verb::Insert => vec![insert(step, "", CountCheck::Ignored)],
         Verb::Upsert => {
             let set = assignments(step, |at| format!("EXCLUDED.{}", step.binding.quoted(at)));
             let then =
                 if set.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {set}") };
             let key = join(key, ", ", |at| step.binding.quoted(*at).to_owned());
-            let upsert = insert(step, &format!(" ON CONFLICT ({key}) DO {then}"), Count::Ignored);
+            let upsert =
+                insert(step, &format!(" ON CONFLICT ({key}) DO {then}"), CountCheck::Ignored);
             renumbering(step, false).into_iter().chain([upsert]).collect()
         }
         Verb::Update { moves, inserts } => update(step, moves, inserts),
         Verb::Delete => {
             let sql =
                 format!("DELETE FROM {table} t USING {} WHERE {}", by_key.relation(), is_new());
-            return [by_key.statement(sql, Count::Ignored)]
+            return [by_key.statement(sql, CountCheck::Ignored)]
                 .into_iter()
                 .chain(listing(step))
                 .collect();
@@ -137,14 +143,14 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
             "DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {} AND key_hash = ANY (ARRAY({hashes}))",
             keys.table_id
         );
-        statements.push(by_key.statement(sql, Count::Ignored));
+        statements.push(by_key.statement(sql, CountCheck::Ignored));
     }
     statements
 }
 
 /// Returns the statement that stores the partition key values of these rows in a bookkeeping table.
 /// The sink later uses the values to find a source partition's rows (see `ValueList`).
-fn listing<'a>(step: &Step<'a>) -> Option<Statement<'a>> {
+fn listing<'a>(step: &BatchStep<'a>) -> Option<Statement<'a>> {
     let list = step.binding.list.as_ref()?;
     let columns = list.indexes(step)?;
     let stored = |at: &usize| Some(format!("s.n{at}::{}", step.binding.column(*at)?.declared));
@@ -159,10 +165,10 @@ fn listing<'a>(step: &Step<'a>) -> Option<Statement<'a>> {
         Verb::Delete | Verb::DeleteOne => return None,
         _ => list.addition(Engine::Postgres, &values).join(&source.relation()),
     };
-    Some(source.statement(sql, Count::Ignored))
+    Some(source.statement(sql, CountCheck::Ignored))
 }
 
-fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>> {
+fn update<'a>(step: &BatchStep<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>> {
     let table = &step.binding.rows;
     let key = &step.binding.shape.key;
     let is_new = has_key(step, 't', 'n');
@@ -177,7 +183,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
         let sql = format!(
             "DELETE FROM {table} t USING {table} m, {rows} WHERE {is_new} AND {moved} AND NOT {is_old}"
         );
-        statements.push(source.statement(sql, Count::Displaced));
+        statements.push(source.statement(sql, CountCheck::Displaced));
 
         // Only a nested loop can join on OR. It is quadratic if the statistics call the table small.
         conditions = if step.rows.len() == 1 {
@@ -194,7 +200,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
         for condition in conditions {
             let sql =
                 format!("UPDATE {table} t SET {set} FROM {} WHERE {condition}", source.relation());
-            statements.push(source.statement(sql, Count::Ignored));
+            statements.push(source.statement(sql, CountCheck::Ignored));
         }
     }
 
@@ -203,7 +209,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
         statements.push(insert(
             step,
             &absent,
-            if step.is_partial() { Count::Incomplete } else { Count::Ignored },
+            if step.is_partial() { CountCheck::Incomplete } else { CountCheck::Ignored },
         ));
     }
     statements
@@ -211,21 +217,21 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
 
 /// Returns the statement that changes the values of identity columns in a table with a key. Returns
 /// `None` if these row changes cannot affect an identity column.
-fn renumbering<'a>(step: &Step<'a>, moves: bool) -> Option<Statement<'a>> {
+fn renumbering<'a>(step: &BatchStep<'a>, moves: bool) -> Option<Statement<'a>> {
     let identities = step.changed().into_iter().filter(|at| step.binding.is_identity(*at));
     let differs = |at| format!("t.{} <> {}", step.binding.quoted(at), value(step, 'n', at));
     let differs = Some(join(identities, " OR ", differs)).filter(|sql| !sql.is_empty())?;
     let (old, side) = if moves { (&step.binding.shape.key[..], 'o') } else { (&[][..], 'n') };
     let source = ArraySource { step, old, new: &step.columns };
     let found = format!("{} WHERE {} AND ({differs})", source.relation(), has_key(step, 't', side));
-    Some(source.statement(replacement(step, &found), Count::Displaced))
+    Some(source.statement(replacement(step, &found), CountCheck::Displaced))
 }
 
 /// Returns a statement that updates rows by deleting and reinserting them. This is needed because
 /// `UPDATE` cannot set a `GENERATED ALWAYS AS IDENTITY` column.
 ///
 /// `found` is the SQL that joins the parameter table `s` with the rows to replace.
-fn replacement(step: &Step<'_>, found: &str) -> String {
+fn replacement(step: &BatchStep<'_>, found: &str) -> String {
     let Binding { name, rows, table, .. } = step.binding;
     let stored = || table.columns.iter().filter(|column| !column.is_generated);
     let quoted = |column: &Column| Engine::Postgres.quoted(&column.name);
@@ -254,7 +260,7 @@ fn replacement(step: &Step<'_>, found: &str) -> String {
 ///
 /// Values are compared as text, because types such as `json` and `point` have no equality operator.
 /// Columns that have such an operator are also compared by value, so that an index can be used.
-fn change_without_key<'a>(step: &Step<'a>) -> Statement<'a> {
+fn change_without_key<'a>(step: &BatchStep<'a>) -> Statement<'a> {
     let table = &step.binding.rows;
     let matched = step.matched();
     let is_update = step.verb == Verb::UpdateOne;
@@ -271,17 +277,17 @@ fn change_without_key<'a>(step: &Step<'a>) -> Statement<'a> {
     } else {
         format!("UPDATE {table} t SET {set} FROM {found}")
     };
-    source.statement(sql, Count::Found(step.rows.len() as u64))
+    source.statement(sql, CountCheck::Found(step.rows.len() as u64))
 }
 
 /// Returns an SQL expression that casts the old row's value of column `at` to the target column's
 /// type.
-fn old_value(step: &Step<'_>, at: usize) -> String {
+fn old_value(step: &BatchStep<'_>, at: usize) -> String {
     format!("s.o{at}::{}", step.binding.column(at).map_or("text", |column| &column.declared))
 }
 
 /// Returns true if a column has an equality operator, and every old row has a value in it.
-fn is_searchable(step: &Step<'_>, at: usize) -> bool {
+fn is_searchable(step: &BatchStep<'_>, at: usize) -> bool {
     let kind = step.binding.column(at).map(|column| column.kind);
     !matches!(kind, None | Some(SqlType::Json | SqlType::Other | SqlType::Unknown))
         && step.rows.iter().all(|(old, _)| old[at].text().is_some())

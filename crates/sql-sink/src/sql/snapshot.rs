@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Binding, join};
 use crate::record::{DELETED, TableName};
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::types::Engine;
 
 /// Name of the table that holds the key hashes of the rows that a running snapshot has not yet

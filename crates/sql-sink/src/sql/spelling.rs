@@ -8,7 +8,7 @@ use std::ops::BitOrAssign;
 
 /// The kinds of characters that occur in a set of texts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Spelling {
+pub(crate) struct CharacterKinds {
     pub(crate) has_upper: bool,
     pub(crate) has_lower: bool,
     /// Whether one of the texts has a trailing space or a character outside printable ASCII.
@@ -17,7 +17,7 @@ pub(crate) struct Spelling {
     pub(crate) ignores_case: bool,
 }
 
-impl Spelling {
+impl CharacterKinds {
     /// The regular expressions for the flags `has_upper`, `has_lower` and `has_other`, in that
     /// order.
     pub(super) const PATTERNS: [&str; 3] = ["[A-Z]", "[a-z]", Self::OTHER];
@@ -40,7 +40,7 @@ impl Spelling {
     }
 }
 
-impl BitOrAssign for Spelling {
+impl BitOrAssign for CharacterKinds {
     fn bitor_assign(&mut self, other: Self) {
         self.has_upper |= other.has_upper;
         self.has_lower |= other.has_lower;

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::{NewColumn, Reordering, TableToCreate, ValueList, join, literal};
 use crate::error::{Cause, Result, SinkError, bad_record, code, stop};
 use crate::record::{Cell, Row, Shape, TableName};
-use crate::settings::{Evolution, Level, Settings};
-use crate::sql::Dialect as _;
+use crate::settings::{CopyLevel, EvolutionMode, Settings};
+use crate::sql::SinkDialect as _;
 use crate::types::{
     ColumnType, Conversions, Destination, Engine, Limit, Origin, SqlType, Unconverted, Unfit,
     convert, declare, fit, fit_items, is_number, reads_back,
@@ -458,7 +458,7 @@ pub(crate) fn position(settings: &Settings, shape: &Shape, at: usize, table: &Ta
     let engine = settings.engine();
     let (earlier, later) = shape.columns.split_at(at);
     let is_last = later.iter().all(|it| table.column(engine, &it.name).is_none());
-    if engine != Engine::MySql || settings.schema_copy.level != Level::Full || is_last {
+    if engine != Engine::MySql || settings.schema_copy.level != CopyLevel::Full || is_last {
         return String::new();
     }
 
@@ -510,7 +510,7 @@ pub(crate) fn alterations(
     table: &Table,
 ) -> Option<String> {
     let engine = settings.engine();
-    let widens = settings.evolution >= Evolution::Widen && shape.is_complete;
+    let widens = settings.evolution >= EvolutionMode::Widen && shape.is_complete;
     let mut clauses = Vec::new();
     for (at, wanted) in shape.columns.iter().enumerate() {
         let key_columns = if shape.key.contains(&at) { shape.key.len() } else { 0 };

@@ -7,8 +7,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::snapshot::{id, row_hash};
-use super::{SNAPSHOT_KEYS, Step};
-use crate::record::{Membership, Partition};
+use super::{BatchStep, SNAPSHOT_KEYS};
+use crate::record::{Membership, MergedPartition};
 use crate::types::Engine;
 
 /// The partition key values that belong to one source partition. The sink stores their hashes in
@@ -22,7 +22,7 @@ pub(crate) struct ValueList {
 }
 
 impl ValueList {
-    pub(crate) fn of(connector: &str, partition: &Partition) -> Option<Self> {
+    pub(crate) fn of(connector: &str, partition: &MergedPartition) -> Option<Self> {
         let mut columns: Vec<_> =
             partition.levels.iter().flat_map(|level| level.columns.clone()).collect();
         columns.sort();
@@ -58,7 +58,7 @@ impl ValueList {
 
     /// Returns the indexes of the partition key columns in the rows of `step`, or `None` if the
     /// rows lack one of those columns.
-    pub(super) fn indexes(&self, step: &Step<'_>) -> Option<Vec<usize>> {
+    pub(super) fn indexes(&self, step: &BatchStep<'_>) -> Option<Vec<usize>> {
         let columns = &step.binding.shape.columns;
         let index = |id: &String| {
             step.columns.iter().copied().find(|at| columns[*at].id.as_ref() == Some(id))

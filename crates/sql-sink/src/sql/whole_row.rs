@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::snapshot::row_hash;
-use super::{Binding, Column, Dialect as _, SNAPSHOT_KEYS, Table, ValueList, join, typed_literal};
+use super::{
+    Binding, Column, SNAPSHOT_KEYS, SinkDialect as _, Table, ValueList, join, typed_literal,
+};
 use crate::record::{Cell, Row};
 use crate::types::{Engine, SqlType};
 
 /// A row's values by the names of the target's columns. `None` is NULL.
-pub(crate) type Values = BTreeMap<String, Option<String>>;
+pub(crate) type NamedValues = BTreeMap<String, Option<String>>;
 
 /// The prefix that the query adds to each non-NULL value. Without it, NULL and an empty string
 /// would look the same in the result.
@@ -22,7 +24,7 @@ fn stored_columns(table: &Table) -> impl Iterator<Item = &Column> {
 
 impl Binding {
     /// Returns the values of `row` at the indexes `columns`, keyed by target column name.
-    pub(crate) fn values(&self, row: &Row, columns: impl Iterator<Item = usize>) -> Values {
+    pub(crate) fn values(&self, row: &Row, columns: impl Iterator<Item = usize>) -> NamedValues {
         let value = |at: usize| {
             let column = self.column(at)?;
             if row[at] == Cell::Missing {
@@ -39,7 +41,7 @@ fn literal_of(engine: Engine, column: &Column, value: Option<&str>) -> String {
 }
 
 /// Returns the condition that the row aliased `t` has these values in the key's columns.
-fn has_key(engine: Engine, table: &Table, key: &Values) -> String {
+fn has_key(engine: Engine, table: &Table, key: &NamedValues) -> String {
     let equal = |column: &Column| {
         let name = engine.quoted(&column.name);
         Some(match key.get(&column.name)? {
@@ -52,7 +54,7 @@ fn has_key(engine: Engine, table: &Table, key: &Values) -> String {
 
 /// Returns a query that selects all values of the target row identified by `key`. [`parse`] decodes
 /// the result.
-pub(crate) fn select(engine: Engine, table: &Table, key: &Values) -> String {
+pub(crate) fn select(engine: Engine, table: &Table, key: &NamedValues) -> String {
     let text = |column: &Column| {
         let name = format!("t.{}", engine.quoted(&column.name));
         let value = match (engine, column.kind) {
@@ -71,14 +73,14 @@ pub(crate) fn select(engine: Engine, table: &Table, key: &Values) -> String {
 }
 
 /// Decodes a result row of the [`select`] query into values keyed by column name.
-pub(crate) fn parse(table: &Table, fields: &[String]) -> Values {
+pub(crate) fn parse(table: &Table, fields: &[String]) -> NamedValues {
     let value = |(column, field): (&Column, &String)| {
         (column.name.clone(), field.strip_prefix(PRESENT).map(str::to_owned))
     };
     stored_columns(table).zip(fields).map(value).collect()
 }
 
-pub(crate) fn insert(engine: Engine, table: &Table, values: &Values) -> String {
+pub(crate) fn insert(engine: Engine, table: &Table, values: &NamedValues) -> String {
     let given = || stored_columns(table).filter_map(|it| Some((it, values.get(&it.name)?)));
     format!(
         "INSERT INTO {} ({}){} VALUES ({})",
@@ -93,7 +95,12 @@ pub(crate) fn insert(engine: Engine, table: &Table, values: &Values) -> String {
 /// The row is then not deleted when the snapshot ends.
 ///
 /// `table_id` is the table's id in `highwater_snapshot_keys`.
-pub(crate) fn keep(engine: Engine, table: &Table, key: &Values, table_id: i64) -> Option<String> {
+pub(crate) fn keep(
+    engine: Engine,
+    table: &Table,
+    key: &NamedValues,
+    table_id: i64,
+) -> Option<String> {
     let columns = table.keys.first()?.iter().map(|name| format!("t.{}", engine.quoted(name)));
     let hash = row_hash(engine, &columns.collect::<Vec<_>>());
     let rows = table.rows(engine);
@@ -107,12 +114,12 @@ pub(crate) fn keep(engine: Engine, table: &Table, key: &Values, table_id: i64) -
 /// The stored list of a source partition's key values ([`ValueList`]), with the names that the
 /// partition key columns have in the target.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Listing {
+pub(crate) struct PartitionListing {
     list: ValueList,
     columns: Vec<String>,
 }
 
-impl Listing {
+impl PartitionListing {
     /// Returns the list of partition key values for the rows that `binding` writes. Returns `None`
     /// if their source partition has no such list.
     pub(crate) fn of(binding: &Binding) -> Option<Self> {
@@ -127,7 +134,7 @@ impl Listing {
 
     /// Returns the statement that adds an inserted row's partition key values to the stored list.
     /// `key` identifies the row.
-    pub(crate) fn addition(&self, engine: Engine, table: &Table, key: &Values) -> String {
+    pub(crate) fn addition(&self, engine: Engine, table: &Table, key: &NamedValues) -> String {
         let listed: Vec<_> =
             self.columns.iter().map(|name| format!("t.{}", engine.quoted(name))).collect();
         // The other columns of a row without a key may have no equality operator.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::Target;
 use super::checkpoint::TABLES;
 use crate::error::Result;
-use crate::record::{Partition, Shape, TableName};
+use crate::record::{MergedPartition, Shape, TableName};
 use crate::sql::literal;
 
 /// The reason that a target table differs from its source table. If several reasons apply, the
@@ -87,8 +87,8 @@ pub(crate) struct CopyName {
     pub(crate) source: Option<String>,
 }
 
-impl From<&Partition> for CopyName {
-    fn from(partition: &Partition) -> Self {
+impl From<&MergedPartition> for CopyName {
+    fn from(partition: &MergedPartition) -> Self {
         Self { table: partition.name.clone(), source: partition.source.clone() }
     }
 }

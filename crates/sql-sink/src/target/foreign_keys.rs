@@ -3,7 +3,7 @@
 use super::Target;
 use crate::error::Result;
 use crate::record::TableName;
-use crate::sql::{Dialect as _, literal};
+use crate::sql::{SinkDialect as _, literal};
 use crate::types::Engine;
 
 impl Target {

@@ -1,4 +1,4 @@
-//! Stores each source-to-target table [`Mapping`] as JSON in the target database.
+//! Stores each source-to-target table [`TableMapping`] as JSON in the target database.
 //!
 //! The mappings are extra rows in the existing bookkeeping table `highwater_tables`, so an upgrade
 //! needs no privilege to create or alter a table. Their keys begin with a dot, so they cannot
@@ -9,9 +9,9 @@ use sha2::{Digest as _, Sha256};
 use super::checkpoint::TABLES;
 use super::{CopyName, Target};
 use crate::error::{Result, code, stop};
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::record::TableName;
-use crate::sql::{Dialect as _, Marker, SnapshotKeys, literal, move_created};
+use crate::sql::{Marker, SinkDialect as _, SnapshotKeys, literal, move_created};
 use crate::types::Engine;
 
 /// The maximum size in bytes of the JSON stored in one row of `highwater_tables`. MySQL's `text`
@@ -21,20 +21,20 @@ const PART_BYTES: usize = 60_000;
 /// The first character in the name of a row that holds an omission.
 pub(crate) const OMISSION: char = '-';
 
-/// Returns the name prefix of the `highwater_tables` rows that store one `Mapping`. Its JSON is
+/// Returns the name prefix of the `highwater_tables` rows that store one `TableMapping`. Its JSON is
 /// split into parts, and each row's name ends with a part number.
 fn prefix(id: &str) -> String {
     format!(".{}.", base16ct::lower::encode_string(&Sha256::digest(id)[..16]))
 }
 
-/// Returns the names of the first two rows of a `Mapping` as SQL literals. Most have only one row.
+/// Returns the names of the first two rows of a `TableMapping` as SQL literals. Most have only one row.
 pub(super) fn first_parts(id: &str) -> [String; 2] {
     let start = prefix(id);
     [0, 1].map(|number| format!("'{start}{number:03}'"))
 }
 
 impl Target {
-    /// Returns the rows of the first part of a `Mapping`, if they were read ahead and no other part
+    /// Returns the rows of the first part of a `TableMapping`, if they were read ahead and no other part
     /// exists.
     fn prefetched_mapping(&self, id: &str) -> Option<&super::Rows> {
         let [first, second] = first_parts(id).map(|name| self.prefetched_rows(&name));
@@ -42,13 +42,13 @@ impl Target {
         if has_one_part { first } else { None }
     }
 
-    /// Reads the stored `Mapping` of the source table `id`, or those of all tables if `id` is
+    /// Reads the stored `TableMapping` of the source table `id`, or those of all tables if `id` is
     /// `None`.
-    pub(crate) async fn mappings(&mut self, id: Option<&str>) -> Result<Vec<Mapping>> {
+    pub(crate) async fn mappings(&mut self, id: Option<&str>) -> Result<Vec<TableMapping>> {
         if let Some(rows) = id.and_then(|id| self.prefetched_mapping(id))
             && let Ok(mapping) = self.own_text(rows).map(|it| serde_json::from_str(it)).transpose()
         {
-            return Ok(Vec::from_iter::<Option<Mapping>>(mapping));
+            return Ok(Vec::from_iter::<Option<TableMapping>>(mapping));
         }
 
         let connector = literal(&self.connector);
@@ -76,7 +76,7 @@ impl Target {
     }
 
     /// Stores a mapping, in the open transaction if there is one.
-    pub(crate) async fn store_mapping(&mut self, mapping: &Mapping) -> Result<()> {
+    pub(crate) async fn store_mapping(&mut self, mapping: &TableMapping) -> Result<()> {
         let json = serde_json::to_string(mapping).unwrap_or_default();
         let start = prefix(&mapping.id);
         let own = format!("connector = {}", literal(&self.connector));
@@ -155,7 +155,7 @@ impl Target {
         self.move_state(from, Some(to), source).await
     }
 
-    /// Deletes the sink's bookkeeping rows for a target table, except for its `Mapping`.
+    /// Deletes the sink's bookkeeping rows for a target table, except for its `TableMapping`.
     pub(crate) async fn forget_table(&mut self, table: &TableName) -> Result<()> {
         let [name, connector] = [&table.to_string(), &self.connector].map(|text| literal(text));
         self.execute(format!(

@@ -7,7 +7,7 @@ use super::mysql::{MySql, classified};
 use crate::error::{Result, code, stop};
 use crate::record::TableName;
 use crate::sql::{
-    Column, Coupling, Dialect as _, MARKER, Marker, NARROWED, Reordering, Table, literal,
+    Column, Coupling, MARKER, Marker, NARROWED, Reordering, SinkDialect as _, Table, literal,
 };
 use crate::types::{ColumnType, Engine, Origin};
 

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use super::postgres::Postgres;
 use crate::error::{Result, code, stop};
 use crate::record::TableName;
-use crate::sql::{Column, Coupling, Dialect as _, Marker, Reordering, Table, literal};
+use crate::sql::{Column, Coupling, Marker, Reordering, SinkDialect as _, Table, literal};
 use crate::types::{ColumnType, Engine, Origin};
 
 /// A SQL condition that is true if the table `c` has triggers, rules or foreign keys. Foreign keys

@@ -17,7 +17,7 @@ use crate::sql::{Statement, Table, literal};
 
 /// The things to read ahead.
 #[derive(Default)]
-pub(crate) struct Wanted {
+pub(crate) struct PrefetchRequest {
     /// The tables whose definitions and reservations are needed.
     pub(crate) tables: BTreeSet<TableName>,
     /// The tables whose `CopyState`s are needed.
@@ -40,7 +40,7 @@ pub(super) struct Prefetched {
 
 impl Target {
     /// Starts a prefetch, which the caller must end. `is_open` is true inside a transaction.
-    pub(crate) async fn prefetch(&mut self, wanted: &Wanted, is_open: bool) -> Result<()> {
+    pub(crate) async fn prefetch(&mut self, wanted: &PrefetchRequest, is_open: bool) -> Result<()> {
         self.end_prefetch().await?;
         // The rows are read first, because another task creates a table before it lists the table.
         let rows = self.read_rows(wanted).await?;
@@ -65,7 +65,7 @@ impl Target {
         Ok(())
     }
 
-    async fn read_rows(&mut self, wanted: &Wanted) -> Result<HashMap<String, Rows>> {
+    async fn read_rows(&mut self, wanted: &PrefetchRequest) -> Result<HashMap<String, Rows>> {
         let tables = wanted.tables.iter().map(|table| literal(&table.to_string()));
         let states = wanted.states.iter().map(|table| copy_state::row_name(&table.to_string()));
         let parts = wanted.mappings.iter().flat_map(|id| mappings::first_parts(id));

@@ -10,14 +10,14 @@ use highwater_connector::remedy::Action;
 use super::{Rows, Target};
 use crate::error::{Result, SinkError, code, stop};
 use crate::record::{Provenance, TableName};
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::sql::literal;
 use crate::types::Engine;
 
 /// The result of checking whether a target table is the very table from which its records were
 /// captured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Likeness {
+pub(crate) enum SourceLikeness {
     OtherServer,
     /// The target server appears to be the source server, but the table is empty. The table
     /// therefore cannot be the source of a record that contains a row.
@@ -75,7 +75,7 @@ impl Target {
 
     /// Determines whether an existing target table is the source table itself. Call it only if
     /// [`Self::is_namesake`] returned true for the table.
-    pub(crate) async fn likeness(&mut self, source: &Provenance) -> Result<Likeness> {
+    pub(crate) async fn likeness(&mut self, source: &Provenance) -> Result<SourceLikeness> {
         let name = self.engine().qualified(&source.table);
         let mut is_used = format!("SELECT 1 WHERE EXISTS (SELECT 1 FROM {name})");
         let is_same_server = match self.engine() {
@@ -88,11 +88,11 @@ impl Target {
         };
 
         if !is_same_server {
-            Ok(Likeness::OtherServer)
+            Ok(SourceLikeness::OtherServer)
         } else if self.query(&is_used).await?.is_empty() {
-            Ok(Likeness::Empty)
+            Ok(SourceLikeness::Empty)
         } else {
-            Ok(Likeness::Source)
+            Ok(SourceLikeness::Source)
         }
     }
 

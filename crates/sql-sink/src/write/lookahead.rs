@@ -8,7 +8,7 @@ use super::session::WriteSession;
 use super::tables::{TargetTables, check_names};
 use crate::error::Result;
 use crate::record::{Action, Shape};
-use crate::target::{Target, Wanted};
+use crate::target::{PrefetchRequest, Target};
 use crate::types::Engine;
 
 /// The maximum number of tables that one query asks about.
@@ -40,8 +40,12 @@ pub(super) async fn read_tables(
 
 /// Returns the tables of the first `entries` that are not in the cache, and the number of those
 /// entries.
-fn unbound_tables(engine: Engine, tables: &TargetTables, entries: &[Entry]) -> (Wanted, usize) {
-    let mut wanted = Wanted::default();
+fn unbound_tables(
+    engine: Engine,
+    tables: &TargetTables,
+    entries: &[Entry],
+) -> (PrefetchRequest, usize) {
+    let mut wanted = PrefetchRequest::default();
     let mut seen = HashSet::new();
     let mut covered = 0;
     let mut last_bound = None;
@@ -88,7 +92,7 @@ pub(super) async fn read_states(target: &mut Target, entries: &[Entry]) -> Resul
 
     let marked = entries.iter().filter_map(marked_table).take(MARKS);
     let states = marked.map(|shape| shape.copy_name().table).collect();
-    target.prefetch(&Wanted { states, ..Wanted::default() }, true).await
+    target.prefetch(&PrefetchRequest { states, ..PrefetchRequest::default() }, true).await
 }
 
 #[cfg(test)]

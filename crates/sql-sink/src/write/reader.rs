@@ -8,18 +8,18 @@ use highwater_destination::{Decoded, Reader};
 
 use super::Item;
 use crate::error::code;
-use crate::record::{Decoder, key_change};
+use crate::record::{ChangeDecoder, key_change};
 use crate::settings::Settings;
 
 pub(crate) struct SqlReader {
     settings: Arc<Settings>,
     context: Arc<dyn SinkContext>,
-    decoder: Decoder,
+    decoder: ChangeDecoder,
 }
 
 impl SqlReader {
     pub(super) fn new(settings: Arc<Settings>, context: Arc<dyn SinkContext>) -> Self {
-        Self { settings, context, decoder: Decoder::default() }
+        Self { settings, context, decoder: ChangeDecoder::default() }
     }
 }
 
@@ -27,7 +27,7 @@ impl Reader for SqlReader {
     type Item = Item;
 
     fn reads_raw(record: &LogRecord) -> bool {
-        Decoder::reads_raw(record)
+        ChangeDecoder::reads_raw(record)
     }
 
     fn start_generation(&mut self) {

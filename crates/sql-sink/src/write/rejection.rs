@@ -12,8 +12,8 @@ use super::session::WriteSession;
 use super::tables::TargetTables;
 use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::record::Change;
-use crate::schema::{Follower, Occasion, define};
-use crate::settings::Level;
+use crate::schema::{CheckOccasion, Follower, define};
+use crate::settings::CopyLevel;
 
 /// The most characters of a key that an error shows.
 const MAX_KEY_CHARS: usize = 200;
@@ -100,7 +100,7 @@ impl BadRecords {
         follower: &mut Follower,
         error: SinkError,
     ) -> SinkError {
-        if session.settings.schema_copy.level == Level::None
+        if session.settings.schema_copy.level == CopyLevel::None
             || ![code::RECORD, code::TABLE].contains(&error.code)
         {
             return error;
@@ -126,7 +126,7 @@ impl BadRecords {
         session.target.execute("ROLLBACK").await?;
 
         // The catalog is asked first, because it shows the exact change, such as a label's place.
-        if follower.check(&mut session.target, &session.settings, Occasion::Failure).await? {
+        if follower.check(&mut session.target, &session.settings, CheckOccasion::Failure).await? {
             return Ok(true);
         }
 

@@ -13,7 +13,7 @@ use super::untolerated;
 use crate::error::{Cause, Result, SinkError, code, stop};
 use crate::record::{Shape, source_table};
 use crate::settings::WriteMode;
-use crate::sql::{Binding, Dialect as _, Statement, Table, removal_count};
+use crate::sql::{Binding, SinkDialect as _, Statement, Table, removal_count};
 use crate::target::Cleanup;
 use crate::types::Engine;
 

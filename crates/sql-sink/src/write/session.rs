@@ -7,7 +7,7 @@ use highwater_destination::internal::Rebuilds;
 
 use crate::error::{Result, SinkError};
 use crate::record::{Shape, TableName};
-use crate::schema::{Obstacles, Store};
+use crate::schema::{CreationStore, Obstacles};
 use crate::settings::Settings;
 use crate::sql::{Binding, SnapshotKeys, Statement, Table};
 use crate::target::{CopyEvent, Target};
@@ -37,8 +37,8 @@ impl WriteSession {
     }
 
     /// Returns the target's records of the definitions that Highwater has created.
-    pub(super) fn schema_store(&mut self) -> Store<'_> {
-        Store { target: &mut self.target, connector: &self.settings.connector }
+    pub(super) fn schema_store(&mut self) -> CreationStore<'_> {
+        CreationStore { target: &mut self.target, connector: &self.settings.connector }
     }
 
     /// Reads the definitions that Highwater has created for a table, if there can be any.

@@ -16,7 +16,7 @@ use super::session::WriteSession;
 use super::status::WriterStatus;
 use super::writer::Writer;
 use crate::error::ERRORS;
-use crate::schema::Trail;
+use crate::schema::FollowedTrail;
 use crate::settings::{Secrets, Settings};
 use crate::target::{Checkpoints, Target};
 
@@ -152,9 +152,10 @@ impl Store for SqlStore {
             context: Arc::clone(context),
             rebuilds: rebuilds_of(&reporter),
         });
-        applier.editor.follower.trail = partitions
-            .first()
-            .map(|first| Trail { context: Arc::clone(context), topic: first.topic.to_string() });
+        applier.editor.follower.trail = partitions.first().map(|first| FollowedTrail {
+            context: Arc::clone(context),
+            topic: first.topic.to_string(),
+        });
         let writer = Writer::new(applier, checkpoints, self.status.clone(), reporter);
 
         let mut claim = Claim::new(writer, applied);

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use highwater_connector::{Generation, Hw, TopicPartition};
 
 use super::Entry;
-use crate::evolve::{Mapping, Member};
-use crate::record::{Action, Cell, Change, Identity, Membership, Partition, Row, Shape, TableName};
+use crate::evolve::{MappedPartition, TableMapping};
+use crate::record::{
+    Action, Cell, Change, Membership, MergedPartition, Row, Shape, SourceIdentity, TableName,
+};
 use crate::settings::Settings;
 use crate::sql::{Binding, Column, Marker, Table};
 use crate::types::{Engine, SqlType};
@@ -26,18 +28,18 @@ pub(super) fn table_name(table: &str) -> TableName {
 }
 
 /// Returns the ids of a source table whose records come from a trail.
-pub(super) fn identity(table_id: &str) -> Identity {
-    Identity {
+pub(super) fn identity(table_id: &str) -> SourceIdentity {
+    SourceIdentity {
         table_id: table_id.to_owned(),
         generation: "first".to_owned(),
         is_trail: true,
-        ..Identity::default()
+        ..SourceIdentity::default()
     }
 }
 
 /// Returns the shape of a table with two integer columns: the key `id`, and `n`. Their ids are 1
 /// and 2.
-pub(super) fn shape(table: &str, identity: Identity) -> Arc<Shape> {
+pub(super) fn shape(table: &str, identity: SourceIdentity) -> Arc<Shape> {
     Shape::described(&settings(&[]), "*1 id integer, 2 n integer", identity).modified(|shape| {
         shape.table = table_name(table);
         shape.source = Some(("shop".to_owned(), format!("public.{table}")));
@@ -87,16 +89,17 @@ pub(super) fn keyless_binding(name: &str) -> Arc<Binding> {
 }
 
 /// Returns the mapping of the source table `id`, after the sink has written its copy `name`.
-pub(super) fn mapping(id: &str, name: &str) -> Mapping {
+pub(super) fn mapping(id: &str, name: &str) -> TableMapping {
     let shape = shape(name, identity(id));
-    let mut mapping = Mapping { generation: "first".to_owned(), ..Mapping::new(id, &shape) };
+    let mut mapping =
+        TableMapping { generation: "first".to_owned(), ..TableMapping::new(id, &shape) };
     mapping.locate(Engine::Postgres, &shape, &table(name));
     mapping
 }
 
 /// Returns the mapping of a partition whose rows are in the copy of the source table `root`.
-pub(super) fn partition_mapping(id: &str, root: &str) -> Mapping {
-    let partition = Partition {
+pub(super) fn partition_mapping(id: &str, root: &str) -> TableMapping {
+    let partition = MergedPartition {
         id: id.to_owned(),
         root: root.to_owned(),
         name: table_name(id),
@@ -104,8 +107,8 @@ pub(super) fn partition_mapping(id: &str, root: &str) -> Mapping {
         levels: Vec::new(),
         membership: Membership::Column,
     };
-    let member = Some(Member { partition, sequence: 1 });
-    Mapping { member, ..Mapping::new(id, &shape(id, identity(id))) }
+    let member = Some(MappedPartition { partition, sequence: 1 });
+    TableMapping { member, ..TableMapping::new(id, &shape(id, identity(id))) }
 }
 
 /// Returns a row with these values. `?` is a missing value.

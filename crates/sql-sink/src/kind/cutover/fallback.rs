@@ -14,7 +14,7 @@ use super::SqlCutover;
 use super::privileges::grantee;
 use super::saved_triggers::{self, SavedTrigger};
 use super::standby::{LOST_VALUES, StandbyRecord};
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::kind::stored::TABLES;
 
 const DISABLED_EVENTS: &str = "SELECT event_name FROM information_schema.events \
@@ -149,7 +149,7 @@ impl SqlCutover<'_> {
             old.engine.literal(sink)
         );
         let json = old.rows(&sql).await?.concat().concat();
-        let mappings = serde_json::Deserializer::from_str(&json).into_iter::<Mapping>();
+        let mappings = serde_json::Deserializer::from_str(&json).into_iter::<TableMapping>();
 
         for held in mappings.map_while(Result::ok).flat_map(|mapping| mapping.held_drops()) {
             self.log.warn(&format!(

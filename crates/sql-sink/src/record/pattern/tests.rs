@@ -7,7 +7,7 @@ use highwater_connector::{STATES_HEADER, SinkRecord, TopicPartition};
 use proptest::prelude::*;
 
 use super::*;
-use crate::record::Decoder;
+use crate::record::ChangeDecoder;
 use crate::record::tests::{Log, settings};
 
 const UPDATE: &str = concat!(
@@ -30,10 +30,10 @@ fn record(value: &str) -> LogRecord {
 
 /// Returns the table and the action of the last record, or `None` if it is rejected.
 fn decode_last(records: &[LogRecord]) -> Option<String> {
-    decode_with(&mut Decoder::default(), records)
+    decode_with(&mut ChangeDecoder::default(), records)
 }
 
-fn decode_with(decoder: &mut Decoder, records: &[LogRecord]) -> Option<String> {
+fn decode_with(decoder: &mut ChangeDecoder, records: &[LogRecord]) -> Option<String> {
     let settings = settings(&[]);
     let mut last = None;
     for record in records {
@@ -96,7 +96,7 @@ fn the_topic_the_version_the_states_and_a_row_id_rule_out_a_pattern() {
 fn the_decoder_keeps_a_pattern_for_like_records_except_those_of_oracle() {
     for (connector, is_kept) in [("postgresql", true), ("oracle", false)] {
         let text = UPDATE.replace("postgresql", connector).replace(r#"x\"y\\\né"#, "AAAA");
-        let mut decoder = Decoder::default();
+        let mut decoder = ChangeDecoder::default();
         decode_with(&mut decoder, &[record(&text)]).unwrap();
 
         let like = record(&text.replace("17", "18"));
@@ -118,7 +118,7 @@ proptest! {
         let mut text = UPDATE.to_owned();
         text.replace_range(range, &inserted);
         let (first, damaged) = (record(UPDATE), record(&text));
-        prop_assume!(Decoder::reads_raw(&damaged));
+        prop_assume!(ChangeDecoder::reads_raw(&damaged));
         let alone = decode_last(std::slice::from_ref(&damaged));
         // A table that the decoder knows is not described again, so its `source` is checked less.
         let is_valid = ChangeEvent::decode(0, None, damaged.value.as_deref(), &damaged.headers).is_ok();

@@ -8,14 +8,14 @@ use super::Copier;
 use crate::error::Result;
 use crate::record::TableName;
 use crate::schema::runner::DdlRunner;
-use crate::schema::{Level, Omission, Stage, shared_engine};
+use crate::schema::{CopyLevel, Omission, Stage, shared_engine};
 use crate::target::Target;
 use crate::types::Engine;
 
 impl Copier {
     fn has_rebuilds(&self) -> bool {
         shared_engine(&self.settings) == Some(Engine::MySql)
-            && self.settings.schema_copy.level == Level::Full
+            && self.settings.schema_copy.level == CopyLevel::Full
     }
 
     /// Does what [`Self::finish`] does while the sink runs, and then [`Self::rebuild_tables`].

@@ -7,7 +7,7 @@ use super::item::{DefinitionItem, ItemClass};
 use super::spelling::{canonical, only_alias, tokens, unqualified};
 use super::{DefinitionInventory, DefinitionSurvey};
 use crate::record::TableName;
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::types::Engine;
 
 /// An item that is not the same in both databases.

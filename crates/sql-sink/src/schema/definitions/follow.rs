@@ -11,7 +11,7 @@ use super::item::{DefinitionItem, ItemClass};
 use super::repair::{RepairAttempt, RepairMoment, RepairPlanner};
 use super::{CopiedExtent, DefinitionSurvey};
 use crate::error::{Result, SinkError};
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::schema::runner::DdlRunner;
 use crate::schema::{Omission, Reason, Stage, read_only};
 use crate::types::Engine;
@@ -181,7 +181,7 @@ impl CopierPass {
 async fn forget_marker(
     runner: &mut DdlRunner<'_>,
     comment: &DefinitionItem,
-    mappings: &mut [Mapping],
+    mappings: &mut [TableMapping],
 ) -> Result<()> {
     let name = comment.relation.as_ref().map(|name| &name.table);
     for mapping in mappings.iter_mut().filter(|own| Some(&own.table.table) == name) {

@@ -10,7 +10,7 @@ use super::item::{DefinitionItem, ItemClass};
 use super::repair::RepairPlanner;
 use crate::record::DELETED;
 use crate::schema::text::mentions;
-use crate::settings::Level;
+use crate::settings::CopyLevel;
 use crate::types::Engine;
 
 impl DefinitionSurvey {
@@ -97,7 +97,7 @@ impl DefinitionSurvey {
         let is_dumped = self.copies_all() && self.engine == Engine::Postgres;
         let is_created = match item.class() {
             ItemClass::Index | ItemClass::Unique | ItemClass::Constraint | ItemClass::Identity => {
-                is_dumped || self.extent.level == Some(Level::Full) && self.is_managed(item)
+                is_dumped || self.extent.level == Some(CopyLevel::Full) && self.is_managed(item)
             }
             ItemClass::Action | ItemClass::View | ItemClass::Routine | ItemClass::Sequence => {
                 is_dumped || self.copies_all() && !item.creation.is_empty()
@@ -110,15 +110,15 @@ impl DefinitionSurvey {
     }
 
     pub(super) fn copies_all(&self) -> bool {
-        self.ledger.copies_all && self.extent.level == Some(Level::Full)
+        self.ledger.copies_all && self.extent.level == Some(CopyLevel::Full)
     }
 
     /// Returns true if the sink's level causes the difference on purpose.
     fn is_left_out(&self, gap: &DefinitionGap<'_>) -> bool {
         let item = gap.item();
         match (self.extent.level, gap, item.class()) {
-            (None | Some(Level::Full), ..) | (.., ItemClass::Local) => false,
-            (Some(Level::None), DefinitionGap::Missing(_), _) => !self.fails_inserts(item),
+            (None | Some(CopyLevel::Full), ..) | (.., ItemClass::Local) => false,
+            (Some(CopyLevel::None), DefinitionGap::Missing(_), _) => !self.fails_inserts(item),
             (
                 _,
                 DefinitionGap::Missing(_),
@@ -169,7 +169,7 @@ impl DefinitionSurvey {
             (_, ItemClass::Partitioning) => self.is_managed(item),
             // An INSERT without a list of columns would fill the wrong ones.
             (_, ItemClass::ColumnOrder) => {
-                self.extent.level == Some(Level::Full) || !self.is_managed(item)
+                self.extent.level == Some(CopyLevel::Full) || !self.is_managed(item)
             }
             (
                 DefinitionGap::Surplus(_),

@@ -34,7 +34,7 @@ use super::reader::{CatalogSession, unreadable_catalog};
 use super::store::CreationRecords;
 use crate::error::Result;
 use crate::record::TableName;
-use crate::settings::Level;
+use crate::settings::CopyLevel;
 use crate::types::Engine;
 
 /// The definitions of one database.
@@ -59,7 +59,7 @@ pub(crate) struct CopiedExtent {
     /// Whether every table is selected.
     pub(crate) is_whole: bool,
     /// The sink's `schema.copy`, if the sink is known.
-    pub(crate) level: Option<Level>,
+    pub(crate) level: Option<CopyLevel>,
 }
 
 /// Both databases' definitions, with everything else that is needed to judge them without I/O.

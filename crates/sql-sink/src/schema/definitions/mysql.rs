@@ -11,7 +11,7 @@ use crate::schema::changes::TableEditor;
 use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog, OtherObject};
 use crate::schema::reader::CatalogSession;
 use crate::schema::text::{identifier, moved_definition, words};
-use crate::sql::{Dialect as _, MARKER};
+use crate::sql::{MARKER, SinkDialect as _};
 use crate::target::ShownGrants;
 use crate::types::Engine;
 

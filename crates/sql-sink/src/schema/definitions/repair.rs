@@ -8,8 +8,8 @@ use super::compare::DefinitionGap;
 use super::item::{DefinitionItem, ItemClass};
 use crate::schema::partitions::mysql::adjustments;
 use crate::schema::text::mentions;
-use crate::settings::Level;
-use crate::sql::Dialect as _;
+use crate::settings::CopyLevel;
+use crate::sql::SinkDialect as _;
 use crate::types::Engine;
 
 /// The earliest point at which a difference may be removed.
@@ -77,7 +77,7 @@ impl<'a> RepairPlanner<'a> {
             }
         }
 
-        let is_enabled = matches!(survey.extent.level, Some(Level::Tables | Level::Full))
+        let is_enabled = matches!(survey.extent.level, Some(CopyLevel::Tables | CopyLevel::Full))
             && !survey.is_relocated();
         Self { survey, objects, is_enabled, gone: BTreeSet::new(), may_restart: false }
     }

@@ -16,7 +16,11 @@ fn item(kind: &str, name: &str, content: &str) -> DefinitionItem {
     }
 }
 
-fn survey(level: Level, source: &[DefinitionItem], target: &[DefinitionItem]) -> DefinitionSurvey {
+fn survey(
+    level: CopyLevel,
+    source: &[DefinitionItem],
+    target: &[DefinitionItem],
+) -> DefinitionSurvey {
     let extent = CopiedExtent {
         names: BTreeMap::new(),
         default_schema: String::new(),
@@ -27,7 +31,7 @@ fn survey(level: Level, source: &[DefinitionItem], target: &[DefinitionItem]) ->
     let mut survey = DefinitionSurvey::new(Engine::Postgres, extent, CreationRecords::default());
     survey.source.items = source.to_vec();
     survey.target.items = target.to_vec();
-    survey.ledger.copies_all = level == Level::Full;
+    survey.ledger.copies_all = level == CopyLevel::Full;
     survey
 }
 
@@ -43,7 +47,7 @@ fn only_the_spellings_of_a_restore_are_equal() {
         ("view", ") ('", ") (", false),
         ("function", "$$a  b$$", "$$a b$$", false),
     ] {
-        let survey = survey(Level::Full, &[item(kind, "v", first)], &[item(kind, "v", second)]);
+        let survey = survey(CopyLevel::Full, &[item(kind, "v", first)], &[item(kind, "v", second)]);
         assert_eq!(survey.gaps().is_empty(), expected, "{first}");
     }
 }
@@ -51,12 +55,12 @@ fn only_the_spellings_of_a_restore_are_equal() {
 #[test]
 fn a_missing_object_matters_unless_the_level_leaves_it_out() {
     for (level, kind, is_finished, expected) in [
-        (Level::Tables, "trigger", false, Impact::Minor),
-        (Level::Tables, "unique index", true, Impact::Essential),
-        (Level::Full, "trigger", false, Impact::Pending),
-        (Level::Full, "trigger", true, Impact::Essential),
-        (Level::Full, "event trigger", false, Impact::Essential),
-        (Level::Full, "index", true, Impact::Minor),
+        (CopyLevel::Tables, "trigger", false, Impact::Minor),
+        (CopyLevel::Tables, "unique index", true, Impact::Essential),
+        (CopyLevel::Full, "trigger", false, Impact::Pending),
+        (CopyLevel::Full, "trigger", true, Impact::Essential),
+        (CopyLevel::Full, "event trigger", false, Impact::Essential),
+        (CopyLevel::Full, "index", true, Impact::Minor),
     ] {
         let differences = survey(level, &[item(kind, "x", "")], &[]).differences(is_finished);
         assert_eq!(differences[0].impact, expected, "{level:?} {kind}");
@@ -67,7 +71,7 @@ fn a_missing_object_matters_unless_the_level_leaves_it_out() {
 fn an_object_is_dropped_only_if_highwater_created_it_and_its_dependents() {
     let items = [item("function", "f", ""), item("view", "v", "")];
     for (existing, expected) in [(0..0, "DROP v; DROP f"), (0..1, ""), (1..2, "")] {
-        let mut survey = survey(Level::Full, &[], &items);
+        let mut survey = survey(CopyLevel::Full, &[], &items);
         survey.target.dependents.insert("f".to_owned(), vec!["v".to_owned()]);
         survey.ledger.claim(&items, &items[existing]);
         survey.ledger.settle(&items);

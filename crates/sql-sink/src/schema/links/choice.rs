@@ -5,7 +5,7 @@ use crate::schema::changes::{DdlChange, TableEditor};
 use crate::schema::model::{DefinedColumn, DefinedTable};
 use crate::schema::objects::is_large;
 use crate::schema::wanted::{TableTranslator, mysql_counter};
-use crate::sql::{Dialect as _, NARROWED};
+use crate::sql::{NARROWED, SinkDialect as _};
 use crate::types::{ColumnType, Engine, SqlType, declare};
 
 /// The most digits of a MySQL decimal.

@@ -11,7 +11,7 @@ use crate::schema::model::{
     DefinedColumn, DefinedTable, IndexOrConstraint, ObjectKind, OtherObject,
 };
 use crate::schema::text::{identifier, items, split, string_value, words};
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::types::Engine;
 
 /// Runs `SHOW CREATE` for `object` and returns the result row. The row is empty if the object does

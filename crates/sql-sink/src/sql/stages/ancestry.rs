@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use foldhash::{HashMap, HashSet};
 
 use super::link::changes_identities;
-use super::{Link, RowChange, TableColumns};
+use super::{OrderedChange, ReplayedKey, TableColumns};
 use crate::record::{Action, Row};
 use crate::sql::net::is_canonical;
-use crate::sql::{Binding, Column, KeyValues, Spelling};
+use crate::sql::{Binding, CharacterKinds, Column, KeyValues};
 use crate::types::SqlType;
 
 /// The limit on the ancestors of all changes together, which a deep tree multiplies.
@@ -39,7 +39,7 @@ pub(crate) struct ParentLookup {
 /// The references between the rows of a batch and their ancestors.
 #[derive(Default)]
 pub(crate) struct Ancestry<'a> {
-    links: &'a [Link],
+    links: &'a [ReplayedKey],
     /// The lists of columns that identify rows: keys, and the columns that links reference.
     identities: Vec<TableColumns>,
     /// The number of each row, by the index of an identity and the folded values.
@@ -56,7 +56,7 @@ pub(crate) struct Ancestry<'a> {
 
 impl<'a> Ancestry<'a> {
     /// Collects the references that `changes` show.
-    pub(crate) fn new(links: &'a [Link], changes: &[RowChange<'_>]) -> Option<Self> {
+    pub(crate) fn new(links: &'a [ReplayedKey], changes: &[OrderedChange<'_>]) -> Option<Self> {
         if !links.iter().all(has_equal_types) || changes_identities(links, changes) {
             return None;
         }
@@ -72,7 +72,7 @@ impl<'a> Ancestry<'a> {
     }
 
     /// Returns the numbers of the changed row.
-    fn add_change(&mut self, change: &RowChange<'_>) -> Option<Vec<usize>> {
+    fn add_change(&mut self, change: &OrderedChange<'_>) -> Option<Vec<usize>> {
         let links = self.links;
         let binding = change.binding;
         let key = record_key(binding)?;
@@ -222,7 +222,7 @@ impl<'a> Ancestry<'a> {
 }
 
 /// Returns true if the child's values can be looked up in the parent's columns.
-fn has_equal_types(link: &Link) -> bool {
+fn has_equal_types(link: &ReplayedKey) -> bool {
     let is_equal = |(child, parent): (&Column, &Column)| match (child.kind, parent.kind) {
         (SqlType::Text(_), SqlType::Text(_)) => true,
         _ => child.kind == parent.kind,
@@ -256,7 +256,7 @@ fn fold(column: &Column, text: &str) -> Option<String> {
         SqlType::Integer(_) | SqlType::Decimal(_) | SqlType::Uuid | SqlType::Binary(_) => {
             is_canonical(column, &folded)
         }
-        SqlType::Text(_) => !Spelling::of(text).has_other,
+        SqlType::Text(_) => !CharacterKinds::of(text).has_other,
         _ => false,
     };
     if is_decidable { Some(folded) } else { None }

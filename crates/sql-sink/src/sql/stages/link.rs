@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_connector::KeyAction;
 
-use super::RowChange;
+use super::OrderedChange;
 use crate::sql::{Column, Table};
 
 /// Some columns of a target table.
@@ -43,7 +43,7 @@ impl TableColumns {
 
 /// A foreign key whose actions the sink replays.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Link {
+pub(crate) struct ReplayedKey {
     pub(crate) child: TableColumns,
     pub(crate) parent: TableColumns,
     pub(crate) on_delete: KeyAction,
@@ -52,9 +52,10 @@ pub(crate) struct Link {
 
 /// Returns true if an action can change the values by which another action, or one of `changes`,
 /// finds its rows. The stored rows then do not show which changes depend on each other.
-pub(super) fn changes_identities(links: &[Link], changes: &[RowChange<'_>]) -> bool {
+pub(super) fn changes_identities(links: &[ReplayedKey], changes: &[OrderedChange<'_>]) -> bool {
     let setting = setting_links(links, changes);
-    let is_referenced = |link: &Link| links.iter().any(|next| next.parent.overlaps(&link.child));
+    let is_referenced =
+        |link: &ReplayedKey| links.iter().any(|next| next.parent.overlaps(&link.child));
 
     for at in &setting {
         let link = &links[*at];
@@ -83,7 +84,7 @@ pub(super) fn changes_identities(links: &[Link], changes: &[RowChange<'_>]) -> b
 }
 
 /// Returns the indexes of the links whose actions may set columns of child rows.
-fn setting_links(links: &[Link], changes: &[RowChange<'_>]) -> Vec<usize> {
+fn setting_links(links: &[ReplayedKey], changes: &[OrderedChange<'_>]) -> Vec<usize> {
     let parents = changes.iter().filter_map(|change| change.parent.as_ref());
     let updates = parents.filter(|parent| parent.is_update);
     let mut first: Vec<_> = updates.flat_map(|it| &it.old_values).map(|(at, _)| *at).collect();
@@ -98,9 +99,9 @@ fn setting_links(links: &[Link], changes: &[RowChange<'_>]) -> Vec<usize> {
 
 /// Extends `found` with every link to which one of its links leads, directly or indirectly.
 fn reached(
-    links: &[Link],
+    links: &[ReplayedKey],
     mut found: Vec<usize>,
-    leads_to: impl Fn(&Link, &Link) -> bool,
+    leads_to: impl Fn(&ReplayedKey, &ReplayedKey) -> bool,
 ) -> Vec<usize> {
     let mut visited = 0;
     while let Some(link) = found.get(visited).map(|at| &links[*at]) {

@@ -13,13 +13,13 @@ mod link;
 use foldhash::{HashMap, HashMapExt as _, HashSet};
 
 pub(crate) use ancestry::{Ancestry, Footprint};
-pub(crate) use link::{Link, TableColumns};
+pub(crate) use link::{ReplayedKey, TableColumns};
 
 use super::{Binding, Coupling};
 use crate::record::{Action, TableName};
 
 /// A row change, in the order of the source.
-pub(crate) struct RowChange<'a> {
+pub(crate) struct OrderedChange<'a> {
     pub(crate) binding: &'a Binding,
     pub(crate) action: &'a Action,
     pub(crate) parent: Option<ParentEffect>,
@@ -58,7 +58,7 @@ struct Claims<'a> {
 }
 
 impl<'a> Claims<'a> {
-    fn of(change: &RowChange<'a>, is_in_family: bool, footprint: Option<&Footprint>) -> Self {
+    fn of(change: &OrderedChange<'a>, is_in_family: bool, footprint: Option<&Footprint>) -> Self {
         let mut claims = Self::default();
         if let Some(footprint) = footprint {
             claims.written.extend(footprint.own.iter().copied().map(OrderedResource::Row));
@@ -80,7 +80,7 @@ impl<'a> Claims<'a> {
     }
 }
 
-impl RowChange<'_> {
+impl OrderedChange<'_> {
     fn deletes_parent(&self) -> bool {
         self.parent.as_ref().is_some_and(|parent| !parent.is_update)
     }
@@ -104,7 +104,7 @@ impl RowChange<'_> {
 /// `family` has the tables that trigger or receive an action. Without `footprints`, the changes of
 /// those tables keep their order.
 pub(crate) fn stages(
-    changes: &[RowChange<'_>],
+    changes: &[OrderedChange<'_>],
     family: &HashSet<TableName>,
     footprints: Option<&[Footprint]>,
 ) -> Vec<Vec<usize>> {

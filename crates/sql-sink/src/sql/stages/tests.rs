@@ -137,7 +137,7 @@ type Rows = Vec<(usize, Values)>;
 
 struct Database {
     bindings: Vec<Binding>,
-    links: Vec<Link>,
+    links: Vec<ReplayedKey>,
 }
 
 impl Database {
@@ -151,7 +151,12 @@ impl Database {
         };
         let mut links = Vec::new();
         for ((child, parent), &(on_delete, on_update)) in FOREIGN_KEYS.into_iter().zip(actions) {
-            links.push(Link { child: end(child), parent: end(parent), on_delete, on_update });
+            links.push(ReplayedKey {
+                child: end(child),
+                parent: end(parent),
+                on_delete,
+                on_update,
+            });
         }
         Self { bindings, links }
     }
@@ -167,7 +172,7 @@ impl Database {
                 continue;
             }
 
-            let Link { on_delete, on_update, .. } = self.links[link];
+            let ReplayedKey { on_delete, on_update, .. } = self.links[link];
             let action = if new.is_some() { on_update } else { on_delete };
             match action {
                 KeyAction::None => {}
@@ -229,7 +234,7 @@ impl Database {
             let acts = !old_values.is_empty();
             let effect = ParentEffect { group, is_update: event.new.is_some(), old_values };
             let binding = &self.bindings[event.table];
-            changes.push(RowChange { binding, action, parent: acts.then_some(effect) });
+            changes.push(OrderedChange { binding, action, parent: acts.then_some(effect) });
         }
 
         let family = self.bindings[..OTHER].iter().map(|it| it.table.name.clone()).collect();
@@ -237,7 +242,7 @@ impl Database {
         (stages(&changes, &family, footprints.as_deref()), footprints.is_some())
     }
 
-    fn footprints(&self, stored: &Rows, changes: &[RowChange<'_>]) -> Option<Vec<Footprint>> {
+    fn footprints(&self, stored: &Rows, changes: &[OrderedChange<'_>]) -> Option<Vec<Footprint>> {
         let mut ancestry = Ancestry::new(&self.links, changes)?;
         loop {
             let lookups = ancestry.take_lookups();

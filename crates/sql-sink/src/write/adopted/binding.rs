@@ -8,9 +8,9 @@ use std::sync::Arc;
 use highwater_connector::schema_topic;
 
 use crate::error::Result;
-use crate::evolve::{Mapping, Member};
-use crate::record::{Action, Partition, SOURCE_PARTITION, Shape};
-use crate::sql::{Dialect as _, ValueList};
+use crate::evolve::{MappedPartition, TableMapping};
+use crate::record::{Action, MergedPartition, SOURCE_PARTITION, Shape};
+use crate::sql::{SinkDialect as _, ValueList};
 use crate::target::is_own_table;
 use crate::write::Entry;
 use crate::write::migration::link_existing_table;
@@ -97,8 +97,8 @@ async fn bind_partition(
     let Some(table) = table else { return Ok(()) };
     bind_table(session, tables, &root.keyed_for(&table.keys)).await?;
 
-    let mut mapping = Mapping::new(&partition.id, shape);
-    mapping.member = Some(Member { partition: partition.clone(), sequence });
+    let mut mapping = TableMapping::new(&partition.id, shape);
+    mapping.member = Some(MappedPartition { partition: partition.clone(), sequence });
     mapping.mark_adopted();
     tables.mappings.store(session, &mapping).await?;
 
@@ -109,7 +109,7 @@ async fn bind_partition(
 async fn list_values(
     session: &mut WriteSession,
     mappings: &mut MappingStore,
-    partition: &Partition,
+    partition: &MergedPartition,
 ) -> Result<()> {
     let Some(list) = ValueList::of(&session.settings.connector, partition) else { return Ok(()) };
     let Some(mut root) = mappings.get(&partition.root).cloned() else { return Ok(()) };

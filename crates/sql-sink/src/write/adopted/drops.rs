@@ -3,7 +3,7 @@
 use highwater_connector::Retry;
 
 use crate::error::Result;
-use crate::evolve::{HeldDrop, Mapping};
+use crate::evolve::{HeldDrop, TableMapping};
 use crate::settings::DROP_CONSENT;
 use crate::sql::Table;
 use crate::write::migration::SchemaEditor;
@@ -94,7 +94,7 @@ impl HeldDrops {
 }
 
 fn pending_drops(mappings: &MappingStore) -> Vec<HeldDrop> {
-    mappings.iter().flat_map(Mapping::held_drops).collect()
+    mappings.iter().flat_map(TableMapping::held_drops).collect()
 }
 
 async fn run_drop(

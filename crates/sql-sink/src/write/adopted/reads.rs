@@ -6,7 +6,7 @@
 use highwater_cdc::internal::ReadReason;
 
 use crate::error::Result;
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::record::Action;
 use crate::settings::Settings;
 use crate::sql::Binding;
@@ -32,8 +32,8 @@ pub(crate) fn may_remove_adopted(
     settings.sweeps && !has_consent && adopted_mapping(mappings, binding).is_some()
 }
 
-fn adopted_mapping<'a>(mappings: &'a MappingStore, binding: &Binding) -> Option<&'a Mapping> {
-    let is_written = |mapping: &&Mapping| match binding.shape.partition() {
+fn adopted_mapping<'a>(mappings: &'a MappingStore, binding: &Binding) -> Option<&'a TableMapping> {
+    let is_written = |mapping: &&TableMapping| match binding.shape.partition() {
         Some(partition) => mapping.id == partition.id,
         None => mapping.table == binding.shape.table,
     };
@@ -52,7 +52,7 @@ pub(crate) async fn hold_before_mark(
     let Some((binding, action)) = mark.action() else { return Ok(()) };
     let Some(own) = adopted_mapping(&tables.mappings, binding).cloned() else { return Ok(()) };
     let occasion = format!("{} {}", mark.record.offset, mark.record.timestamp);
-    let held = Mapping::held(&own.wanted, &occasion);
+    let held = TableMapping::held(&own.wanted, &occasion);
 
     editor.begin(session, is_open).await?;
 
@@ -95,8 +95,8 @@ async fn hold_departed(
     session: &mut WriteSession,
     tables: &mut TargetTables,
     editor: &mut SchemaEditor,
-    mut own: Mapping,
-    mut held: Mapping,
+    mut own: TableMapping,
+    mut held: TableMapping,
 ) -> Result<()> {
     editor.isolate(session, &own.table, false).await?;
     session.target.move_state(&own.table, None, None).await?;

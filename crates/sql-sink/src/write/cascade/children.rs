@@ -6,8 +6,8 @@ use std::sync::Arc;
 use highwater_connector::CascadeColumn;
 
 use crate::error::Result;
-use crate::evolve::Mapping;
-use crate::record::{Action, DELETED, ForeignKey, ParentChange, Shape};
+use crate::evolve::TableMapping;
+use crate::record::{Action, DELETED, ParentChange, Shape, SourceForeignKey};
 use crate::settings::{Settings, WriteMode};
 use crate::sql::{ChildRows, Column, ParentRows, Table};
 use crate::target::{CopyEvent, CopyName};
@@ -20,7 +20,7 @@ pub(super) struct ChildTable {
     pub(super) table: Arc<Table>,
     /// The child table's stored column mapping. `None` if the sink has written no record of the
     /// table since the source supplied table ids.
-    mapping: Option<Mapping>,
+    mapping: Option<TableMapping>,
     /// Whether the table may also have rows of another source table, which no action may change.
     pub(super) is_shared: bool,
     name: CopyName,
@@ -50,7 +50,7 @@ impl ChildTable {
     pub(super) fn referenced(
         &self,
         settings: &Settings,
-        key: &ForeignKey,
+        key: &SourceForeignKey,
     ) -> Option<ParentRows<'_>> {
         let columns = self.columns(settings, &key.source.parent_columns)?;
         Some(ParentRows { table: &self.table, columns })
@@ -58,7 +58,11 @@ impl ChildTable {
 
     /// Returns the builder of SQL statements for the child rows of the foreign key `key`. Returns
     /// `None` if the target table lacks a column that the statements need.
-    pub(super) fn rows(&self, settings: &Settings, key: &ForeignKey) -> Option<ChildRows<'_>> {
+    pub(super) fn rows(
+        &self,
+        settings: &Settings,
+        key: &SourceForeignKey,
+    ) -> Option<ChildRows<'_>> {
         let columns = self.columns(settings, &key.source.columns)?;
         let is_soft = settings.write_mode == WriteMode::SoftDelete;
         if is_soft {
@@ -73,7 +77,7 @@ impl ChildTable {
 pub(super) async fn find_child(
     session: &mut WriteSession,
     tables: &mut TargetTables,
-    key: &ForeignKey,
+    key: &SourceForeignKey,
     is_trail: bool,
 ) -> Result<Option<ChildTable>> {
     let mapping = match tables.mappings.get(&key.mapping_id).cloned() {
@@ -110,7 +114,7 @@ async fn find_unmapped_child(
     let table = tables.cache.describe(&mut session.target, &name.table).await?;
     let Some(table) = table else { return Ok(None) };
 
-    let is_other = |other: &Mapping| {
+    let is_other = |other: &TableMapping| {
         other.table == name.table && !other.is_dropped && other.origin != shape.source
     };
     let mut is_shared = tables.mappings.iter().any(is_other);
@@ -159,13 +163,16 @@ pub(super) async fn report_children(
 }
 
 /// Returns true if `key` refers to the child table of `other`.
-pub(super) fn is_parent(other: &ForeignKey, key: &ForeignKey) -> bool {
+pub(super) fn is_parent(other: &SourceForeignKey, key: &SourceForeignKey) -> bool {
     other.source.table_id == key.source.parent_id
 }
 
 /// Returns the target table and columns that the foreign key `key` references, if `entry` changes
 /// that table.
-pub(super) fn changed_parent<'a>(entry: &'a Entry, key: &ForeignKey) -> Option<ParentRows<'a>> {
+pub(super) fn changed_parent<'a>(
+    entry: &'a Entry,
+    key: &SourceForeignKey,
+) -> Option<ParentRows<'a>> {
     let binding = entry.binding.as_deref()?;
     let change = entry.parent_change.as_deref()?;
     if change.cascades.table_id != key.source.parent_id {

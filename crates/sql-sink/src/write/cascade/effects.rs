@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use highwater_connector::{CascadeColumn, KeyAction};
 
-use crate::record::{Cascades, Cell, ForeignKey, ParentChange, Row};
+use crate::record::{Cascades, Cell, ParentChange, Row, SourceForeignKey};
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 use crate::sql::{Binding, KeyValues};
 use crate::write::Entry;
@@ -123,7 +123,7 @@ pub(super) fn first_effects(
 /// by deleting or updating its child rows.
 pub(super) fn next_keys(cascades: &Cascades, effect: &KeyEffect) -> Vec<usize> {
     let key = &cascades.keys[effect.key].source;
-    let acts = |ForeignKey { source: next, .. }: &ForeignKey| match effect.values {
+    let acts = |SourceForeignKey { source: next, .. }: &SourceForeignKey| match effect.values {
         None => next.on_delete != KeyAction::None,
         Some(_) => {
             next.on_update != KeyAction::None
@@ -176,7 +176,7 @@ mod tests {
     use crate::write::test_support::{binding, delete, identity, row, settings, shape};
 
     /// Returns a foreign key from the column `column` of `child` to the column 1 of `parent`.
-    fn key(parent: &str, child: &str, column: &str, action: KeyAction) -> ForeignKey {
+    fn key(parent: &str, child: &str, column: &str, action: KeyAction) -> SourceForeignKey {
         let columns = |id: &str| vec![CascadeColumn { id: id.to_owned(), name: String::new() }];
         let source = Cascade {
             parent_id: parent.to_owned(),
@@ -187,7 +187,11 @@ mod tests {
             on_update: action,
             ..Cascade::default()
         };
-        ForeignKey { source, mapping_id: child.to_owned(), child: shape(child, identity(child)) }
+        SourceForeignKey {
+            source,
+            mapping_id: child.to_owned(),
+            child: shape(child, identity(child)),
+        }
     }
 
     /// Returns the keys from `orders` to `users` and from `notes` to `orders`. `column` is the column

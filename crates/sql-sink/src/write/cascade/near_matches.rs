@@ -5,12 +5,12 @@
 //! parent, and its foreign key value resembles the key of the changed parent.
 //!
 //! The search scans the child table. It is skipped if the kinds of characters in the foreign key
-//! columns ([`Spelling`]) rule out such rows.
+//! columns ([`CharacterKinds`]) rule out such rows.
 
 use highwater_connector::Retry;
 
 use crate::error::Result;
-use crate::sql::{ChildRows, Column, KeyValues, ParentRows, Spelling};
+use crate::sql::{CharacterKinds, ChildRows, Column, KeyValues, ParentRows};
 use crate::target::Target;
 use crate::types::Engine;
 use crate::write::tables::ColumnSpellings;
@@ -76,12 +76,12 @@ impl NearMatchSearch<'_> {
 
             // The column is about to hold the new value, but need not hold those of the parents.
             if let Some(text) = values.and_then(|values| values.get(at)?.as_deref()) {
-                spelling |= Spelling::of(text);
+                spelling |= CharacterKinds::of(text);
             }
             spellings.set(table, &column.name, spelling);
 
             for text in parents.iter().filter_map(|parent| parent.get(at)) {
-                spelling |= Spelling::of(text);
+                spelling |= CharacterKinds::of(text);
             }
             is_ambiguous |= spelling.is_ambiguous();
         }
@@ -93,11 +93,11 @@ async fn scan_spelling(
     target: &mut Target,
     rows: &ChildRows<'_>,
     column: &Column,
-) -> Result<Spelling> {
+) -> Result<CharacterKinds> {
     let flags = target.query(&rows.spelling(column)).await?.concat();
     let is_set = |at: usize| flags.get(at).is_some_and(|flag| flag == "1");
 
-    Ok(Spelling {
+    Ok(CharacterKinds {
         has_upper: is_set(0),
         has_lower: is_set(1),
         has_other: is_set(2),

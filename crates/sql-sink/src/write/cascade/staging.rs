@@ -10,10 +10,10 @@ use super::children::{ChildTable, changed_parent, find_child, is_parent};
 use super::effects::referenced_values;
 use super::write_with_actions;
 use crate::error::Result;
-use crate::record::{ForeignKey, ParentChange, TableName};
+use crate::record::{ParentChange, SourceForeignKey, TableName};
 use crate::settings::Settings;
 use crate::sql::{
-    Ancestry, ChildRows, Coupling, Footprint, Link, MAX_KEYS, ParentEffect, RowChange,
+    Ancestry, ChildRows, Coupling, Footprint, MAX_KEYS, OrderedChange, ParentEffect, ReplayedKey,
     TableColumns, stages,
 };
 use crate::write::Entry;
@@ -35,7 +35,7 @@ const MAX_FOUND_ROWS: usize = 20 * MAX_KEYS;
 #[derive(Default)]
 struct KeyFamily {
     tables: HashSet<TableName>,
-    links: Vec<Link>,
+    links: Vec<ReplayedKey>,
     /// For each group of similar parent changes, the index in `links` of each of its foreign keys.
     link_indexes: Vec<Vec<Option<usize>>>,
     /// Whether a key or a value is unknown, so that `links` does not show every dependency.
@@ -64,9 +64,9 @@ fn columns_of(
 fn link_of(
     settings: &Settings,
     entry: &Entry,
-    key: &ForeignKey,
-    copies: &[(&ForeignKey, Option<ChildTable>)],
-) -> Option<Link> {
+    key: &SourceForeignKey,
+    copies: &[(&SourceForeignKey, Option<ChildTable>)],
+) -> Option<ReplayedKey> {
     let (_, child) = copies.iter().find(|(other, _)| std::ptr::eq(*other, key))?;
     let child = child.as_ref().filter(|child| !child.is_shared)?;
 
@@ -85,11 +85,11 @@ fn link_of(
     let is_whole = child.columns.len() == parent.columns.len();
     let on_delete = key.source.on_delete;
     let on_update = key.source.on_update;
-    is_whole.then_some(Link { child, parent, on_delete, on_update })
+    is_whole.then_some(ReplayedKey { child, parent, on_delete, on_update })
 }
 
 impl KeyFamily {
-    fn add_link(&mut self, link: Link) -> usize {
+    fn add_link(&mut self, link: ReplayedKey) -> usize {
         let known = self.links.iter().position(|other| *other == link);
         known.unwrap_or_else(|| {
             self.links.push(link);
@@ -158,7 +158,7 @@ impl KeyFamily {
     async fn read_footprints(
         &self,
         session: &mut WriteSession,
-        changes: &[RowChange<'_>],
+        changes: &[OrderedChange<'_>],
     ) -> Result<Option<Vec<Footprint>>> {
         if self.has_gaps {
             return Ok(None);
@@ -259,11 +259,11 @@ async fn plan_stages(
             }
             parent = Some(family.effect(&settings, entry, change, group));
         }
-        changes.push(RowChange { binding, action, parent });
+        changes.push(OrderedChange { binding, action, parent });
         positions.push(at);
     }
 
-    if family.has_triggers || changes.iter().any(RowChange::has_unknown_effects) {
+    if family.has_triggers || changes.iter().any(OrderedChange::has_unknown_effects) {
         return Ok(Vec::new());
     }
 

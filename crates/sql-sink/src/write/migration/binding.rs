@@ -10,9 +10,9 @@ use super::copies::match_existing_columns;
 use super::placement::place;
 use super::{BindMode, Placement, SchemaEditor, follows_tables, not_settled};
 use crate::error::{Result, SinkError, bad_record, code, retry, stop};
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::record::{Action, Change, Shape};
-use crate::settings::{Evolution, InsertMode, Settings, WriteMode};
+use crate::settings::{EvolutionMode, InsertMode, Settings, WriteMode};
 use crate::sql::{Binding, Table, ValueList, alterations, creation};
 use crate::target::{CopyEvent, Defect, Target, is_own_table};
 use crate::types::Engine;
@@ -212,7 +212,7 @@ async fn table_for(
     editor: &mut SchemaEditor,
     shape: &Shape,
     action: &Action,
-    mapping: Option<&mut Mapping>,
+    mapping: Option<&mut TableMapping>,
     is_open: bool,
 ) -> Result<Option<Arc<Table>>> {
     let settings = Arc::clone(&session.settings);
@@ -277,7 +277,7 @@ async fn announce_creation(
     session: &mut WriteSession,
     tables: &mut TargetTables,
     shape: &Shape,
-    mapping: Option<&mut Mapping>,
+    mapping: Option<&mut TableMapping>,
 ) -> Result<()> {
     if let Some(schema) = &shape.table.schema {
         session.target.ensure_schema(schema).await?;
@@ -333,7 +333,7 @@ fn creates_table(settings: &Settings, action: &Action) -> bool {
     match action {
         // An empty table is created when its snapshot ends.
         Action::SnapshotEnd => settings.creates_tables,
-        Action::Alter => settings.evolution == Evolution::Follow,
+        Action::Alter => settings.evolution == EvolutionMode::Follow,
         Action::Delete(_) | Action::Truncate | Action::SnapshotBegin | Action::Gap => false,
         _ => true,
     }
@@ -366,7 +366,7 @@ fn unplaced_tombstone(record: &LogRecord) -> Option<Box<SinkError>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::Identity;
+    use crate::record::SourceIdentity;
     use crate::write::test_support::{identity, row, settings, shape};
 
     #[test]
@@ -390,8 +390,8 @@ mod tests {
     fn only_the_name_that_the_target_gets_must_be_valid() {
         let long = "p".repeat(70);
         let root = Some(shape("orders", identity("1")));
-        let partition = shape(&long, Identity { root, ..identity("2") });
-        let dropped = shape(&long, Identity { is_dropped: true, ..identity("2") });
+        let partition = shape(&long, SourceIdentity { root, ..identity("2") });
+        let dropped = shape(&long, SourceIdentity { is_dropped: true, ..identity("2") });
         let basic = settings(&[("schema.evolution", "basic")]);
 
         assert!(check_written_names(&settings(&[]), &partition).is_ok());

@@ -7,7 +7,7 @@ use super::defaults::DefaultFiller;
 use super::steps::StepRunner;
 use super::{Placement, PlacementRequest, SchemaEditor, follows_tables, not_settled};
 use crate::error::Result;
-use crate::evolve::{Mapping, Planner, Step};
+use crate::evolve::{EvolutionPlanner, EvolutionStep, TableMapping};
 use crate::record::{Action, SOURCE_PARTITION, source_table};
 use crate::write::session::WriteSession;
 use crate::write::tables::TargetTables;
@@ -23,7 +23,7 @@ pub(super) async fn follow_columns(
     tables: &mut TargetTables,
     editor: &mut SchemaEditor,
     request: PlacementRequest<'_>,
-    mut mapping: Mapping,
+    mut mapping: TableMapping,
 ) -> Result<Placement> {
     let PlacementRequest { shape, identity, action, .. } = request;
     let settings = Arc::clone(&session.settings);
@@ -56,8 +56,14 @@ pub(super) async fn follow_columns(
         }
 
         let is_ddl = *action == Action::Alter;
-        let planner =
-            Planner { settings: &settings, collation, shape, identity, table: &table, is_ddl };
+        let planner = EvolutionPlanner {
+            settings: &settings,
+            collation,
+            shape,
+            identity,
+            table: &table,
+            is_ddl,
+        };
         let step = if is_passive {
             let late_drop = planner.late_drop(&mut mapping);
             if is_outdated { None } else { late_drop }
@@ -80,7 +86,7 @@ pub(super) async fn follow_columns(
             return Ok(mapped(request, mapping, is_passive));
         };
 
-        if let Step::AddKey { names } = &mut step {
+        if let EvolutionStep::AddKey { names } = &mut step {
             editor.follower.order_key(&settings, shape, names).await;
         }
 
@@ -99,12 +105,12 @@ pub(super) async fn follow_columns(
 
 /// Returns true if a newer description has been applied. Per-table topics have no order across
 /// partitions, so an older description can come later.
-fn is_outdated(request: PlacementRequest<'_>, mapping: &Mapping) -> bool {
+fn is_outdated(request: PlacementRequest<'_>, mapping: &TableMapping) -> bool {
     !request.identity.is_trail && request.identity.revision < mapping.revision
 }
 
 /// Returns true if a record's description may be outdated, so that it must not alter the table.
-fn is_passive(request: PlacementRequest<'_>, mapping: &Mapping) -> bool {
+fn is_passive(request: PlacementRequest<'_>, mapping: &TableMapping) -> bool {
     let needs_partition_column = request.shape.column_by_id(SOURCE_PARTITION).is_some()
         && mapping.column(SOURCE_PARTITION).is_none();
     if mapping.columns.is_empty() || needs_partition_column {
@@ -131,8 +137,8 @@ fn begins_rebuild(session: &WriteSession, request: PlacementRequest<'_>) -> bool
 async fn discard_exposed(
     session: &mut WriteSession,
     editor: &mut SchemaEditor,
-    planner: &Planner<'_>,
-    mapping: &mut Mapping,
+    planner: &EvolutionPlanner<'_>,
+    mapping: &mut TableMapping,
 ) -> Result<()> {
     let engine = session.engine();
     for id in &planner.identity.exposed {
@@ -140,10 +146,10 @@ async fn discard_exposed(
         let Some(column) = column.filter(|column| !column.is_generated) else { continue };
 
         if !column.is_nullable {
-            let relax = Step::Relax { name: column.name.clone() };
+            let relax = EvolutionStep::Relax { name: column.name.clone() };
             editor.alter_or_stop(session, &relax.sql(planner)).await?;
         }
-        let clear = Step::Clear { name: column.name.clone() };
+        let clear = EvolutionStep::Clear { name: column.name.clone() };
         editor.alter_or_stop(session, &clear.sql(planner)).await?;
 
         if planner.shape.column_by_id(id).is_some() {
@@ -156,7 +162,7 @@ async fn discard_exposed(
 /// Returns the placement of a record whose target table needs no further schema change.
 ///
 /// If `is_passive` is true, the record's description is not recorded in the mapping as applied.
-fn mapped(request: PlacementRequest<'_>, mut mapping: Mapping, is_passive: bool) -> Placement {
+fn mapped(request: PlacementRequest<'_>, mut mapping: TableMapping, is_passive: bool) -> Placement {
     let PlacementRequest { shape, identity, action, .. } = request;
     if !is_passive {
         // Partitions have revisions of their own, and only per-table topics need them.
@@ -173,11 +179,11 @@ fn mapped(request: PlacementRequest<'_>, mut mapping: Mapping, is_passive: bool)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::Identity;
+    use crate::record::SourceIdentity;
     use crate::write::migration::BindMode;
     use crate::write::test_support::{identity, mapping, row, shape};
 
-    fn may_alter(identity: Identity, action: &Action, mapping: &Mapping) -> bool {
+    fn may_alter(identity: SourceIdentity, action: &Action, mapping: &TableMapping) -> bool {
         let shape = shape("orders", identity);
         !is_passive(PlacementRequest::for_test(&shape, action, BindMode::Probe), mapping)
     }
@@ -185,7 +191,7 @@ mod tests {
     #[test]
     fn a_mark_alters_a_table_only_in_a_new_generation() {
         let orders = mapping("1", "orders");
-        let reset = Identity { generation: "second".to_owned(), ..identity("1") };
+        let reset = SourceIdentity { generation: "second".to_owned(), ..identity("1") };
 
         assert!(!may_alter(identity("1"), &Action::SnapshotBegin, &orders));
         assert!(may_alter(reset, &Action::SnapshotBegin, &orders));
@@ -194,8 +200,8 @@ mod tests {
 
     #[test]
     fn an_older_description_on_a_per_table_topic_alters_nothing() {
-        let orders = Mapping { revision: 5, ..mapping("1", "orders") };
-        let at = |revision| Identity { revision, is_trail: false, ..identity("1") };
+        let orders = TableMapping { revision: 5, ..mapping("1", "orders") };
+        let at = |revision| SourceIdentity { revision, is_trail: false, ..identity("1") };
         let upsert = Action::Upsert(row(["1", "1"]));
 
         assert!(!may_alter(at(4), &upsert, &orders));

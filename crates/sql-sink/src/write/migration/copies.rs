@@ -8,10 +8,10 @@ use highwater_connector::remedy::internal::DISCARDS;
 
 use super::{PlacementRequest, SchemaEditor, follows_tables};
 use crate::error::{Result, SinkError, code, stop};
-use crate::evolve::{Mapping, Planner, set_aside};
-use crate::record::{Action, Identity, Shape, TableName, source_table};
+use crate::evolve::{EvolutionPlanner, TableMapping, set_aside};
+use crate::record::{Action, Shape, SourceIdentity, TableName, source_table};
 use crate::settings::Settings;
-use crate::sql::{Dialect as _, Table, literal};
+use crate::sql::{SinkDialect as _, Table, literal};
 use crate::types::Engine;
 use crate::write::removal::is_written_by_another;
 use crate::write::session::WriteSession;
@@ -26,9 +26,9 @@ pub(crate) async fn link_existing_table(
     tables: &mut TargetTables,
     id: &str,
     before: &Shape,
-    stored: Option<Mapping>,
-) -> Result<Option<Mapping>> {
-    let mut mapping = stored.clone().unwrap_or_else(|| Mapping::new(id, before));
+    stored: Option<TableMapping>,
+) -> Result<Option<TableMapping>> {
+    let mut mapping = stored.clone().unwrap_or_else(|| TableMapping::new(id, before));
     if tables.mappings.is_taken(&mapping.table, id) {
         return Ok(stored);
     }
@@ -49,15 +49,16 @@ pub(crate) async fn link_existing_table(
 pub(super) fn match_existing_columns(
     session: &WriteSession,
     shape: &Shape,
-    identity: &Identity,
+    identity: &SourceIdentity,
     table: &Table,
-    mapping: &mut Mapping,
+    mapping: &mut TableMapping,
 ) {
     let settings = &*session.settings;
     let collation = session.target.collation();
 
     mapping.locate(settings.engine(), shape, table);
-    Planner { settings, collation, shape, identity, table, is_ddl: false }.match_columns(mapping);
+    EvolutionPlanner { settings, collation, shape, identity, table, is_ddl: false }
+        .match_columns(mapping);
 }
 
 /// Reads the definition of a mapping's target table, and corrects the mapping if somebody has
@@ -66,7 +67,7 @@ pub(super) async fn find_copy(
     session: &mut WriteSession,
     tables: &mut TargetTables,
     request: PlacementRequest<'_>,
-    mapping: &mut Mapping,
+    mapping: &mut TableMapping,
 ) -> Result<Option<Table>> {
     let found = session.target.describe(&mapping.table).await?;
     if found.as_ref().is_some_and(|table| mapping.recognizes(table) != Some(false)) {
@@ -105,7 +106,7 @@ pub(super) async fn find_copy(
 async fn record_move(
     session: &mut WriteSession,
     mappings: &mut MappingStore,
-    mapping: &mut Mapping,
+    mapping: &mut TableMapping,
     to: TableName,
     source: Option<&str>,
 ) -> Result<()> {
@@ -128,8 +129,8 @@ pub(super) async fn move_copy(
     tables: &mut TargetTables,
     editor: &mut SchemaEditor,
     request: PlacementRequest<'_>,
-    mut mapping: Mapping,
-) -> Result<Mapping> {
+    mut mapping: TableMapping,
+) -> Result<TableMapping> {
     let shape = request.shape;
     let name = &shape.table;
 
@@ -265,7 +266,7 @@ async fn vacate(
         && !mappings.contains(id)
         && (session.target.remembers(name).await? || session.schema_store().manages(name).await?)
     {
-        let replaced = Mapping::new(id, shape);
+        let replaced = TableMapping::new(id, shape);
         mappings.store(session, &replaced).await?;
         occupant = Some(replaced);
     }
@@ -323,10 +324,10 @@ pub(super) async fn claim_name(
     mappings: &mut MappingStore,
     editor: &mut SchemaEditor,
     request: PlacementRequest<'_>,
-    previous: Option<&Mapping>,
-) -> Result<Option<Mapping>> {
+    previous: Option<&TableMapping>,
+) -> Result<Option<TableMapping>> {
     let PlacementRequest { shape, identity, .. } = request;
-    let mut mapping = Mapping::new(&identity.table_id, shape);
+    let mut mapping = TableMapping::new(&identity.table_id, shape);
     if let Some(root) = &identity.root {
         mapping.is_split = true;
         record_split(session, mappings, root).await?;
@@ -343,7 +344,7 @@ pub(super) async fn claim_name(
             other.is_shared = true;
             mappings.store(session, &other).await?;
             if previous.is_some() {
-                mappings.store(session, &Mapping { is_shared: true, ..mapping }).await?;
+                mappings.store(session, &TableMapping { is_shared: true, ..mapping }).await?;
             }
             return Ok(None);
         }
@@ -375,7 +376,7 @@ pub(super) async fn claim_name(
 fn drops_inherited_columns(
     settings: &Settings,
     request: PlacementRequest<'_>,
-    other: &Mapping,
+    other: &TableMapping,
 ) -> bool {
     // In another generation, the new id may be that of the same table.
     let is_replaced = other.is_dropped || other.generation == request.identity.generation;
@@ -401,7 +402,8 @@ pub(super) async fn record_split(
         return Ok(());
     }
 
-    let mut mapping = Mapping { is_split: true, is_shared: true, ..Mapping::new(id, root) };
+    let mut mapping =
+        TableMapping { is_split: true, is_shared: true, ..TableMapping::new(id, root) };
     mapping.table = mapping.aside_name();
     mappings.store(session, &mapping).await
 }
@@ -414,15 +416,16 @@ mod tests {
 
     #[test]
     fn a_held_table_always_gives_way_and_a_dropped_one_is_taken_over() {
-        let new = shape("orders", Identity { replaces: Some("1".to_owned()), ..identity("2") });
+        let new =
+            shape("orders", SourceIdentity { replaces: Some("1".to_owned()), ..identity("2") });
         let request = PlacementRequest::for_test(&new, &Action::Alter, BindMode::Change);
         let vacates = |old| must_vacate(&settings(&[]), &MappingStore::of([old]), request);
-        let dropped = Mapping { is_dropped: true, ..mapping("1", "orders") };
+        let dropped = TableMapping { is_dropped: true, ..mapping("1", "orders") };
 
         assert!(vacates(mapping("1", "orders")));
         assert!(!vacates(mapping("1", "users")));
         assert!(!vacates(dropped.clone()));
-        assert!(vacates(Mapping { is_held: true, ..dropped }));
+        assert!(vacates(TableMapping { is_held: true, ..dropped }));
     }
 
     #[test]
@@ -432,7 +435,7 @@ mod tests {
             let request = PlacementRequest::for_test(&new, &Action::Alter, BindMode::Change);
             drops_inherited_columns(&settings, request, &mapping("1", "orders"))
         };
-        let reset = Identity { generation: "second".to_owned(), ..identity("2") };
+        let reset = SourceIdentity { generation: "second".to_owned(), ..identity("2") };
 
         assert!(drops(settings(&[]), identity("2")));
         assert!(!drops(settings(&[]), reset));

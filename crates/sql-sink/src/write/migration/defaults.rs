@@ -10,11 +10,11 @@ use highwater_connector::Retry;
 
 use super::SchemaEditor;
 use crate::error::Result;
-use crate::evolve::{Mapping, Planner, Step};
+use crate::evolve::{EvolutionPlanner, EvolutionStep, TableMapping};
 use crate::record::{Cell, Shape};
 use crate::sql::{
-    Binding, Column, Dialect as _, Table, addition, declared_type, literal, position, redefinition,
-    typed_literal,
+    Binding, Column, SinkDialect as _, Table, addition, declared_type, literal, position,
+    redefinition, typed_literal,
 };
 use crate::types::{ColumnType, Engine};
 use crate::write::Entry;
@@ -39,12 +39,12 @@ impl DefaultFiller {
         &mut self,
         session: &mut WriteSession,
         editor: &mut SchemaEditor,
-        planner: &Planner<'_>,
-        step: &Step,
-        mapping: &Mapping,
+        planner: &EvolutionPlanner<'_>,
+        step: &EvolutionStep,
+        mapping: &TableMapping,
     ) -> Result<bool> {
-        let Planner { settings, collation, identity, table, .. } = *planner;
-        if !settings.applies_defaults() || !matches!(step, Step::Extend(_)) {
+        let EvolutionPlanner { settings, collation, identity, table, .. } = *planner;
+        if !settings.applies_defaults() || !matches!(step, EvolutionStep::Extend(_)) {
             return Ok(false);
         }
 
@@ -98,10 +98,10 @@ impl DefaultFiller {
         &self,
         session: &mut WriteSession,
         editor: &mut SchemaEditor,
-        planner: &Planner<'_>,
-        mapping: &mut Mapping,
+        planner: &EvolutionPlanner<'_>,
+        mapping: &mut TableMapping,
     ) -> Result<()> {
-        let Planner { settings, collation, identity, table, .. } = *planner;
+        let EvolutionPlanner { settings, collation, identity, table, .. } = *planner;
 
         // A snapshot follows, or a gap record that finds the columns missing from `defaulted`.
         if !settings.applies_defaults() {
@@ -185,7 +185,7 @@ pub(crate) async fn has_defaults(
 fn missing_default_query(
     engine: Engine,
     binding: &Binding,
-    mapping: Option<&Mapping>,
+    mapping: Option<&TableMapping>,
     ids: &[String],
 ) -> Option<String> {
     let is_unproven = |id: &&String| mapping.is_none_or(|it| !it.defaulted.contains(id));
@@ -222,7 +222,7 @@ fn planned_column(engine: Engine, name: &str, declared: String) -> Column {
 
 /// Converts and checks the default of the shape's column `at` like a row's value.
 pub(crate) fn converted_default(
-    planner: &Planner<'_>,
+    planner: &EvolutionPlanner<'_>,
     at: usize,
     column: &Column,
     text: &str,
@@ -242,7 +242,7 @@ pub(crate) fn converted_default(
 
 /// Returns the result of [`converted_default`] as SQL.
 fn default_literal(
-    planner: &Planner<'_>,
+    planner: &EvolutionPlanner<'_>,
     at: usize,
     column: &Column,
     text: &str,
@@ -307,7 +307,7 @@ mod tests {
     #[test]
     fn only_defaults_that_the_mapping_does_not_prove_are_checked() {
         let orders = binding("orders");
-        let proven = Mapping { defaulted: vec!["2".to_owned()], ..mapping("1", "orders") };
+        let proven = TableMapping { defaulted: vec!["2".to_owned()], ..mapping("1", "orders") };
         let query = |mapping, id: &str| {
             missing_default_query(Engine::Postgres, &orders, mapping, &[id.to_owned()])
         };

@@ -6,11 +6,11 @@ use highwater_connector::{Generation, Parent};
 use super::drops::hold_rows;
 use super::{PlacementRequest, SchemaEditor};
 use crate::error::Result;
-use crate::evolve::{Mapping, Member};
-use crate::record::{Bound, Level, Membership, Partition, Shape};
+use crate::evolve::{MappedPartition, TableMapping};
+use crate::record::{Bound, Membership, MergedPartition, PartitionLevel, Shape};
 use crate::schema::partitions::departure;
 use crate::settings::Settings;
-use crate::sql::{Dialect as _, SnapshotKeys, Table, ValueList, literal};
+use crate::sql::{SinkDialect as _, SnapshotKeys, Table, ValueList, literal};
 use crate::types::Engine;
 use crate::write::removal::{bare_binding, clear_where, may_truncate};
 use crate::write::session::WriteSession;
@@ -23,18 +23,18 @@ pub(super) async fn leave_root(
     mappings: &mut MappingStore,
     editor: &mut SchemaEditor,
     request: PlacementRequest<'_>,
-    own: &mut Mapping,
+    own: &mut TableMapping,
 ) -> Result<bool> {
     let Some(member) = own.member.clone() else { return Ok(false) };
     let had_rows = remove_member(session, mappings, editor, request.shape, &member).await?;
     session.target.move_state(&member.partition.name, None, None).await?;
 
     let is_dropped = request.identity.is_dropped;
-    *own = Mapping {
+    *own = TableMapping {
         is_dropped,
         is_adopted: own.is_adopted,
         member: is_dropped.then_some(member),
-        ..Mapping::new(&own.id, request.shape)
+        ..TableMapping::new(&own.id, request.shape)
     };
     // Until it has a table, the name may be that of another copy.
     own.table = own.aside_name();
@@ -59,7 +59,7 @@ pub(super) async fn remove_by_bounds(
     let Some(root) = mappings.read(session, &root_id).await? else { return Ok(()) };
     let Some(table) = session.target.describe(&root.table).await? else { return Ok(()) };
 
-    let partition = Partition {
+    let partition = MergedPartition {
         id: String::new(),
         root: root_id,
         name: request.shape.table.clone(),
@@ -67,7 +67,7 @@ pub(super) async fn remove_by_bounds(
         levels: untracked_levels(&session.settings, &root, &table, parents),
         membership: Membership::Bounds,
     };
-    let member = Member { partition, sequence: u64::MAX };
+    let member = MappedPartition { partition, sequence: u64::MAX };
     remove_member(session, mappings, editor, request.shape, &member).await?;
     Ok(())
 }
@@ -75,17 +75,18 @@ pub(super) async fn remove_by_bounds(
 /// Returns the bounds that a partition had in `parents`, in terms of the columns of `table`.
 fn untracked_levels(
     settings: &Settings,
-    root: &Mapping,
+    root: &TableMapping,
     table: &Table,
     parents: &[Parent],
-) -> Vec<Level> {
+) -> Vec<PartitionLevel> {
     let column = |name: &str| {
         let name = if settings.keeps_case { name.to_owned() } else { name.to_lowercase() };
         let (id, column) = root.column_named(&name)?;
         Some((id.to_owned(), table.column(settings.engine(), column)?.kind))
     };
 
-    let mut levels: Vec<_> = parents.iter().map(|parent| Level::of(parent, column)).collect();
+    let mut levels: Vec<_> =
+        parents.iter().map(|parent| PartitionLevel::of(parent, column)).collect();
     for level in &mut levels {
         // The sink does not know the partitions beside a default partition.
         if level.bound == Bound::Default {
@@ -102,7 +103,7 @@ async fn remove_member(
     mappings: &mut MappingStore,
     editor: &mut SchemaEditor,
     shape: &Shape,
-    member: &Member,
+    member: &MappedPartition,
 ) -> Result<bool> {
     let partition = &member.partition;
     let root = mappings.read(session, &partition.root).await?;
@@ -127,7 +128,7 @@ async fn remove_member(
         if can_leave_with_rows(session, shape, &table, &scope).await? {
             free_name(session, mappings, editor, shape, &table, true).await?;
         }
-        let held = Mapping::held(&partition.name, &Generation::mint().to_string());
+        let held = TableMapping::held(&partition.name, &Generation::mint().to_string());
         hold_rows(session, mappings, editor, held, &table, &scope).await?;
     }
 
@@ -190,7 +191,7 @@ async fn free_name(
     let own = mappings.read(session, &identity.table_id).await?;
     let is_tracked = own.is_some_and(|own| own.member.is_some() || own.has_aside_name());
     let recorded = if identity.root.is_none() && is_tracked {
-        Mapping::new(&identity.table_id, shape).aside_name()
+        TableMapping::new(&identity.table_id, shape).aside_name()
     } else {
         name.clone()
     };

@@ -10,10 +10,10 @@ use highwater_connector::{Generation, Retry};
 use super::copies::find_copy;
 use super::{PlacementRequest, SchemaEditor, follows_tables};
 use crate::error::Result;
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::record::Shape;
 use crate::settings::Settings;
-use crate::sql::{Dialect as _, Table};
+use crate::sql::{SinkDialect as _, Table};
 use crate::types::Engine;
 use crate::write::removal::{bare_binding, empty_table, may_truncate};
 use crate::write::session::WriteSession;
@@ -26,7 +26,7 @@ pub(super) async fn drop_copy(
     tables: &mut TargetTables,
     editor: &mut SchemaEditor,
     request: PlacementRequest<'_>,
-    mut mapping: Mapping,
+    mut mapping: TableMapping,
 ) -> Result<()> {
     let mut is_held = false;
     if mapping.is_adopted && follows_drops(&session.settings, request) {
@@ -57,7 +57,7 @@ pub(super) async fn discard_copy(
     tables: &mut TargetTables,
     editor: &mut SchemaEditor,
     request: PlacementRequest<'_>,
-    mapping: &mut Mapping,
+    mapping: &mut TableMapping,
 ) -> Result<bool> {
     let is_known = tables.mappings.contains(&mapping.id);
     if !is_known && tables.mappings.occupant(&mapping.table, &mapping.id).is_some() {
@@ -83,7 +83,7 @@ pub(super) async fn discard_copy(
     let had_rows = session.has_rows(&table).await?;
     // The rows of a table that has become a partition return only with its snapshot.
     if mapping.is_adopted {
-        let held = Mapping::held(&mapping.wanted, &Generation::mint().to_string());
+        let held = TableMapping::held(&mapping.wanted, &Generation::mint().to_string());
         hold_rows(session, &mut tables.mappings, editor, held, &table, "TRUE").await?;
     }
 
@@ -107,7 +107,7 @@ pub(super) async fn discard_copy(
 async fn try_to_drop(
     session: &mut WriteSession,
     editor: &mut SchemaEditor,
-    mapping: &Mapping,
+    mapping: &TableMapping,
     table: &Table,
 ) -> Result<bool> {
     if !editor.prepare_drop(session, mapping, table).await? {
@@ -127,7 +127,7 @@ pub(crate) async fn hold_rows(
     session: &mut WriteSession,
     mappings: &mut MappingStore,
     editor: &mut SchemaEditor,
-    mut held: Mapping,
+    mut held: TableMapping,
     table: &Table,
     condition: &str,
 ) -> Result<()> {
@@ -158,6 +158,6 @@ fn follows_drops(settings: &Settings, request: PlacementRequest<'_>) -> bool {
 
 /// Returns `shape` under the present name of its copy. The name in the record may belong to another
 /// table by now.
-fn under_current_name(shape: &Shape, mapping: &Mapping) -> Arc<Shape> {
+fn under_current_name(shape: &Shape, mapping: &TableMapping) -> Arc<Shape> {
     shape.modified(|shape| shape.table.clone_from(&mapping.table))
 }

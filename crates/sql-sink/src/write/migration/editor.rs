@@ -6,10 +6,10 @@
 use highwater_connector::Retry;
 
 use crate::error::{Result, SinkError};
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::record::{Action, TableName};
-use crate::schema::{Follower, Occasion, define};
-use crate::settings::Level;
+use crate::schema::{CheckOccasion, Follower, define};
+use crate::settings::CopyLevel;
 use crate::sql::Table;
 use crate::target::not_defined;
 use crate::types::Engine;
@@ -101,7 +101,8 @@ impl SchemaEditor {
 
         let changes = batch.iter().filter(|it| !it.is_evolved).filter_map(|it| it.change.as_ref());
         let altered: Vec<_> = changes.filter(|change| change.action == Action::Alter).collect();
-        let occasion = if altered.is_empty() { Occasion::Periodic } else { Occasion::Migration };
+        let occasion =
+            if altered.is_empty() { CheckOccasion::Periodic } else { CheckOccasion::Migration };
 
         // A change that concerns only columns may not need a reading of the whole catalog.
         let subjects: Option<Vec<_>> =
@@ -212,10 +213,10 @@ impl SchemaEditor {
     pub(super) async fn prepare_drop(
         &mut self,
         session: &mut WriteSession,
-        mapping: &Mapping,
+        mapping: &TableMapping,
         table: &Table,
     ) -> Result<bool> {
-        let is_full = session.settings.schema_copy.level == Level::Full;
+        let is_full = session.settings.schema_copy.level == CopyLevel::Full;
         let Some(mut obstacles) = session.obstacles(&table.name).await? else {
             return Ok(mapping.owns(table));
         };
@@ -223,7 +224,7 @@ impl SchemaEditor {
         // The links and generated columns that Highwater has copied are no evidence of a user's data.
         let mut copied = Table { is_linked: table.is_linked && !is_full, ..table.clone() };
         copied.columns.retain(|column| !obstacles.is_generated(&column.name));
-        let created = Mapping { is_created: true, ..mapping.clone() };
+        let created = TableMapping { is_created: true, ..mapping.clone() };
         if !created.owns(&copied) {
             return Ok(false);
         }

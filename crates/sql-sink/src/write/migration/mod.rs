@@ -29,9 +29,9 @@ pub(super) use drops::hold_rows;
 pub(super) use editor::SchemaEditor;
 
 use crate::error::{SinkError, code, retry};
-use crate::evolve::Mapping;
-use crate::record::{Action, Identity, Shape};
-use crate::settings::{Evolution, Settings};
+use crate::evolve::TableMapping;
+use crate::record::{Action, Shape, SourceIdentity};
+use crate::settings::{EvolutionMode, Settings};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BindMode {
@@ -45,7 +45,7 @@ pub(crate) enum BindMode {
 #[derive(Clone, Copy)]
 struct PlacementRequest<'a> {
     shape: &'a Arc<Shape>,
-    identity: &'a Identity,
+    identity: &'a SourceIdentity,
     action: &'a Action,
     mode: BindMode,
 }
@@ -82,18 +82,18 @@ enum Placement {
         placed: Arc<Shape>,
         /// The mapping from the source table to the target table. It is stored once the target
         /// table exists.
-        mapping: Box<Mapping>,
+        mapping: Box<TableMapping>,
     },
 }
 
 /// Returns true if table renames, drops and partition changes from this source table are applied to
 /// the target. That requires `schema.evolution=follow` and a trail topic.
-fn follows_tables(settings: &Settings, identity: &Identity) -> bool {
-    settings.evolution == Evolution::Follow && identity.is_trail
+fn follows_tables(settings: &Settings, identity: &SourceIdentity) -> bool {
+    settings.evolution == EvolutionMode::Follow && identity.is_trail
 }
 
 /// Returns `shape` under the names that `mapping` has recorded for its table.
-fn under_stored_name(shape: &Shape, mapping: &Mapping) -> Arc<Shape> {
+fn under_stored_name(shape: &Shape, mapping: &TableMapping) -> Arc<Shape> {
     shape.modified(|shape| {
         shape.table.clone_from(&mapping.wanted);
         shape.source.clone_from(&mapping.origin);

@@ -12,8 +12,8 @@ use super::drops::{discard_copy, hold_rows};
 use super::placement::place_table;
 use super::{Placement, PlacementRequest, SchemaEditor, under_stored_name};
 use crate::error::Result;
-use crate::evolve::{Mapping, Member};
-use crate::record::{Partition, Shape};
+use crate::evolve::{MappedPartition, TableMapping};
+use crate::record::{MergedPartition, Shape};
 use crate::schema::partitions::renaming_to_spare;
 use crate::settings::Settings;
 use crate::sql::Table;
@@ -144,7 +144,9 @@ async fn forget_members(
         let Some(own) = mappings.read(session, &partition.id).await? else { continue };
 
         session.target.move_state(&partition.name, None, None).await?;
-        mappings.store(session, &Mapping { member: None, table: own.aside_name(), ..own }).await?;
+        mappings
+            .store(session, &TableMapping { member: None, table: own.aside_name(), ..own })
+            .await?;
     }
     Ok(())
 }
@@ -158,9 +160,9 @@ async fn keeps_own_table(
     session: &mut WriteSession,
     mappings: &mut MappingStore,
     request: PlacementRequest<'_>,
-    own: Option<&Mapping>,
+    own: Option<&TableMapping>,
     root: &Shape,
-    partition: &Partition,
+    partition: &MergedPartition,
 ) -> Result<bool> {
     let PlacementRequest { shape, identity, .. } = request;
     if mappings.read(session, &partition.root).await?.is_some_and(|root| root.is_split) {
@@ -197,7 +199,7 @@ async fn join_root(
     editor: &mut SchemaEditor,
     request: PlacementRequest<'_>,
     root: &Arc<Shape>,
-    partition: &Partition,
+    partition: &MergedPartition,
     lacks_rows: bool,
 ) -> Result<Placement> {
     let mappings = &mut tables.mappings;
@@ -219,7 +221,7 @@ async fn join_root(
             return Ok(Placement::Due);
         }
         if let Some(adopted) = &stale.adopted {
-            let held = Mapping::held(&partition.name, &Generation::mint().to_string());
+            let held = TableMapping::held(&partition.name, &Generation::mint().to_string());
             hold_rows(session, mappings, editor, held, table, adopted).await?;
         }
         remove_rows(session, root, table, &stale.all).await?;
@@ -231,7 +233,7 @@ async fn join_root(
             session.target.move_state(&known.partition.name, Some(&partition.name), source).await?;
         }
 
-        let mut own = Mapping::new(&partition.id, request.shape);
+        let mut own = TableMapping::new(&partition.id, request.shape);
         own.member = Some(member);
         own.is_adopted = mappings.is_adopted(&partition.id);
         mappings.store(session, &own).await?;
@@ -254,12 +256,12 @@ async fn join_root(
 }
 
 /// Returns a partition with its place among those of its table. A new partition comes last.
-fn member_of(mappings: &MappingStore, partition: &Partition) -> Member {
+fn member_of(mappings: &MappingStore, partition: &MergedPartition) -> MappedPartition {
     let known = mappings.get(&partition.id).and_then(|own| own.member.as_ref());
     let last = mappings.members(&partition.root).map(|member| member.sequence).max().unwrap_or(0);
 
     let sequence = known.map_or(last + 1, |known| known.sequence);
-    Member { partition: partition.clone(), sequence }
+    MappedPartition { partition: partition.clone(), sequence }
 }
 
 /// The SQL conditions for the rows that other partitions have left in the bounds of a new one.
@@ -273,7 +275,7 @@ fn superseded_rows(
     settings: &Settings,
     mappings: &MappingStore,
     table: &Table,
-    new: &Member,
+    new: &MappedPartition,
 ) -> Option<SupersededRows> {
     let mut scopes = mappings.scopes(settings, &new.partition.root, table)?;
     let all = scopes.superseded_by(new)?;

@@ -11,9 +11,9 @@ use super::{
     BindMode, Placement, PlacementRequest, SchemaEditor, follows_tables, under_stored_name,
 };
 use crate::error::Result;
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::record::{Action, Change, Shape, source_table};
-use crate::settings::{Evolution, Settings};
+use crate::settings::{EvolutionMode, Settings};
 use crate::write::session::WriteSession;
 use crate::write::tables::{MappingStore, TargetTables};
 
@@ -56,7 +56,7 @@ async fn place_without_id(
     }
 
     let is_mark = matches!(action, Action::SnapshotBegin | Action::SnapshotEnd);
-    if is_mark && session.settings.evolution == Evolution::Follow {
+    if is_mark && session.settings.evolution == EvolutionMode::Follow {
         mappings.read_if_empty(session).await?;
         if is_former_name(mappings, shape) {
             return Ok(Placement::Nowhere);
@@ -69,7 +69,7 @@ async fn place_without_id(
 /// Returns true if a source table had the name in `shape` before a rename, and the rule `rename`
 /// gives both names the same copy. In MySQL, an empty snapshot of the old name follows the rename.
 fn is_former_name(mappings: &MappingStore, shape: &Shape) -> bool {
-    let is_its_copy = |own: &&Mapping| own.is_renamed && own.table == shape.table;
+    let is_its_copy = |own: &&TableMapping| own.is_renamed && own.table == shape.table;
     let mut copies = mappings.iter().filter(is_its_copy);
     copies.any(|own| !own.is_dropped && !own.is_shared && own.origin != shape.source)
 }
@@ -139,12 +139,12 @@ enum TableStep {
     Wait,
     /// Several source tables share the target table, which is therefore found by its name.
     UseName,
-    Drop(Mapping),
-    Keep(Mapping),
-    Rename(Mapping),
+    Drop(TableMapping),
+    Keep(TableMapping),
+    Rename(TableMapping),
     /// The source table gets the target table with the record's name. It leaves its previous one.
     Claim {
-        previous: Option<Mapping>,
+        previous: Option<TableMapping>,
     },
 }
 
@@ -152,7 +152,7 @@ fn table_step(
     settings: &Settings,
     mappings: &MappingStore,
     request: PlacementRequest<'_>,
-    stored: Option<Mapping>,
+    stored: Option<TableMapping>,
 ) -> TableStep {
     let PlacementRequest { shape, identity, .. } = request;
     match &stored {
@@ -165,7 +165,9 @@ fn table_step(
         if request.is_probe() {
             return TableStep::Wait;
         }
-        return TableStep::Drop(stored.unwrap_or_else(|| Mapping::new(&identity.table_id, shape)));
+        return TableStep::Drop(
+            stored.unwrap_or_else(|| TableMapping::new(&identity.table_id, shape)),
+        );
     }
 
     let Some(mapping) = stored else {
@@ -196,7 +198,7 @@ fn table_step(
 fn place_outdated_mark(
     settings: &Settings,
     request: PlacementRequest<'_>,
-    stored: Option<&Mapping>,
+    stored: Option<&TableMapping>,
 ) -> Option<Placement> {
     let PlacementRequest { shape, identity, .. } = request;
     if !request.is_mark() {
@@ -224,7 +226,7 @@ fn place_outdated_mark(
 fn gives_root_a_taken_name(mappings: &MappingStore, request: PlacementRequest<'_>) -> bool {
     let PlacementRequest { shape, identity, action, .. } = request;
     let is_rename = identity.renames_parent && *action == Action::Alter;
-    let has_name = |other: &Mapping| !other.is_dropped && other.origin == shape.source;
+    let has_name = |other: &TableMapping| !other.is_dropped && other.origin == shape.source;
 
     identity.partition.is_some()
         && !is_rename
@@ -252,11 +254,11 @@ fn by_name(request: PlacementRequest<'_>) -> Placement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::Identity;
+    use crate::record::SourceIdentity;
     use crate::write::test_support::{identity, mapping, settings, shape, table_name};
 
     /// Returns the steps of the probe and of the change, for a `ddl` record.
-    fn steps(settings: &Settings, shape: &Arc<Shape>, stored: Mapping) -> [TableStep; 2] {
+    fn steps(settings: &Settings, shape: &Arc<Shape>, stored: TableMapping) -> [TableStep; 2] {
         let mappings = MappingStore::of([stored]);
         [BindMode::Probe, BindMode::Change].map(|mode| {
             let request = PlacementRequest::for_test(shape, &Action::Alter, mode);
@@ -293,17 +295,17 @@ mod tests {
 
     #[test]
     fn a_drop_runs_once_and_spares_a_shared_table() {
-        let dropped = shape("orders", Identity { is_dropped: true, ..identity("1") });
+        let dropped = shape("orders", SourceIdentity { is_dropped: true, ..identity("1") });
         let steps = |stored| steps(&settings(&[]), &dropped, stored);
         let orders = mapping("1", "orders");
 
         let first = steps(orders.clone());
         assert!(matches!(first, [TableStep::Wait, TableStep::Drop(_)]), "{first:?}");
 
-        let again = steps(Mapping { is_dropped: true, ..orders.clone() });
+        let again = steps(TableMapping { is_dropped: true, ..orders.clone() });
         assert!(matches!(again, [TableStep::Ignore, TableStep::Ignore]), "{again:?}");
 
-        let shared = steps(Mapping { is_shared: true, ..orders });
+        let shared = steps(TableMapping { is_shared: true, ..orders });
         assert!(matches!(shared, [TableStep::UseName, TableStep::UseName]), "{shared:?}");
     }
 
@@ -315,11 +317,11 @@ mod tests {
             step
         };
 
-        let replacing = Identity { replaces: Some("1".to_owned()), ..identity("2") };
+        let replacing = SourceIdentity { replaces: Some("1".to_owned()), ..identity("2") };
         assert!(matches!(probe(replacing.clone()), TableStep::Wait));
 
         // After an offset reset, the new id may be that of the same table.
-        let renumbered = Identity { generation: "second".to_owned(), ..replacing };
+        let renumbered = SourceIdentity { generation: "second".to_owned(), ..replacing };
         assert!(matches!(probe(renumbered), TableStep::Claim { previous: None }));
     }
 

@@ -5,7 +5,7 @@ use highwater_connector::Retry;
 use super::SchemaEditor;
 use super::drops::hold_rows;
 use crate::error::{Result, SinkError, code};
-use crate::evolve::{Mapping, Planner, Step};
+use crate::evolve::{EvolutionPlanner, EvolutionStep, TableMapping};
 use crate::write::removal::{check_emptying, empty_table, with_key_removals};
 use crate::write::session::WriteSession;
 use crate::write::tables::MappingStore;
@@ -15,17 +15,21 @@ pub(super) struct StepRunner<'a> {
     pub(super) session: &'a mut WriteSession,
     pub(super) mappings: &'a mut MappingStore,
     pub(super) editor: &'a mut SchemaEditor,
-    pub(super) planner: &'a Planner<'a>,
+    pub(super) planner: &'a EvolutionPlanner<'a>,
 }
 
 impl StepRunner<'_> {
     /// Runs a step and records it in `mapping`. It may instead remove an obstacle and record nothing,
     /// so that the step is planned again.
-    pub(super) async fn run(&mut self, step: &Step, mapping: &mut Mapping) -> Result<()> {
+    pub(super) async fn run(
+        &mut self,
+        step: &EvolutionStep,
+        mapping: &mut TableMapping,
+    ) -> Result<()> {
         let table = self.planner.table;
         let sql = step.sql(self.planner);
 
-        if let Step::Inspect { id, name } = step {
+        if let EvolutionStep::Inspect { id, name } = step {
             self.editor.accept_values(self.session, table, name).await?;
             if self.session.finds_row(&sql).await? {
                 mapping.unfilled.push(id.clone());
@@ -50,22 +54,24 @@ impl StepRunner<'_> {
     /// Handles a step that the target has rejected with `error`.
     async fn recover(
         &mut self,
-        step: &Step,
-        mapping: &mut Mapping,
+        step: &EvolutionStep,
+        mapping: &mut TableMapping,
         error: SinkError,
     ) -> Result<()> {
-        let Planner { settings, shape, identity, .. } = *self.planner;
+        let EvolutionPlanner { settings, shape, identity, .. } = *self.planner;
         let sql = step.sql(self.planner);
         let is_about_values = error.code == code::RECORD && settings.is_exact_copy();
 
         match step {
             // Partitions with keys of their own can have equal keys.
-            Step::AddKey { .. } if is_about_values && identity.partition.is_some() => {
+            EvolutionStep::AddKey { .. } if is_about_values && identity.partition.is_some() => {
                 mapping.key = shape.key_ids();
                 Ok(())
             }
             // A view may be the reason why the old table's copy was kept.
-            Step::Drop { name } if mapping.is_surplus(name) && error.retry == Retry::Never => {
+            EvolutionStep::Drop { name }
+                if mapping.is_surplus(name) && error.retry == Retry::Never =>
+            {
                 tracing::warn!(
                     "table {} keeps columns of the source table that had its name before, because {}; \
                      to remove the first of them, drop what depends on it and run: {sql}",
@@ -75,7 +81,9 @@ impl StepRunner<'_> {
                 mapping.drops_inherited = false;
                 Ok(())
             }
-            Step::AddKey { .. } | Step::Retype { .. } if is_about_values && identity.is_trail => {
+            EvolutionStep::AddKey { .. } | EvolutionStep::Retype { .. }
+                if is_about_values && identity.is_trail =>
+            {
                 self.run_without_values(step, mapping).await
             }
             _ => Err(self.refusal(step, error, &sql).await),
@@ -86,12 +94,16 @@ impl StepRunner<'_> {
     ///
     /// The source connector takes a new snapshot after such a change. Until then, the target table
     /// is reported as incomplete.
-    async fn run_without_values(&mut self, step: &Step, mapping: &mut Mapping) -> Result<()> {
-        let Planner { shape, identity, table, .. } = *self.planner;
+    async fn run_without_values(
+        &mut self,
+        step: &EvolutionStep,
+        mapping: &mut TableMapping,
+    ) -> Result<()> {
+        let EvolutionPlanner { shape, identity, table, .. } = *self.planner;
 
         if mapping.is_adopted {
             let occasion = format!("{} {}", mapping.id, identity.revision);
-            let held = Mapping::held(&mapping.wanted, &occasion);
+            let held = TableMapping::held(&mapping.wanted, &occasion);
             hold_rows(self.session, self.mappings, self.editor, held, table, "TRUE").await?;
         }
 
@@ -120,7 +132,7 @@ impl StepRunner<'_> {
     ///
     /// If foreign keys use the affected columns, the error's remedy is to drop those foreign keys.
     /// Running the statement manually would fail too.
-    async fn refusal(&mut self, step: &Step, error: SinkError, sql: &str) -> SinkError {
+    async fn refusal(&mut self, step: &EvolutionStep, error: SinkError, sql: &str) -> SinkError {
         let error = self.editor.not_altered(error, sql);
         let table = self.planner.table;
         if error.retry == Retry::Backoff || !table.is_linked {
@@ -128,8 +140,10 @@ impl StepRunner<'_> {
         }
 
         let columns = match (step, &table.primary_key) {
-            (Step::Retype { name, .. } | Step::Drop { name }, _) => std::slice::from_ref(name),
-            (Step::DropKey, Some((_, key))) => key,
+            (EvolutionStep::Retype { name, .. } | EvolutionStep::Drop { name }, _) => {
+                std::slice::from_ref(name)
+            }
+            (EvolutionStep::DropKey, Some((_, key))) => key,
             _ => return error,
         };
         let removals = self.session.target.foreign_key_removals(&table.name, columns, true).await;

@@ -18,7 +18,7 @@ use super::waiting::WaitingRows;
 use super::{Entry, is_from_snapshot};
 use crate::error::{Cause, Result, SinkError, bad_record};
 use crate::record::Action;
-use crate::sql::{Binding, Step, Verb};
+use crate::sql::{BatchStep, Binding, Verb};
 use crate::target::Violation;
 
 /// Writes the row changes of the open target transaction.
@@ -195,7 +195,9 @@ impl RowWriter {
                 Err(error) => return Err(error),
             }
 
-            if let [Step { verb: Verb::Insert | Verb::Upsert, binding, .. }] = &grouped.steps[..] {
+            if let [BatchStep { verb: Verb::Insert | Verb::Upsert, binding, .. }] =
+                &grouped.steps[..]
+            {
                 self.loads.note_writable(binding);
             }
         }

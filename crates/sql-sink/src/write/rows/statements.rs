@@ -10,7 +10,8 @@ use crate::error::Result;
 use crate::record::{Action, Change};
 use crate::settings::Settings;
 use crate::sql::{
-    Binding, BulkChange, Count, Dialect as _, Statement, Step, Verb, merge_runs, net_steps, steps,
+    BatchStep, Binding, BulkChange, CountCheck, SinkDialect as _, Statement, Verb, merge_runs,
+    net_steps, steps,
 };
 use crate::target::{Assumption, Cleanup, CopyEvent, Target};
 use crate::types::Engine;
@@ -25,7 +26,7 @@ pub(super) const RELEASE: &str = "RELEASE SAVEPOINT batch";
 
 /// Row changes, grouped so that each step can share a statement.
 pub(super) struct GroupedSteps<'a> {
-    pub(super) steps: Vec<Step<'a>>,
+    pub(super) steps: Vec<BatchStep<'a>>,
     /// Whether changes to a table without a key were reordered.
     is_reordered: bool,
     /// Whether updates of a table without a key share a statement.
@@ -142,7 +143,7 @@ pub(super) async fn execute<'a>(
 
 /// Returns true if the sink must count the duplicates of each old row in the target before it can
 /// build the statements for `step`.
-fn counts_copies(engine: Engine, step: &Step<'_>) -> bool {
+fn counts_copies(engine: Engine, step: &BatchStep<'_>) -> bool {
     let has_no_key = matches!(step.verb, Verb::UpdateOne | Verb::DeleteOne);
     engine == Engine::MySql && has_no_key && step.rows.len() > 1
 }
@@ -152,7 +153,7 @@ async fn plan_steps<'a>(
     session: &mut WriteSession,
     snapshots: &mut RunningSnapshots,
     entries: &[&Entry],
-    steps: &[Step<'a>],
+    steps: &[BatchStep<'a>],
 ) -> Result<StatementPlan<'a>> {
     let engine = session.engine();
     let mut plan = StatementPlan::default();
@@ -179,7 +180,7 @@ async fn plan_steps<'a>(
 
 /// Returns true if updates cannot insert the rows that they do not find, because they lack the
 /// unchanged value of a `NOT NULL` column.
-fn cannot_insert(entries: &[&Entry], step: &Step<'_>) -> bool {
+fn cannot_insert(entries: &[&Entry], step: &BatchStep<'_>) -> bool {
     let binding = step.binding;
     let is_needed = |at: usize| {
         !step.columns.contains(&at)
@@ -206,7 +207,7 @@ async fn leave_inserts_to_snapshot(
         return Ok(());
     }
 
-    plan.statements.retain(|statement| statement.count != Count::Incomplete);
+    plan.statements.retain(|statement| statement.count != CountCheck::Incomplete);
     // The snapshot's end clears this defect. A cancelled snapshot must leave it.
     target.note(&binding.shape, CopyEvent::MissedChange).await
 }
@@ -229,7 +230,7 @@ impl StatementPlan<'_> {
         }
 
         // The savepoint shares the round trip. So does its release, unless the counts can undo it.
-        let may_displace = self.statements.iter().any(|it| it.count == Count::Displaced);
+        let may_displace = self.statements.iter().any(|it| it.count == CountCheck::Displaced);
         let may_undo = may_displace || must_find_rows;
         let count = self.statements.len();
         self.statements.insert(0, SAVE.to_owned().into());
@@ -262,21 +263,21 @@ impl StatementPlan<'_> {
 
     fn has_missed_rows(&self, changed: &[u64]) -> bool {
         self.statements.iter().zip(changed).any(|(statement, rows)| match statement.count {
-            Count::Found(wanted) => *rows != wanted,
+            CountCheck::Found(wanted) => *rows != wanted,
             _ => false,
         })
     }
 
     fn has_displaced_rows(&self, changed: &[u64]) -> bool {
         let mut results = self.statements.iter().zip(changed);
-        results.any(|(statement, rows)| statement.count == Count::Displaced && *rows > 0)
+        results.any(|(statement, rows)| statement.count == CountCheck::Displaced && *rows > 0)
     }
 
     /// Runs the statements one by one, so that the removal of rows cannot reach other tables.
     async fn run_guarded(&self, session: &mut WriteSession, is_cleanup: bool) -> Result<Vec<u64>> {
         let mut changed = Vec::new();
         for (statements, tables) in self.statements.chunks(1).zip(self.tables.chunks(1)) {
-            if is_cleanup || statements[0].count == Count::Displaced {
+            if is_cleanup || statements[0].count == CountCheck::Displaced {
                 let cleanup = Cleanup { tables, statements, empties: false };
                 changed.push(session.target.clean_up(&session.settings, &cleanup).await?);
             } else {
@@ -300,7 +301,7 @@ impl ExecutedStatements<'_> {
         &self,
         session: &mut WriteSession,
         entries: &[&Entry],
-        steps: &[Step<'_>],
+        steps: &[BatchStep<'_>],
         order: ChangeOrder,
     ) -> Result<Counts> {
         check_assumptions(&mut session.target, entries, steps, order).await?;
@@ -321,8 +322,8 @@ impl ExecutedStatements<'_> {
         let results = self.plan.statements.iter().zip(&self.plan.tables).zip(&self.changed);
         for ((statement, &table), &rows) in results {
             match statement.count {
-                Count::Incomplete if rows > 0 => counts.incomplete += rows,
-                Count::Found(wanted) if rows < wanted => counts.not_found += wanted - rows,
+                CountCheck::Incomplete if rows > 0 => counts.incomplete += rows,
+                CountCheck::Found(wanted) if rows < wanted => counts.not_found += wanted - rows,
                 _ => continue,
             }
             tables.push(table);
@@ -356,7 +357,7 @@ fn is_incomplete(entry: &Entry) -> bool {
 async fn check_assumptions(
     target: &mut Target,
     entries: &[&Entry],
-    steps: &[Step<'_>],
+    steps: &[BatchStep<'_>],
     order: ChangeOrder,
 ) -> Result<()> {
     if order != ChangeOrder::Source {
@@ -373,13 +374,13 @@ async fn check_assumptions(
 }
 
 /// Returns the part of the cached definitions on which steps in the source's order rely.
-fn assumption_of(steps: &[Step<'_>]) -> Option<Assumption> {
+fn assumption_of(steps: &[BatchStep<'_>]) -> Option<Assumption> {
     let may_be_reordered = steps.len() > 1 && steps.iter().any(|step| step.rows.len() > 1);
-    if may_be_reordered && steps.iter().any(Step::may_cascade) {
+    if may_be_reordered && steps.iter().any(BatchStep::may_cascade) {
         return Some(Assumption::Links);
     }
 
-    let reaches_children = |step: &Step<'_>| !matches!(step.verb, Verb::Insert | Verb::Upsert);
+    let reaches_children = |step: &BatchStep<'_>| !matches!(step.verb, Verb::Insert | Verb::Upsert);
     steps.iter().any(reaches_children).then_some(Assumption::Inheritance)
 }
 
@@ -426,7 +427,7 @@ mod tests {
     #[test]
     fn row_counts_reveal_missing_and_incomplete_rows() {
         let tables = ["a", "b", "c"].map(binding);
-        let statements = [Count::Found(3), Count::Found(2), Count::Incomplete]
+        let statements = [CountCheck::Found(3), CountCheck::Found(2), CountCheck::Incomplete]
             .map(|count| Statement { count, ..Statement::from(String::new()) });
         let plan = StatementPlan {
             statements: statements.into(),

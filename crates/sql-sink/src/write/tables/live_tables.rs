@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use super::MappingStore;
 use crate::error::Result;
-use crate::evolve::Mapping;
-use crate::protection::{OwnCutover, Protection, TableKey, guarding_schemas};
+use crate::evolve::TableMapping;
+use crate::protection::{OwnCutover, ProtectedName, Protection, guarding_schemas};
 use crate::record::{Shape, TableName};
-use crate::sql::Dialect as _;
+use crate::sql::SinkDialect as _;
 use crate::target::Target;
 use crate::write::session::WriteSession;
 
@@ -64,7 +64,7 @@ impl LiveTableGuard {
         }
 
         // A reset of the offsets leaves only the mappings.
-        let is_mapped = mappings.iter().any(|mapping: &Mapping| {
+        let is_mapped = mappings.iter().any(|mapping: &TableMapping| {
             mapping.table == *table && !mapping.columns.is_empty() && !mapping.is_dropped
         });
 
@@ -97,13 +97,13 @@ impl LiveTableGuard {
         &mut self,
         session: &mut WriteSession,
         table: &TableName,
-    ) -> Result<(TableKey, Vec<Arc<Protection>>)> {
+    ) -> Result<(ProtectedName, Vec<Arc<Protection>>)> {
         let default_schema = match &self.default_schema {
             Some(schema) => schema.clone(),
             None => self.default_schema.insert(session.target.default_schema().await?).clone(),
         };
         let own_schema = table.schema.as_deref().unwrap_or(&default_schema);
-        let key = TableKey::new(own_schema, &table.table);
+        let key = ProtectedName::new(own_schema, &table.table);
 
         let mut binding = Vec::new();
         for schema in guarding_schemas(session.engine(), &default_schema, own_schema) {

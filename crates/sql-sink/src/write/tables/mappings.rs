@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::Result;
-use crate::evolve::{Mapping, Member, Scopes};
+use crate::evolve::{MappedPartition, Scopes, TableMapping};
 use crate::record::{Shape, TableName};
 use crate::settings::Settings;
 use crate::sql::{Binding, Table};
@@ -13,21 +13,21 @@ use crate::write::session::WriteSession;
 /// The mappings that are stored in the target, as one writer has last read or written them.
 #[derive(Default)]
 pub(crate) struct MappingStore {
-    by_id: BTreeMap<String, Mapping>,
+    by_id: BTreeMap<String, TableMapping>,
 }
 
 impl MappingStore {
     #[cfg(test)]
-    pub(crate) fn of(mappings: impl IntoIterator<Item = Mapping>) -> Self {
+    pub(crate) fn of(mappings: impl IntoIterator<Item = TableMapping>) -> Self {
         Self { by_id: mappings.into_iter().map(|mapping| (mapping.id.clone(), mapping)).collect() }
     }
 
-    pub(crate) fn by_id(&self) -> &BTreeMap<String, Mapping> {
+    pub(crate) fn by_id(&self) -> &BTreeMap<String, TableMapping> {
         &self.by_id
     }
 
     /// Returns the mappings in the order of their ids.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Mapping> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &TableMapping> {
         self.by_id.values()
     }
 
@@ -39,20 +39,21 @@ impl MappingStore {
         self.by_id.contains_key(id)
     }
 
-    pub(crate) fn get(&self, id: &str) -> Option<&Mapping> {
+    pub(crate) fn get(&self, id: &str) -> Option<&TableMapping> {
         self.by_id.get(id)
     }
 
     /// Returns the mapping of a shape's source table.
-    pub(crate) fn for_shape(&self, shape: &Shape) -> Option<&Mapping> {
+    pub(crate) fn for_shape(&self, shape: &Shape) -> Option<&TableMapping> {
         self.get(&shape.identity.as_ref()?.table_id)
     }
 
     /// Returns the mapping of another source table (not `own_id`) that uses the target table
     /// `name`. If there are several, one whose source table still exists is preferred.
-    pub(crate) fn occupant(&self, name: &TableName, own_id: &str) -> Option<&Mapping> {
-        let is_there =
-            |other: &&Mapping| other.table == *name && other.id != own_id && other.member.is_none();
+    pub(crate) fn occupant(&self, name: &TableName, own_id: &str) -> Option<&TableMapping> {
+        let is_there = |other: &&TableMapping| {
+            other.table == *name && other.id != own_id && other.member.is_none()
+        };
         self.iter().filter(is_there).min_by_key(|other| other.is_dropped)
     }
 
@@ -77,7 +78,7 @@ impl MappingStore {
 
     /// Returns the mapping of a shape's table, if a schema change to `shape` concerns only that
     /// table's columns. Renames, drops and partitions can involve other tables.
-    pub(crate) fn sole_subject(&self, shape: &Shape) -> Option<&Mapping> {
+    pub(crate) fn sole_subject(&self, shape: &Shape) -> Option<&TableMapping> {
         let identity = shape.identity.as_ref()?;
         let mapping = self.get(&identity.table_id)?;
 
@@ -94,7 +95,10 @@ impl MappingStore {
     }
 
     /// Returns the partitions whose rows are in the target table of the source table `root_id`.
-    pub(crate) fn members<'a>(&'a self, root_id: &'a str) -> impl Iterator<Item = &'a Member> {
+    pub(crate) fn members<'a>(
+        &'a self,
+        root_id: &'a str,
+    ) -> impl Iterator<Item = &'a MappedPartition> {
         self.iter()
             .filter(|mapping| !mapping.is_dropped)
             .filter_map(|mapping| mapping.member.as_ref())
@@ -120,7 +124,7 @@ impl MappingStore {
 
     /// Returns the names under which the target stores whether a mapping's table matches its source.
     /// A table that holds several source partitions has one state per partition.
-    fn state_names(&self, mapping: &Mapping) -> Vec<CopyName> {
+    fn state_names(&self, mapping: &TableMapping) -> Vec<CopyName> {
         let mut names: Vec<_> =
             self.members(&mapping.id).map(|member| CopyName::from(&member.partition)).collect();
 
@@ -137,7 +141,7 @@ impl MappingStore {
         &mut self,
         session: &mut WriteSession,
         id: &str,
-    ) -> Result<Option<Mapping>> {
+    ) -> Result<Option<TableMapping>> {
         let wanted = if self.is_empty() { None } else { Some(id) };
         for mapping in session.target.mappings(wanted).await? {
             self.by_id.insert(mapping.id.clone(), mapping);
@@ -157,7 +161,7 @@ impl MappingStore {
     pub(crate) async fn store(
         &mut self,
         session: &mut WriteSession,
-        mapping: &Mapping,
+        mapping: &TableMapping,
     ) -> Result<()> {
         let old = self.get(&mapping.id);
         if old == Some(mapping) {
@@ -181,7 +185,7 @@ impl MappingStore {
     pub(crate) async fn note_copy(
         &self,
         session: &mut WriteSession,
-        mapping: &Mapping,
+        mapping: &TableMapping,
         event: CopyEvent,
     ) -> Result<()> {
         for name in self.state_names(mapping) {
@@ -218,7 +222,7 @@ impl MappingStore {
 
 /// Returns the event that raises the warning about missing values if the list `unfilled` has grown,
 /// or clears the warning if that list has become empty.
-fn fill_event(old: Option<&Mapping>, new: &Mapping) -> Option<CopyEvent> {
+fn fill_event(old: Option<&TableMapping>, new: &TableMapping) -> Option<CopyEvent> {
     let before = old.map_or(0, |old| old.unfilled.len());
     match new.unfilled.len() {
         0 if before > 0 => Some(CopyEvent::Filled),
@@ -227,7 +231,7 @@ fn fill_event(old: Option<&Mapping>, new: &Mapping) -> Option<CopyEvent> {
     }
 }
 
-impl Mapping {
+impl TableMapping {
     /// Returns true if the source table exists, and is the only one that is written to its copy.
     pub(in crate::write) fn has_own_table(&self) -> bool {
         !self.is_dropped && !self.is_shared && self.member.is_none()
@@ -255,11 +259,11 @@ impl Mapping {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::Identity;
+    use crate::record::SourceIdentity;
     use crate::write::test_support::{identity, mapping, partition_mapping, shape, table_name};
 
-    fn dropped(mapping: Mapping) -> Mapping {
-        Mapping { is_dropped: true, ..mapping }
+    fn dropped(mapping: TableMapping) -> TableMapping {
+        TableMapping { is_dropped: true, ..mapping }
     }
 
     #[test]
@@ -277,7 +281,7 @@ mod tests {
 
         assert!(is_taken(mapping("1", "orders")));
         assert!(!is_taken(dropped(mapping("1", "orders"))));
-        assert!(is_taken(Mapping { is_held: true, ..dropped(mapping("1", "orders")) }));
+        assert!(is_taken(TableMapping { is_held: true, ..dropped(mapping("1", "orders")) }));
         assert!(!is_taken(partition_mapping("orders", "1")));
     }
 
@@ -288,8 +292,11 @@ mod tests {
 
         assert!(is_alone("orders", identity("1")));
         assert!(!is_alone("sales", identity("1")));
-        assert!(!is_alone("orders", Identity { is_dropped: true, ..identity("1") }));
-        assert!(!is_alone("orders", Identity { replaces: Some("2".to_owned()), ..identity("1") }));
+        assert!(!is_alone("orders", SourceIdentity { is_dropped: true, ..identity("1") }));
+        assert!(!is_alone(
+            "orders",
+            SourceIdentity { replaces: Some("2".to_owned()), ..identity("1") }
+        ));
     }
 
     #[test]
@@ -299,7 +306,7 @@ mod tests {
             partition_mapping("south", "1"),
             dropped(partition_mapping("west", "1")),
         ]);
-        let names = |mapping: Mapping| -> Vec<String> {
+        let names = |mapping: TableMapping| -> Vec<String> {
             store.state_names(&mapping).into_iter().map(|name| name.table.table).collect()
         };
 
@@ -309,8 +316,10 @@ mod tests {
 
     #[test]
     fn the_warning_about_missing_values_ends_only_with_the_last_of_them() {
-        let lacking =
-            |count| Mapping { unfilled: vec![String::new(); count], ..Mapping::default() };
+        let lacking = |count| TableMapping {
+            unfilled: vec![String::new(); count],
+            ..TableMapping::default()
+        };
         let event = |old, new| fill_event(Some(&lacking(old)), &lacking(new));
 
         assert_eq!(fill_event(None, &lacking(1)), Some(CopyEvent::Unfilled));

@@ -22,7 +22,7 @@ pub(super) use spellings::ColumnSpellings;
 use super::session::WriteSession;
 use crate::error::Result;
 use crate::record::{Action, Shape};
-use crate::target::{Likeness, writes_to_source};
+use crate::target::{SourceLikeness, writes_to_source};
 
 /// The mappings and the caches of one writer.
 #[derive(Default)]
@@ -94,9 +94,9 @@ impl TargetTables {
         }
 
         match target.likeness(source).await? {
-            Likeness::Source => Err(writes_to_source(name)),
-            Likeness::Empty => Ok(action.row().is_some()),
-            Likeness::OtherServer => Ok(true),
+            SourceLikeness::Source => Err(writes_to_source(name)),
+            SourceLikeness::Empty => Ok(action.row().is_some()),
+            SourceLikeness::OtherServer => Ok(true),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{MappingStore, TargetTables};
 use crate::error::Result;
-use crate::evolve::Mapping;
+use crate::evolve::TableMapping;
 use crate::target::CopyEvent;
 use crate::write::session::WriteSession;
 
@@ -43,8 +43,8 @@ impl ReplacementSearch {
     }
 
     /// Returns the next mappings whose tables have a marker. After the last ones, it starts again.
-    fn next_group<'a>(&mut self, mappings: &'a MappingStore) -> Vec<&'a Mapping> {
-        let is_marked = |own: &&Mapping| {
+    fn next_group<'a>(&mut self, mappings: &'a MappingStore) -> Vec<&'a TableMapping> {
+        let is_marked = |own: &&TableMapping| {
             !own.is_dropped && own.marker.as_ref().is_some_and(|marker| !marker.table.is_empty())
         };
         let later = mappings.iter().filter(|own| own.id > self.last_checked);
@@ -80,7 +80,7 @@ async fn check_suspect(
 pub(crate) async fn report_replacement(
     session: &mut WriteSession,
     tables: &mut TargetTables,
-    mapping: &mut Mapping,
+    mapping: &mut TableMapping,
 ) -> Result<()> {
     mapping.forget_copy();
     tables.forget_all();

@@ -5,21 +5,21 @@
 use std::collections::HashMap;
 
 use crate::record::{Cell, TableName};
-use crate::sql::Spelling;
+use crate::sql::CharacterKinds;
 use crate::write::Entry;
 
-/// The [`Spelling`] of the columns that have been scanned, by table and column name.
+/// The [`CharacterKinds`] of the columns that have been scanned, by table and column name.
 #[derive(Default)]
 pub(crate) struct ColumnSpellings {
-    by_table: HashMap<TableName, HashMap<String, Spelling>>,
+    by_table: HashMap<TableName, HashMap<String, CharacterKinds>>,
 }
 
 impl ColumnSpellings {
-    pub(crate) fn get(&self, table: &TableName, column: &str) -> Option<Spelling> {
+    pub(crate) fn get(&self, table: &TableName, column: &str) -> Option<CharacterKinds> {
         self.by_table.get(table)?.get(column).copied()
     }
 
-    pub(crate) fn set(&mut self, table: &TableName, column: &str, spelling: Spelling) {
+    pub(crate) fn set(&mut self, table: &TableName, column: &str, spelling: CharacterKinds) {
         self.by_table.entry(table.clone()).or_default().insert(column.to_owned(), spelling);
     }
 
@@ -38,7 +38,7 @@ impl ColumnSpellings {
                     && let Some(spelling) = columns.get_mut(&column.name)
                     && let Some(text) = row.get(at).and_then(Cell::text)
                 {
-                    *spelling |= Spelling::of(text);
+                    *spelling |= CharacterKinds::of(text);
                 }
             }
         }
@@ -62,7 +62,7 @@ mod tests {
     fn written_values_extend_only_the_columns_that_were_scanned() {
         let orders = table_name("orders");
         let mut spellings = ColumnSpellings::default();
-        spellings.set(&orders, "n", Spelling::of("abc"));
+        spellings.set(&orders, "n", CharacterKinds::of("abc"));
 
         spellings.observe(&[upsert(&binding("users"), ["x", "ABC"])]);
         assert!(!spellings.get(&orders, "n").unwrap().is_ambiguous());

@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use super::{Entry, is_from_snapshot};
 use crate::error::{Result, code, stop};
 use crate::record::{Action, Row, TableName};
-use crate::sql::whole_row::{Listing, Values};
+use crate::sql::whole_row::{NamedValues, PartitionListing};
 use crate::sql::{Binding, ChildRows, KeyValues, Marker, Table};
 use crate::target::{CopyName, Target};
 
@@ -42,7 +42,7 @@ struct WaitingRowId {
     /// The name of the row's table, or of its source partition, as `Shape::copy_name` returns it.
     copy: TableName,
     /// The row's key values. For a table without a key, all of the row's values.
-    key: Values,
+    key: NamedValues,
     /// A number that distinguishes equal rows without a key. It counts from 0.
     #[serde(default)]
     nth: usize,
@@ -66,17 +66,17 @@ struct WaitingRow {
     /// whether the table has since been replaced or altered.
     marker: Marker,
     columns: Vec<String>,
-    values: Values,
+    values: NamedValues,
     /// The row's old values, which were deleted from the target table when the row was postponed.
     /// They are restored if the record is skipped.
-    previous: Option<Values>,
+    previous: Option<NamedValues>,
     /// The table's id in `highwater_snapshot_keys`, where snapshots track its rows. `None` for a
     /// table without a key.
     snapshot_id: Option<i64>,
     /// The stored list of partition key values to which this row's values must be added when the
     /// row is inserted. `None` if its source partition has no such list.
     #[serde(default)]
-    listing: Option<Listing>,
+    listing: Option<PartitionListing>,
     /// The id of the row's source table, while a schema change of that table is unfinished. MySQL
     /// commits each of its statements, so after a crash the row's column names cannot be trusted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,7 +95,7 @@ impl WaitingRow {
         entry: &Entry,
         binding: &Binding,
         new: &Row,
-        previous: Option<Values>,
+        previous: Option<NamedValues>,
         snapshot_id: Option<i64>,
     ) -> Self {
         let mut values = previous.clone().unwrap_or_default();
@@ -109,7 +109,7 @@ impl WaitingRow {
             values,
             previous,
             snapshot_id,
-            listing: Listing::of(binding),
+            listing: PartitionListing::of(binding),
             migrating: None,
             offset: entry.record.offset,
             entry: Some(entry.clone()),
@@ -117,7 +117,7 @@ impl WaitingRow {
     }
 
     fn bytes(&self) -> usize {
-        let values = self.values.values().chain(self.previous.iter().flat_map(Values::values));
+        let values = self.values.values().chain(self.previous.iter().flat_map(NamedValues::values));
         values.map(|value| value.as_ref().map_or(0, String::len) + VALUE_OVERHEAD).sum()
     }
 

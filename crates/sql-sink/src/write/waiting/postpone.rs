@@ -7,8 +7,8 @@ use highwater_connector::Retry;
 use super::{WaitingRow, WaitingRowId, WaitingRows, keyed_row, old_row};
 use crate::error::{Result, bad_record};
 use crate::record::{Action, Row};
-use crate::sql::whole_row::{self, Values};
-use crate::sql::{Binding, Dialect as _, Table, steps};
+use crate::sql::whole_row::{self, NamedValues};
+use crate::sql::{Binding, SinkDialect as _, Table, steps};
 use crate::target::{Cleanup, CopyEvent};
 use crate::types::SqlType;
 use crate::write::Entry;
@@ -111,8 +111,8 @@ impl WaitingRows {
 async fn stored_rows(
     session: &mut WriteSession,
     table: &Table,
-    key: &Values,
-) -> Result<Vec<Values>> {
+    key: &NamedValues,
+) -> Result<Vec<NamedValues>> {
     let sql = whole_row::select(session.engine(), table, key);
     let rows = session.target.query(&sql).await?;
     Ok(rows.iter().map(|fields| whole_row::parse(table, fields)).collect())
@@ -120,10 +120,10 @@ async fn stored_rows(
 
 /// Returns true if the key columns of `row` equal `key` exactly. A case-insensitive collation can
 /// also match a row with a different source key, and that row must not be replaced.
-fn has_exact_key(table: &Table, row: &Values, key: &Values) -> bool {
+fn has_exact_key(table: &Table, row: &NamedValues, key: &NamedValues) -> bool {
     table.columns.iter().filter(|column| matches!(column.kind, SqlType::Text(_))).all(|column| {
         let is_padded = ["char(", "character("].iter().any(|it| column.declared.starts_with(it));
-        let text = |values: &Values| {
+        let text = |values: &NamedValues| {
             let text = values.get(&column.name)?.as_deref()?;
             Some(if is_padded { text.trim_end_matches(' ') } else { text }.to_owned())
         };
@@ -175,7 +175,7 @@ mod tests {
             table.columns[0].kind = SqlType::Text(Some(5));
             table.columns[0].declared = declared.to_owned();
 
-            let key = |text: &str| Values::from([("id".to_owned(), Some(text.to_owned()))]);
+            let key = |text: &str| NamedValues::from([("id".to_owned(), Some(text.to_owned()))]);
             has_exact_key(&table, &key(stored), &key("abc"))
         };
 

@@ -8,7 +8,7 @@ use super::{WaitingRow, WaitingRowId, WaitingRows};
 use crate::error::{Result, SinkError, bad_record};
 use crate::record::TableName;
 use crate::sql::Table;
-use crate::sql::whole_row::{self, Values};
+use crate::sql::whole_row::{self, NamedValues};
 use crate::target::{CopyEvent, CopyName, Violation};
 use crate::types::Engine;
 use crate::write::rejection::BadRecords;
@@ -169,8 +169,8 @@ impl WaitingRow {
         &self,
         engine: Engine,
         table: &Table,
-        values: &Values,
-        key: &Values,
+        values: &NamedValues,
+        key: &NamedValues,
     ) -> Vec<String> {
         let mut statements = vec![whole_row::insert(engine, table, values)];
         statements.extend(self.listing.as_ref().map(|list| list.addition(engine, table, key)));

@@ -2,7 +2,7 @@
 
 use super::{RowRetry, WaitingRowId, WaitingRows};
 use crate::error::Result;
-use crate::evolve::{Mapping, Planner, RowMigration};
+use crate::evolve::{EvolutionPlanner, RowMigration, TableMapping};
 use crate::record::{Shape, TableName};
 use crate::sql::SnapshotKeys;
 use crate::target::{CopyEvent, CopyName};
@@ -14,7 +14,7 @@ use crate::write::tables::MappingStore;
 #[derive(Default)]
 pub(crate) struct ReleasedRows {
     /// The mappings of the changing tables whose rows still wait.
-    mappings: Vec<Mapping>,
+    mappings: Vec<TableMapping>,
     has_lost_rows: bool,
 }
 
@@ -93,7 +93,7 @@ impl WaitingRows {
     }
 
     /// Marks the rows of a table that is about to change. Returns true if there are any.
-    fn mark(&mut self, mapping: &Mapping) -> bool {
+    fn mark(&mut self, mapping: &TableMapping) -> bool {
         let is_mapped = |name: &String| mapping.columns.iter().any(|column| column.name == *name);
 
         let mut has_rows = false;
@@ -111,7 +111,7 @@ impl WaitingRows {
         has_rows
     }
 
-    fn migrate_marked(&mut self, new: &Mapping, migration: &RowMigration, snapshot_id: i64) {
+    fn migrate_marked(&mut self, new: &TableMapping, migration: &RowMigration, snapshot_id: i64) {
         // All are taken out first, because one row's new id can be another's old one.
         let marked = self.take_all(|_, row| row.migrating.as_ref() == Some(&new.id));
 
@@ -150,8 +150,8 @@ fn changing_tables(mappings: &MappingStore, shape: &Shape) -> Vec<TableName> {
 async fn row_migration(
     session: &mut WriteSession,
     shape: &Shape,
-    old: &Mapping,
-    new: &Mapping,
+    old: &TableMapping,
+    new: &TableMapping,
 ) -> Result<Option<RowMigration>> {
     let engine = session.engine();
     let Some(identity) = shape.identity.as_ref().filter(|it| it.table_id == new.id) else {
@@ -169,7 +169,8 @@ async fn row_migration(
 
     let settings = &*session.settings;
     let collation = session.target.collation();
-    let planner = Planner { settings, collation, shape, identity, table: &table, is_ddl: true };
+    let planner =
+        EvolutionPlanner { settings, collation, shape, identity, table: &table, is_ddl: true };
     for (at, wanted) in new.place(shape, false).columns.iter().enumerate() {
         let default = wanted.id.as_ref().and_then(|id| identity.defaults.get(id));
         if let Some((text, column)) = default.zip(table.column(engine, &wanted.name)) {
@@ -184,7 +185,7 @@ async fn row_migration(
 pub(super) async fn report_lost_rows(
     session: &mut WriteSession,
     mappings: &MappingStore,
-    mapping: &Mapping,
+    mapping: &TableMapping,
 ) -> Result<()> {
     if mapping.is_dropped && session.settings.is_exact_copy() {
         return Ok(());
