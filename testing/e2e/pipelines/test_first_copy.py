@@ -189,6 +189,7 @@ class FirstCopy(ShopTest):
         self.assertEqual(self.sql(key, "copy"), "events_pkey")
 
     def test_a_file_copies_directly_and_later_readers_get_the_rows(self):
+        self.sql("DELETE FROM events WHERE n > 4000")
         self.sql(
             """CREATE TYPE mood AS ENUM ('calm', 'cross');
                CREATE TABLE kinds AS SELECT n, 'calm'::mood AS mood, ARRAY[n, NULL] AS list,
