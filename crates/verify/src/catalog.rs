@@ -3,6 +3,7 @@
 use highwater_database::ReadOnlySession;
 
 use crate::column::Column;
+use crate::column_query::ColumnQuery;
 use crate::shape::CopyShapes;
 use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
 
@@ -30,17 +31,6 @@ const POSTGRES_SIZES: &str = "\
 const MYSQL_SIZES: &str = "\
     SELECT table_schema, table_name, table_rows FROM information_schema.tables
     WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
-
-const POSTGRES_COLUMNS: &str = "\
-    SELECT nspname, relname, attname
-    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relkind IN ('r', 'p') AND nspname !~ '^pg_' AND nspname <> 'information_schema'
-    AND attnum > 0 AND attname";
-
-const MYSQL_COLUMNS: &str = "\
-    SELECT table_schema, table_name, column_name FROM information_schema.columns
-    WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
-    AND column_name";
 
 /// A table of the source.
 #[derive(Clone, Debug)]
@@ -146,14 +136,10 @@ impl Database {
     pub async fn has_column(&mut self, name: &str) -> Result<bool, Error> {
         // A dot may also be part of the column's name.
         let endings = name.match_indices('.').map(|(at, _)| &name[at + 1..]).chain([name]);
-        let endings = endings.map(|it| self.engine.literal(it)).collect::<Vec<_>>().join(", ");
-        let sql = if self.engine == Engine::Postgres { POSTGRES_COLUMNS } else { MYSQL_COLUMNS };
-        let rows = self.rows(&format!("{sql} IN ({endings})")).await?;
-        Ok(rows.iter().any(|row| {
-            let schema = text(row, 0).to_owned();
-            let table = text(row, 1).to_owned();
-            TableName { schema, table }.is_column(text(row, 2), name)
-        }))
+        let endings: Vec<_> = endings.collect();
+
+        let columns = ColumnQuery::without_details().named(&endings).read(self).await?;
+        Ok(columns.iter().any(|column| column.table.is_column(&column.name, name)))
     }
 
     /// Returns the rule that maps source table names to the names of their target tables in this

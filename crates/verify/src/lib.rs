@@ -32,6 +32,7 @@
 mod catalog;
 mod changes;
 mod column;
+mod column_query;
 mod conversion;
 mod database;
 mod form;
@@ -76,6 +77,7 @@ pub use streamed_target::{StreamedColumn, StreamedTarget};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::catalog::list_tables;
+    pub use crate::column_query::{ColumnQuery, ColumnRow};
     pub use crate::database::session_of;
     pub use crate::shape::{CopyShapes, ShapeLookup};
     pub use crate::source_key::shaped_key;

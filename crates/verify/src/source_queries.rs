@@ -1,21 +1,16 @@
 //! The queries with which a pipeline inspects its source: the columns on offer, and the end of the log.
 
 use crate::catalog::text;
+use crate::column_query::{ColumnQuery, ColumnRow};
 use crate::{Database, Engine, Error, Listed, TableName};
 
-const POSTGRES_COLUMNS: &str = "\
-    SELECT nspname, relname, attname, format_type(atttypid, atttypmod),
-        EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
-            AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]))::int
-    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE attnum > 0 AND NOT attisdropped AND c.oid IN (
-        SELECT t.oid FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace
-        WHERE (s.nspname::text, t.relname::text) IN (VALUES {tables}))
-    ORDER BY attnum";
+const POSTGRES_DETAILS: [&str; 2] = [
+    "format_type(atttypid, atttypmod)",
+    "EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
+        AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]))::int",
+];
 
-const MYSQL_COLUMNS: &str = "\
-    SELECT table_schema, table_name, column_name, data_type, column_key = 'PRI'
-    FROM information_schema.columns WHERE table_schema = DATABASE() ORDER BY ordinal_position";
+const MYSQL_DETAILS: [&str; 2] = ["data_type", "column_key = 'PRI'"];
 
 const POSTGRES_LOG_END: &str = "\
     SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
@@ -49,27 +44,17 @@ impl Database {
             return Ok(Some(Vec::new()));
         }
 
-        let engine = self.engine;
-        let pair = |Listed { name, .. }: &Listed| {
-            format!("({}, {})", engine.literal(&name.schema), engine.literal(&name.table))
-        };
-        let sql = match engine {
-            Engine::Postgres => POSTGRES_COLUMNS
-                .replace("{tables}", &tables.iter().map(pair).collect::<Vec<_>>().join(", ")),
-            Engine::MySql => MYSQL_COLUMNS.to_owned(),
-        };
-        let rows = self.rows(&format!("{sql} LIMIT {}", limit.saturating_add(1))).await?;
+        let query = ColumnQuery::with_details(POSTGRES_DETAILS, MYSQL_DETAILS).in_own_database();
+        let rows = query.of_tables(tables).at_most(limit.saturating_add(1)).read(self).await?;
         if rows.len() > limit {
             return Ok(None);
         }
 
-        let column = |[schema, table, name, type_name, is_key]: [String; 5]| ListedColumn {
-            table: TableName { schema, table },
-            name,
-            type_name,
-            is_key: is_key == "1",
+        let column = |row: ColumnRow<2>| {
+            let [type_name, is_key] = row.details;
+            ListedColumn { table: row.table, name: row.name, type_name, is_key: is_key == "1" }
         };
-        Ok(Some(rows.into_iter().flat_map(<[String; 5]>::try_from).map(column).collect()))
+        Ok(Some(rows.into_iter().map(column).collect()))
     }
 
     /// Returns the end of the database's log: the halves of PostgreSQL's LSN, or MySQL's file number

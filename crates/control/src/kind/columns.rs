@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::Dialect;
 use highwater_connector::definitions::{Definitions, Delivery, Detail};
-use highwater_verify::{Database, Engine, Listed, TableName};
+use highwater_verify::internal::{ColumnQuery, ColumnRow};
+use highwater_verify::{Database, Listed, TableName};
 
 use super::Draft;
 use crate::error::CommandError;
@@ -12,23 +13,21 @@ use crate::selection::{Narrowing, name_filter, qualified};
 use crate::server::Server;
 use crate::server::tables::described_tables;
 
-const POSTGRES_COLUMNS: &str = "\
-    SELECT nspname, relname, attname, format_type(atttypid, atttypmod),
-        (EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary
-                 AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])))::int,
-        COALESCE((SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
-                  WHERE adrelid = c.oid AND adnum = attnum AND attgenerated <> ''
-                  AND current_setting('server_version_num')::int >= 180000), ''),
-        (attgenerated = '' OR attgenerated = 's' AND current_setting('server_version_num')::int >= 180000)::int
-    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relkind IN ('r', 'p') AND nspname !~ '^pg_' AND nspname <> 'information_schema'
-    AND attnum > 0 AND NOT attisdropped";
-
-const MYSQL_COLUMNS: &str = "\
-    SELECT table_schema, table_name, column_name, column_type, column_key = 'PRI',
-        COALESCE(generation_expression, ''), 1
-    FROM information_schema.columns
-    WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
+/// A column's type, whether it is in the primary key, its generation expression, and whether the
+/// source can deliver its values. PostgreSQL sends stored generated columns since version 18.
+const COLUMNS: ColumnQuery<'static, 4> = ColumnQuery::with_details(
+    [
+        "format_type(atttypid, atttypmod)",
+        "(EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary
+                  AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])))::int",
+        "COALESCE((SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
+                   WHERE adrelid = c.oid AND adnum = attnum AND attgenerated <> ''
+                   AND current_setting('server_version_num')::int >= 180000), '')",
+        "(attgenerated = ''
+          OR attgenerated = 's' AND current_setting('server_version_num')::int >= 180000)::int",
+    ],
+    ["column_type", "column_key = 'PRI'", "COALESCE(generation_expression, '')", "1"],
+);
 
 /// A column, as a database's catalog describes it.
 pub struct CatalogColumn {
@@ -48,15 +47,13 @@ pub type CatalogColumns = BTreeMap<TableName, Vec<CatalogColumn>>;
 
 /// Reads the columns of all tables that the user may see.
 pub async fn read_columns(database: &mut Database) -> Result<CatalogColumns, CommandError> {
-    let sql = if database.engine == Engine::Postgres { POSTGRES_COLUMNS } else { MYSQL_COLUMNS };
-    let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 7]>::try_from);
-
     let mut columns = CatalogColumns::new();
-    for [schema, table, name, declared, key, expression, deliverable] in rows {
+    for ColumnRow { table, name, details } in COLUMNS.read(database).await? {
+        let [declared, key, expression, deliverable] = details;
         let is_key = key == "1";
         let is_deliverable = deliverable == "1";
         let column = CatalogColumn { name, declared, is_key, expression, is_deliverable };
-        columns.entry(TableName { schema, table }).or_default().push(column);
+        columns.entry(table).or_default().push(column);
     }
     Ok(columns)
 }

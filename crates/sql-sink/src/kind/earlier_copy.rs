@@ -7,20 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_control::error::CommandError;
 use highwater_control::selection::name_filter;
-use highwater_verify::{Database, Engine, Listed, TableName};
+use highwater_verify::internal::ColumnQuery;
+use highwater_verify::{Database, Listed, TableName};
 use serde_json::Value;
 
 use super::checks::OFFSETS;
-
-const POSTGRES_COLUMNS: &str = "\
-    SELECT nspname, relname, attname
-    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relkind IN ('r', 'p') AND nspname !~ '^pg_' AND nspname <> 'information_schema'
-    AND attnum > 0 AND NOT attisdropped";
-
-const MYSQL_COLUMNS: &str = "\
-    SELECT table_schema, table_name, column_name FROM information_schema.columns
-    WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
 
 /// The column names of each table.
 type Columns = BTreeMap<TableName, BTreeSet<String>>;
@@ -37,9 +28,12 @@ pub(super) struct Differences {
 impl Differences {
     /// Returns the result for a source whose tables cannot be listed.
     pub(super) fn of_unlisted(existing: &[TableName]) -> Self {
-        let missing = "whatever an earlier pipeline excluded (this source cannot be compared)";
-        let missing = existing.iter().any(is_bookkeeping).then(|| missing.to_owned());
-        Self { missing: Vec::from_iter(missing), orphans: Vec::new() }
+        let mut differences = Self::default();
+        if existing.iter().any(is_bookkeeping) {
+            let unknown = "whatever an earlier pipeline excluded (this source cannot be compared)";
+            differences.missing.push(unknown.to_owned());
+        }
+        differences
     }
 }
 
@@ -99,12 +93,9 @@ async fn has_value(database: &mut Database, table: &TableName, column: &str) -> 
 }
 
 pub(super) async fn read_columns(database: &mut Database) -> Result<Columns, CommandError> {
-    let sql = if database.engine == Engine::Postgres { POSTGRES_COLUMNS } else { MYSQL_COLUMNS };
     let mut columns = Columns::new();
-    for row in database.rows(sql).await? {
-        if let Ok([schema, table, name]) = <[String; 3]>::try_from(row) {
-            columns.entry(TableName { schema, table }).or_default().insert(name);
-        }
+    for column in ColumnQuery::without_details().read(database).await? {
+        columns.entry(column.table).or_default().insert(column.name);
     }
     Ok(columns)
 }
@@ -137,6 +128,7 @@ fn missing(
             missing.push(format!("table {}", table.name));
             continue;
         };
+
         for column in source.get(&table.name).into_iter().flatten() {
             let lineage = table.ancestors.iter().chain([&table.name]);
             let names: Vec<_> = lineage.map(|name| format!("{name}.{column}")).collect();

@@ -3,26 +3,30 @@
 use std::collections::BTreeMap;
 
 use highwater_control::kind::{Difference, Impact};
+use highwater_verify::internal::{ColumnQuery, ColumnRow};
 use highwater_verify::{Database, Engine, Error, TableName};
 
 use crate::kind::obstacles::listed;
 
-/// Each row has a table and the fields of a [`Column`]. Any trigger before an update may set the time,
-/// and any trigger before an insert may supply a value.
-const POSTGRES: &str = "
-    SELECT nspname, relname, attname, '', (typname = 'citext' OR NOT collisdeterministic)::int,
-        EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 19 = 19)::int, (attgenerated <> '')::int,
-        (attnotnull AND NOT atthasdef AND attidentity = ''
-            AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 7 = 7))::int
-    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation k ON k.oid = attcollation
-    WHERE relkind IN ('r', 'p') AND attnum > 0 AND c.oid >= 16384 ORDER BY attnum";
+/// The fields of a [`Column`] after its name. Any trigger before an update may set the time, and any
+/// trigger before an insert may supply a value.
+const POSTGRES_DETAILS: [&str; 5] = [
+    "''",
+    "(atttypid IN (SELECT oid FROM pg_type WHERE typname = 'citext')
+        OR attcollation IN (SELECT oid FROM pg_collation WHERE NOT collisdeterministic))::int",
+    "EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 19 = 19)::int",
+    "(attgenerated <> '')::int",
+    "(attnotnull AND NOT atthasdef AND attidentity = ''
+        AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 7 = 7))::int",
+];
 
-const MYSQL: &str = "
-    SELECT table_schema, table_name, column_name, collation_name, RIGHT(collation_name, 3) = '_ci',
-        LOWER(extra) LIKE '%on update%', generation_expression <> '',
-        is_nullable = 'NO' AND column_default IS NULL AND extra = ''
-    FROM information_schema.columns WHERE table_schema = DATABASE() ORDER BY ordinal_position";
+const MYSQL_DETAILS: [&str; 5] = [
+    "collation_name",
+    "RIGHT(collation_name, 3) = '_ci'",
+    "LOWER(extra) LIKE '%on update%'",
+    "generation_expression <> ''",
+    "is_nullable = 'NO' AND column_default IS NULL AND extra = ''",
+];
 
 struct Column {
     name: String,
@@ -44,12 +48,11 @@ pub(super) struct Findings {
 }
 
 async fn read(database: &mut Database) -> Result<BTreeMap<TableName, Vec<Column>>, Error> {
-    let sql = if database.engine == Engine::Postgres { POSTGRES } else { MYSQL };
+    let query = ColumnQuery::with_details(POSTGRES_DETAILS, MYSQL_DETAILS).in_own_database();
+
     let mut tables = BTreeMap::<_, Vec<_>>::new();
-    let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 8]>::try_from);
-    for [schema, table, name, collation, ignores_case, is_stamped, is_generated, is_required] in
-        rows
-    {
+    for ColumnRow { table, name, details } in query.read(database).await? {
+        let [collation, ignores_case, is_stamped, is_generated, is_required] = details;
         let column = Column {
             name,
             collation,
@@ -58,7 +61,7 @@ async fn read(database: &mut Database) -> Result<BTreeMap<TableName, Vec<Column>
             is_generated: is_generated == "1",
             is_required: is_required == "1",
         };
-        tables.entry(TableName { schema, table }).or_default().push(column);
+        tables.entry(table).or_default().push(column);
     }
     Ok(tables)
 }
@@ -84,6 +87,7 @@ pub(super) async fn compare(
         |what: &str, name: &str| groups.entry(what.to_owned()).or_default().push(name.to_owned());
     let needs_quotes =
         "queries must quote these names, because PostgreSQL folds the others to lower case";
+
     for (table, copy) in copies {
         let Some((columns, others)) = originals.get(table).zip(existing.get(copy)) else {
             continue;
