@@ -5,7 +5,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::catalog::SourceColumn;
-use super::comparison::{Comparison, Family, text};
+use super::comparison::{ComparisonKind, DatabaseFamily, text};
 use super::condition::Operand;
 use super::times::{NANOS_PER_DAY, instant, is_in_calendar, time_of_day, utc_offset};
 use crate::schema::LogicalType;
@@ -16,7 +16,7 @@ const FIRST_USER_OID: u32 = 16_384;
 
 /// The reason why a test can differ from the database's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Doubt {
+pub(super) enum AgreementDoubt {
     /// The operand is not a value of the type. The field describes a valid one.
     Operand(&'static str),
     Order,
@@ -25,7 +25,7 @@ pub(super) enum Doubt {
     Rounding,
 }
 
-impl Doubt {
+impl AgreementDoubt {
     /// Returns true unless the test differs only for values that are nearly equal to the operand.
     pub(super) const fn is_mistake(self) -> bool {
         !matches!(self, Self::Collation | Self::Rounding)
@@ -51,19 +51,20 @@ impl Doubt {
     }
 }
 
-const LABEL: Doubt = Doubt::Operand("one of the type's labels as a string, in its own case");
-const STRING: Doubt = Doubt::Operand("a string, in double quotes");
-const NUMBER: Doubt = Doubt::Operand("a number, without quotes");
-const BOOLEAN: Doubt = Doubt::Operand("true or false");
+const LABEL: AgreementDoubt =
+    AgreementDoubt::Operand("one of the type's labels as a string, in its own case");
+const STRING: AgreementDoubt = AgreementDoubt::Operand("a string, in double quotes");
+const NUMBER: AgreementDoubt = AgreementDoubt::Operand("a number, without quotes");
+const BOOLEAN: AgreementDoubt = AgreementDoubt::Operand("true or false");
 
-fn require(holds: bool, doubt: Doubt) -> Result<(), Doubt> {
+fn require(holds: bool, doubt: AgreementDoubt) -> Result<(), AgreementDoubt> {
     if holds { Ok(()) } else { Err(doubt) }
 }
 
 /// Returns true if only the catalog shows how the database compares the column.
 pub(super) fn needs_catalog(column: &Column, described: &DescribedType) -> bool {
-    Family::of(column, described) == Family::Postgres
-        && (Comparison::of(column, described).is_textual() || is_user_defined(column))
+    DatabaseFamily::of(column, described) == DatabaseFamily::Postgres
+        && (ComparisonKind::of(column, described).is_textual() || is_user_defined(column))
 }
 
 pub(super) fn is_user_defined(column: &Column) -> bool {
@@ -77,35 +78,40 @@ pub(super) fn check_listed(
     described: &DescribedType,
     facts: Option<&SourceColumn>,
     value: &Value,
-) -> Result<(), Doubt> {
+) -> Result<(), AgreementDoubt> {
     let Some(text) = text(value) else { return Ok(()) };
     let test = |value| {
-        Test { column, described, facts, operand: Operand { value, is_bound: false } }.check()
+        OperandTest { column, described, facts, operand: Operand { value, is_bound: false } }
+            .check()
     };
+
     let quoted = Value::from(text);
-    let checked = match (Comparison::of(column, described), column.json_type.as_str()) {
-        (Comparison::Exact | Comparison::Float, _) => test(value),
+    let checked = match (ComparisonKind::of(column, described), column.json_type.as_str()) {
+        (ComparisonKind::Exact | ComparisonKind::Float, _) => test(value),
         (_, "number") => require(text.parse::<f64>().is_ok(), NUMBER),
         (_, "boolean") => require(text.parse::<bool>().is_ok(), BOOLEAN),
-        (Comparison::Bits, _) => require(
+        (ComparisonKind::Bits, _) => require(
             text.bytes().all(|digit| matches!(digit, b'0' | b'1'))
                 && i32::try_from(text.len())
                     .is_ok_and(|it| described.logical == LogicalType::FixedBits(it)),
-            Doubt::Operand("all of its binary digits, in double quotes"),
+            AgreementDoubt::Operand("all of its binary digits, in double quotes"),
         ),
         // A number matches its own text.
         _ => test(value).or_else(|_| test(&quoted)),
     };
+
     match checked {
         // The list asks for the exact text, where the database may find more values equal.
-        Err(Doubt::Equality | Doubt::Collation | Doubt::Rounding) => Ok(()),
+        Err(AgreementDoubt::Equality | AgreementDoubt::Collation | AgreementDoubt::Rounding) => {
+            Ok(())
+        }
         checked => checked,
     }
 }
 
 /// One comparison of a `where` member.
 #[derive(Clone, Copy)]
-pub(super) struct Test<'a> {
+pub(super) struct OperandTest<'a> {
     pub(super) column: &'a Column,
     pub(super) described: &'a DescribedType,
     /// `None` if the catalog was not read. Nothing is then doubted that it might confirm.
@@ -113,27 +119,27 @@ pub(super) struct Test<'a> {
     pub(super) operand: Operand<'a>,
 }
 
-impl Test<'_> {
-    pub(super) fn check(self) -> Result<(), Doubt> {
+impl OperandTest<'_> {
+    pub(super) fn check(self) -> Result<(), AgreementDoubt> {
         let Some(base) = self.facts.and_then(|facts| facts.base_type.as_deref()) else {
             return self.check_type();
         };
 
         let base = self.described.named(base);
-        Test { described: &base, ..self }.check_type()?;
-        if Comparison::of(self.column, self.described) != Comparison::Opaque {
+        OperandTest { described: &base, ..self }.check_type()?;
+        if ComparisonKind::of(self.column, self.described) != ComparisonKind::Opaque {
             return Ok(());
         }
 
         // A description names only the domain, so its values are compared as text or as numbers.
         let is_canonical =
             || Uuid::try_parse(self.text()).is_ok_and(|it| it.to_string() == self.text());
-        match Comparison::of(self.column, &base) {
-            Comparison::Exact => require(self.operand.value.is_number(), NUMBER),
-            _ if self.operand.is_bound => Err(Doubt::Order),
-            Comparison::Text | Comparison::Opaque => Ok(()),
-            Comparison::Uuid if is_canonical() => Ok(()),
-            _ => Err(Doubt::Equality),
+        match ComparisonKind::of(self.column, &base) {
+            ComparisonKind::Exact => require(self.operand.value.is_number(), NUMBER),
+            _ if self.operand.is_bound => Err(AgreementDoubt::Order),
+            ComparisonKind::Text | ComparisonKind::Opaque => Ok(()),
+            ComparisonKind::Uuid if is_canonical() => Ok(()),
+            _ => Err(AgreementDoubt::Equality),
         }
     }
 
@@ -141,48 +147,56 @@ impl Test<'_> {
         text(self.operand.value).unwrap_or_default()
     }
 
-    fn is_in(&self, family: Family) -> bool {
-        Family::of(self.column, self.described) == family
+    fn is_in(&self, family: DatabaseFamily) -> bool {
+        DatabaseFamily::of(self.column, self.described) == family
     }
 
     fn is_year(&self) -> bool {
-        self.is_in(Family::Collated) && self.described.has_name(&["year"])
+        self.is_in(DatabaseFamily::Collated) && self.described.has_name(&["year"])
     }
 
-    fn check_type(self) -> Result<(), Doubt> {
-        let kind = Comparison::of(self.column, self.described);
+    fn check_type(self) -> Result<(), AgreementDoubt> {
+        let kind = ComparisonKind::of(self.column, self.described);
         let value = self.operand.value;
         let is_comparable = || kind.order(&"0".into(), value).is_some();
         match kind {
-            Comparison::Boolean if value.is_number() && self.is_in(Family::Postgres) => {
+            ComparisonKind::Boolean
+                if value.is_number() && self.is_in(DatabaseFamily::Postgres) =>
+            {
                 Err(BOOLEAN)
             }
-            Comparison::Boolean => require(is_comparable(), BOOLEAN),
-            Comparison::Exact | Comparison::Float | Comparison::Bits => {
+            ComparisonKind::Boolean => require(is_comparable(), BOOLEAN),
+            ComparisonKind::Exact | ComparisonKind::Float | ComparisonKind::Bits => {
                 require(is_comparable(), NUMBER).and_then(|()| self.check_number(kind))
             }
-            Comparison::Timestamp => self.check_timestamp(),
-            Comparison::Time => {
-                let valid = Doubt::Operand("a time such as 09:30:00");
+            ComparisonKind::Timestamp => self.check_timestamp(),
+            ComparisonKind::Time => {
+                let valid = AgreementDoubt::Operand("a time such as 09:30:00");
                 self.check_clock(time_of_day(self.text()).ok_or(valid)?.0)
             }
-            Comparison::Uuid => {
-                let is_bare = self.is_in(Family::Postgres) || self.text().len() <= 36;
-                require(is_bare && Uuid::try_parse(self.text()).is_ok(), Doubt::Operand("a UUID"))?;
+            ComparisonKind::Uuid => {
+                let is_bare = self.is_in(DatabaseFamily::Postgres) || self.text().len() <= 36;
+                require(
+                    is_bare && Uuid::try_parse(self.text()).is_ok(),
+                    AgreementDoubt::Operand("a UUID"),
+                )?;
                 // MariaDB and SQL Server sort by the last group first.
-                require(!(self.operand.is_bound && self.is_in(Family::Collated)), Doubt::Order)
+                require(
+                    !(self.operand.is_bound && self.is_in(DatabaseFamily::Collated)),
+                    AgreementDoubt::Order,
+                )
             }
-            Comparison::Text | Comparison::PaddedText | Comparison::CaselessText => {
+            ComparisonKind::Text | ComparisonKind::PaddedText | ComparisonKind::CaselessText => {
                 self.check_text(kind)
             }
-            Comparison::Opaque => self.check_opaque(),
+            ComparisonKind::Opaque => self.check_opaque(),
         }
     }
 
-    fn check_number(self, kind: Comparison) -> Result<(), Doubt> {
+    fn check_number(self, kind: ComparisonKind) -> Result<(), AgreementDoubt> {
         let value = self.operand.value;
         if value.is_boolean() {
-            return require(self.is_in(Family::Collated) && !self.is_year(), NUMBER);
+            return require(self.is_in(DatabaseFamily::Collated) && !self.is_year(), NUMBER);
         }
 
         let is_money = self.described.has_name(&["money"]);
@@ -190,60 +204,72 @@ impl Test<'_> {
         let number: f64 = digits.parse().map_err(|_| NUMBER)?;
         if !number.is_finite() {
             // MySQL reads NaN as zero.
-            return require(!self.is_in(Family::Collated), NUMBER);
+            return require(!self.is_in(DatabaseFamily::Collated), NUMBER);
         }
+
         if self.is_year() {
             let is_year = number >= 100.0 && number.fract() == 0.0 || *value == 0;
-            return require(is_year, Doubt::Operand("a year of four digits"));
+            return require(is_year, AgreementDoubt::Operand("a year of four digits"));
         }
 
         // PostgreSQL rounds an amount to cents, and MySQL compares FLOAT(M,D) within its scale.
         let scale = match self.described.base.split_once(',') {
-            Some((_, rest)) if kind == Comparison::Float => {
+            Some((_, rest)) if kind == ComparisonKind::Float => {
                 rest.split(')').next().and_then(|digits| digits.parse::<u8>().ok())
             }
-            _ => (is_money && self.is_in(Family::Postgres)).then_some(2),
+            _ => (is_money && self.is_in(DatabaseFamily::Postgres)).then_some(2),
         };
+
         let fits = |scale: u8| format!("{number:.*}", usize::from(scale)).parse() == Ok(number);
-        require(scale.is_none_or(fits), Doubt::Operand("no more decimals than the type has"))?;
+        require(
+            scale.is_none_or(fits),
+            AgreementDoubt::Operand("no more decimals than the type has"),
+        )?;
+
         let is_double = scale.is_none() && self.described.logical == LogicalType::Float64;
-        if kind != Comparison::Float || is_double {
+        if kind != ComparisonKind::Float || is_double {
             return Ok(());
         }
 
         // The database widens the column, so 0.1 differs from the value that is shown as 0.1. Only
         // PostgreSQL instead narrows an operand in quotes.
         let single = number as f32;
-        let is_narrowed = value.is_string() && self.is_in(Family::Postgres);
+        let is_narrowed = value.is_string() && self.is_in(DatabaseFamily::Postgres);
         let is_exact = is_narrowed || f64::from(single).to_bits() == number.to_bits();
-        require(is_exact && single.to_string().parse() == Ok(number), Doubt::Rounding)
+        require(is_exact && single.to_string().parse() == Ok(number), AgreementDoubt::Rounding)
     }
 
-    fn check_timestamp(self) -> Result<(), Doubt> {
-        let valid = Doubt::Operand("a date or time such as 2026-07-13 or 2026-07-13 06:00:00");
+    fn check_timestamp(self) -> Result<(), AgreementDoubt> {
+        let valid =
+            AgreementDoubt::Operand("a date or time such as 2026-07-13 or 2026-07-13 06:00:00");
         let text = self.text();
-        let is_collated = self.is_in(Family::Collated);
+        let is_collated = self.is_in(DatabaseFamily::Collated);
         match text {
             "infinity" | "-infinity" => return require(!is_collated, valid),
             "0000-00-00" | "0000-00-00 00:00:00" => return require(is_collated, valid),
             _ => require(is_in_calendar(text) && !(is_collated && text.ends_with(" BC")), valid)?,
         }
+
         let nanos = instant(text).ok_or(valid)?;
         // PostgreSQL drops the time from an operand in quotes, but not from a timestamp.
-        let is_date = self.is_in(Family::Postgres) && self.described.logical == LogicalType::Date;
-        require(!is_date || nanos % NANOS_PER_DAY == 0, Doubt::Operand("a date without a time"))?;
+        let is_date =
+            self.is_in(DatabaseFamily::Postgres) && self.described.logical == LogicalType::Date;
+        require(
+            !is_date || nanos % NANOS_PER_DAY == 0,
+            AgreementDoubt::Operand("a date without a time"),
+        )?;
         self.check_clock(nanos)
     }
 
     /// Rejects the parts of a time that one database ignores, and another converts or rounds.
-    fn check_clock(self, nanos: i128) -> Result<(), Doubt> {
+    fn check_clock(self, nanos: i128) -> Result<(), AgreementDoubt> {
         use LogicalType as T;
 
         let logical = &self.described.logical;
         let has_zone = matches!(logical, T::ZonedTimestamp { .. } | T::ZonedTime);
         require(
             has_zone || utc_offset(self.text()) == 0,
-            Doubt::Operand("no UTC offset, because the type has no time zone"),
+            AgreementDoubt::Operand("no UTC offset, because the type has no time zone"),
         )?;
         let has_nanos = matches!(
             logical,
@@ -251,44 +277,47 @@ impl Test<'_> {
                 | T::Timestamp { precision: 7.. }
                 | T::ZonedTimestamp { precision: 7.. }
         );
-        require(has_nanos || nanos % 1_000 == 0, Doubt::Operand("at most six decimals"))
+        require(has_nanos || nanos % 1_000 == 0, AgreementDoubt::Operand("at most six decimals"))
     }
 
-    fn check_text(self, kind: Comparison) -> Result<(), Doubt> {
+    fn check_text(self, kind: ComparisonKind) -> Result<(), AgreementDoubt> {
         require(self.operand.value.is_string(), STRING)?;
-        let is_caseless = kind == Comparison::CaselessText;
-        let is_collated = self.is_in(Family::Collated);
+        let is_caseless = kind == ComparisonKind::CaselessText;
+        let is_collated = self.is_in(DatabaseFamily::Collated);
         if self.operand.is_bound {
             let has_own_order = self.facts.is_some_and(|facts| facts.has_own_order);
-            return require(!(is_collated || is_caseless || has_own_order), Doubt::Order);
+            return require(!(is_collated || is_caseless || has_own_order), AgreementDoubt::Order);
         }
+
         // The case of letters outside ASCII depends on the database's locale.
         let has_own_equality = self.facts.is_some_and(|facts| facts.has_own_equality)
             || is_caseless && !self.text().is_ascii();
-        require(!(is_collated || has_own_equality), Doubt::Collation)
+        require(!(is_collated || has_own_equality), AgreementDoubt::Collation)
     }
 
-    fn check_opaque(self) -> Result<(), Doubt> {
+    fn check_opaque(self) -> Result<(), AgreementDoubt> {
         let Operand { value, is_bound } = self.operand;
         let is_unknown =
             matches!(self.described.logical, LogicalType::Other | LogicalType::Enum(_));
         if self.facts.is_none() && is_unknown && is_user_defined(self.column) {
-            return require(!is_bound || value.is_number(), Doubt::Order);
+            return require(!is_bound || value.is_number(), AgreementDoubt::Order);
         }
 
-        require(!is_bound, Doubt::Order)?;
+        require(!is_bound, AgreementDoubt::Order)?;
+
         let declared = &self.described.base;
         let is_declared = |label: &str| {
             let literal = label.replace('\\', r"\\").replace('\'', "''");
             ['(', ','].iter().any(|before| declared.contains(&format!("{before}'{literal}'")))
         };
+
         let text = self.text();
         let labels = self.facts.map_or(&[][..], |facts| &facts.labels);
         let is_label = match declared.split_once('(').map(|(name, _)| name) {
             Some("enum") => is_declared(text),
             Some("set") => text.is_empty() || text.split(',').all(is_declared),
             _ if !labels.is_empty() => labels.iter().any(|label| label == text),
-            _ => return Err(Doubt::Equality),
+            _ => return Err(AgreementDoubt::Equality),
         };
         require(value.is_string() && is_label, LABEL)
     }

@@ -16,7 +16,7 @@ const LARGE_TEXTS: [&str; 4] = ["clob", "nclob", "long", "ntext"];
 
 /// A group of databases that compare values alike.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Family {
+pub(super) enum DatabaseFamily {
     Postgres,
     Oracle,
     /// MySQL, SQL Server and ServiceNow, whose usual collations ignore case.
@@ -25,7 +25,7 @@ pub(super) enum Family {
     Unknown,
 }
 
-impl Family {
+impl DatabaseFamily {
     pub(super) fn of(column: &Column, described: &DescribedType) -> Self {
         match described.database {
             Some(Dialect::Postgres) => Self::Postgres,
@@ -38,7 +38,7 @@ impl Family {
 
 /// The way in which a column's values are compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Comparison {
+pub(super) enum ComparisonKind {
     Boolean,
     /// An integer or a decimal.
     Exact,
@@ -57,7 +57,7 @@ pub(super) enum Comparison {
     Opaque,
 }
 
-impl Comparison {
+impl ComparisonKind {
     pub(super) fn of(column: &Column, described: &DescribedType) -> Self {
         use LogicalType as T;
 
@@ -70,7 +70,11 @@ impl Comparison {
                 Self::Exact
             }
             T::Decimal { .. } | T::VariableDecimal | T::Money => Self::Exact,
-            T::FixedBits(_) if Family::of(column, described) == Family::Collated => Self::Bits,
+            T::FixedBits(_)
+                if DatabaseFamily::of(column, described) == DatabaseFamily::Collated =>
+            {
+                Self::Bits
+            }
             T::Date | T::Timestamp { .. } | T::ZonedTimestamp { .. } => Self::Timestamp,
             T::Time { .. } | T::SignedTime { .. } | T::ZonedTime => Self::Time,
             T::Uuid => Self::Uuid,
@@ -105,7 +109,9 @@ impl Comparison {
         let right = text(operand)?;
         // MySQL's TRUE is the number 1.
         let number = operand.as_bool().map_or(right, |flag| if flag { "1" } else { "0" });
-        let numbers = |left: &str| Some(Decimal::parse(left)?.compare(&Decimal::parse(number)?));
+        let numbers = |left: &str| {
+            Some(NormalizedDecimal::parse(left)?.compare(&NormalizedDecimal::parse(number)?))
+        };
         match self {
             Self::Float => Some(floats(left.parse().ok()?, number.parse().ok()?)),
             _ if value.is_number() => numbers(left),
@@ -161,13 +167,13 @@ pub(super) fn text(value: &Value) -> Option<&str> {
 }
 
 /// The number `sign * 0.digits * 10^exponent`, without leading or trailing zeros.
-struct Decimal {
+struct NormalizedDecimal {
     sign: i8,
     exponent: i64,
     digits: String,
 }
 
-impl Decimal {
+impl NormalizedDecimal {
     fn parse(text: &str) -> Option<Self> {
         let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
         if matches!(text, "Infinity" | "NaN") {

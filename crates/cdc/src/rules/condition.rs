@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::comparison::Comparison;
+use super::comparison::ComparisonKind;
 use super::fields::{Fields, MAX_LIST_ITEMS, list};
 use super::lineage::Aliases;
 use crate::decode::{ChangeEvent, Image, Operation};
@@ -14,13 +14,13 @@ use crate::decode::{ChangeEvent, Image, Operation};
 /// The result of testing a record against a filter, where missing data can make the result unknown.
 /// The variants are ordered so that `min` acts as a logical AND.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Match {
+pub(super) enum FilterMatch {
     No,
     Perhaps,
     Yes,
 }
 
-impl From<bool> for Match {
+impl From<bool> for FilterMatch {
     fn from(holds: bool) -> Self {
         if holds { Self::Yes } else { Self::No }
     }
@@ -28,7 +28,7 @@ impl From<bool> for Match {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-enum Operator {
+enum FilterOperator {
     Eq,
     Ne,
     Lt,
@@ -40,25 +40,26 @@ enum Operator {
     IsNull,
 }
 
-const OPERATORS: [(&str, Operator); 9] = [
-    ("eq", Operator::Eq),
-    ("ne", Operator::Ne),
-    ("lt", Operator::Lt),
-    ("lte", Operator::Lte),
-    ("gt", Operator::Gt),
-    ("gte", Operator::Gte),
-    ("in", Operator::In),
-    ("notIn", Operator::NotIn),
-    ("isNull", Operator::IsNull),
+const OPERATORS: [(&str, FilterOperator); 9] = [
+    ("eq", FilterOperator::Eq),
+    ("ne", FilterOperator::Ne),
+    ("lt", FilterOperator::Lt),
+    ("lte", FilterOperator::Lte),
+    ("gt", FilterOperator::Gt),
+    ("gte", FilterOperator::Gte),
+    ("in", FilterOperator::In),
+    ("notIn", FilterOperator::NotIn),
+    ("isNull", FilterOperator::IsNull),
 ];
 
-impl Operator {
+impl FilterOperator {
     /// Returns the reason that an operand is invalid.
     fn problem(self, operand: &Value) -> Option<String> {
         let is_scalar =
             |value: &Value| value.is_string() || value.is_number() || value.is_boolean();
         match self {
-            Self::IsNull => (!operand.is_boolean()).then(|| "must be true or false".to_owned()),
+            Self::IsNull if operand.is_boolean() => None,
+            Self::IsNull => Some("must be true or false".to_owned()),
             Self::In | Self::NotIn
                 if list(operand).is_some_and(|set| set.iter().all(is_scalar)) =>
             {
@@ -74,18 +75,18 @@ impl Operator {
         }
     }
 
-    fn test(self, kind: Comparison, value: &Value, operand: &Value) -> Match {
-        let known = |holds: Option<bool>| holds.map_or(Match::Perhaps, Match::from);
+    fn test(self, kind: ComparisonKind, value: &Value, operand: &Value) -> FilterMatch {
+        let known = |holds: Option<bool>| holds.map_or(FilterMatch::Perhaps, FilterMatch::from);
         let ordered = |holds: fn(Ordering) -> bool| known(kind.order(value, operand).map(holds));
         let equalities = members(operand).iter().map(|member| kind.equal(value, member));
         match self {
             Self::IsNull => (*operand == value.is_null()).into(),
             // As in SQL, NULL satisfies no comparison.
-            _ if value.is_null() => Match::No,
-            Self::Eq | Self::In => equalities.map(known).max().unwrap_or(Match::No),
+            _ if value.is_null() => FilterMatch::No,
+            Self::Eq | Self::In => equalities.map(known).max().unwrap_or(FilterMatch::No),
             Self::Ne | Self::NotIn => {
                 let differences = equalities.map(|is_equal| is_equal.map(std::ops::Not::not));
-                differences.map(known).min().unwrap_or(Match::Yes)
+                differences.map(known).min().unwrap_or(FilterMatch::Yes)
             }
             Self::Lt => ordered(Ordering::is_lt),
             Self::Lte => ordered(Ordering::is_le),
@@ -101,12 +102,12 @@ fn members(operand: &Value) -> &[Value] {
 
 /// The tests on one column, all of which must hold.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub(super) struct Condition(BTreeMap<Operator, Value>);
+pub(super) struct ColumnCondition(BTreeMap<FilterOperator, Value>);
 
 /// The `where` member: conditions by column name.
-pub(super) type Conditions = BTreeMap<String, Condition>;
+pub(super) type Conditions = BTreeMap<String, ColumnCondition>;
 
-impl Condition {
+impl ColumnCondition {
     /// Parses a filter's `where` member.
     pub(super) fn parse_all(fields: &mut Fields<'_>) -> Conditions {
         let Some(value) = fields.get("where") else { return Conditions::new() };
@@ -118,6 +119,7 @@ impl Condition {
                 &format!("must name 1 to {MAX_LIST_ITEMS} columns, as in {example}"),
             );
         }
+
         let parse = |(column, tests): (&String, &Value)| {
             (column.clone(), fields.object(&format!("where.{column}"), tests, Self::parse))
         };
@@ -128,36 +130,41 @@ impl Condition {
         let mut tests = BTreeMap::new();
         for (name, operator) in OPERATORS {
             let Some(operand) = fields.get_nullable(name) else { continue };
+
             if let Some(problem) = operator.problem(operand) {
                 fields.wrong(name, &problem);
             }
             tests.insert(operator, operand.clone());
         }
+
         if tests.is_empty() {
             fields.wrong("eq", "or another operator must be specified");
         }
         Self(tests)
     }
 
-    fn test(&self, kind: Comparison, json: Option<&str>) -> Match {
+    fn test(&self, kind: ComparisonKind, json: Option<&str>) -> FilterMatch {
         let Some(value) = json.and_then(|json| serde_json::from_str(json).ok()) else {
-            return Match::Perhaps;
+            return FilterMatch::Perhaps;
         };
         let results = self.0.iter().map(|(operator, operand)| operator.test(kind, &value, operand));
-        results.min().unwrap_or(Match::Yes)
+        results.min().unwrap_or(FilterMatch::Yes)
     }
 
     /// Returns true if a test depends on the value, and not only on whether it is NULL.
     pub(super) fn compares(&self) -> bool {
-        self.0.keys().any(|operator| *operator != Operator::IsNull)
+        self.0.keys().any(|operator| *operator != FilterOperator::IsNull)
     }
 
     /// Returns each value with which the column is compared.
     pub(super) fn operands(&self) -> impl Iterator<Item = Operand<'_>> {
-        let comparisons = self.0.iter().filter(|(operator, _)| **operator != Operator::IsNull);
+        let comparisons =
+            self.0.iter().filter(|(operator, _)| **operator != FilterOperator::IsNull);
         comparisons.flat_map(|(operator, operand)| {
-            let is_bound =
-                matches!(operator, Operator::Lt | Operator::Lte | Operator::Gt | Operator::Gte);
+            let is_bound = matches!(
+                operator,
+                FilterOperator::Lt | FilterOperator::Lte | FilterOperator::Gt | FilterOperator::Gte
+            );
             members(operand).iter().map(move |value| Operand { value, is_bound })
         })
     }
@@ -198,38 +205,43 @@ impl<'a> RowValues<'a> {
         let Some(before) = &self.before else {
             // An update that changes the key always has a before image.
             let is_key = self.aliases?.column(column)?.key;
-            return new.filter(|_| is_key && !self.change.lacks(column));
+            return if is_key && !self.change.lacks(column) { new } else { None };
         };
+
         let old = before.value(column)?;
         let is_placeholder =
             self.change.lacks(column) && (!self.is_unchanged(column) || new == Some(old));
-        (!is_placeholder).then_some(old)
+        if is_placeholder { None } else { Some(old) }
     }
 
     fn new_value(&self, column: &str) -> Option<&'a str> {
         if self.is_unchanged(column) {
             return self.old_value(column);
         }
-        self.after.as_ref()?.value(column).filter(|_| !self.change.lacks(column))
+        if self.change.lacks(column) {
+            return None;
+        }
+        self.after.as_ref()?.value(column)
     }
 
     /// Tests the row. An update that moves it into or out of the conditions is an uncertain match.
-    pub(super) fn satisfies(&self, conditions: &Conditions, assumes_null: bool) -> Match {
+    pub(super) fn satisfies(&self, conditions: &Conditions, assumes_null: bool) -> FilterMatch {
         let test = |value: fn(&Self, &str) -> Option<&'a str>| {
             let results = conditions.iter().map(|(column, condition)| {
                 let name = self.current_name(column);
-                let kind = self.aliases.and_then(|aliases| Comparison::of_named(aliases, name));
-                let kind = kind.unwrap_or(Comparison::Text);
+                let kind = self.aliases.and_then(|aliases| ComparisonKind::of_named(aliases, name));
+                let kind = kind.unwrap_or(ComparisonKind::Text);
                 let is_null =
                     assumes_null && self.aliases.is_some_and(|it| it.is_added_later(name));
-                condition.test(kind, value(self, name).or(is_null.then_some("null")))
+                let assumed = if is_null { Some("null") } else { None };
+                condition.test(kind, value(self, name).or(assumed))
             });
-            results.min().unwrap_or(Match::Yes)
+            results.min().unwrap_or(FilterMatch::Yes)
         };
         match self.change.operation {
             Operation::Update => match (test(Self::old_value), test(Self::new_value)) {
                 (old, new) if old == new => new,
-                _ => Match::Perhaps,
+                _ => FilterMatch::Perhaps,
             },
             Operation::Delete | Operation::Tombstone => test(Self::old_value),
             _ => test(Self::new_value),
@@ -237,16 +249,16 @@ impl<'a> RowValues<'a> {
     }
 
     /// Tests whether an update changed one of these columns. Other records are uncertain matches.
-    pub(super) fn changes_any(&self, columns: &[String]) -> Match {
+    pub(super) fn changes_any(&self, columns: &[String]) -> FilterMatch {
         let changes = |column: &String| {
             let column = self.current_name(column);
             match (self.old_value(column), self.new_value(column)) {
-                _ if self.change.operation != Operation::Update => Match::Perhaps,
-                _ if self.is_unchanged(column) => Match::No,
+                _ if self.change.operation != Operation::Update => FilterMatch::Perhaps,
+                _ if self.is_unchanged(column) => FilterMatch::No,
                 (Some(old), Some(new)) => (old != new).into(),
-                _ => Match::Perhaps,
+                _ => FilterMatch::Perhaps,
             }
         };
-        columns.iter().map(changes).max().unwrap_or(Match::Yes)
+        columns.iter().map(changes).max().unwrap_or(FilterMatch::Yes)
     }
 }

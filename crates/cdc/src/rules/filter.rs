@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::comparison::Comparison;
-use super::condition::{Condition, Conditions, Match, RowValues};
+use super::comparison::ComparisonKind;
+use super::condition::{ColumnCondition, Conditions, FilterMatch, RowValues};
 use super::fields::{Fields, MAX_LIST_ITEMS, list, parse_attribute};
 use super::lineage::{Aliases, DescribedTable, Lineage};
 use super::pattern::fits;
@@ -26,19 +26,19 @@ const OPERATION_TYPES: [&str; 7] =
 /// A stream's include and exclude rules. Clients' resume tokens depend on a hash of the serialized
 /// rules.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
-pub struct Rules(Vec<Rule>);
+pub struct Rules(Vec<FilterRule>);
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
-struct Rule {
+struct FilterRule {
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
-    action: Action,
-    filter: Filter,
+    action: RuleAction,
+    filter: RuleFilter,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Action {
+enum RuleAction {
     Include,
     Exclude,
 }
@@ -47,7 +47,7 @@ enum Action {
 /// is set. A condition that is a list is met if any item matches.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Filter {
+pub(super) struct RuleFilter {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     object_names: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -71,7 +71,7 @@ impl Rules {
 
     /// Parses the `rules` attribute of a configuration.
     pub fn parse(fields: &mut Fields<'_>) -> Self {
-        Self(fields.objects("rules", Rule::parse))
+        Self(fields.objects("rules", FilterRule::parse))
     }
 
     /// Returns true if there are no rules.
@@ -86,20 +86,20 @@ impl Rules {
 
     /// Returns true if a rule selects rows by their values.
     pub fn filters_values(&self) -> bool {
-        self.0.iter().any(|Rule { filter, .. }| {
+        self.0.iter().any(|FilterRule { filter, .. }| {
             !filter.column_values.is_empty() || !filter.conditions.is_empty()
         })
     }
 
     /// Returns true if a rule selects changes by their kind or by the columns that they change.
     pub fn filters_changes(&self) -> bool {
-        self.0.iter().any(|Rule { filter, .. }| {
+        self.0.iter().any(|FilterRule { filter, .. }| {
             !filter.operation_types.is_empty() || !filter.changed_columns.is_empty()
         })
     }
 
     /// Returns the filters, each with its rule's number.
-    pub(super) fn filters(&self) -> impl Iterator<Item = (usize, &Filter)> {
+    pub(super) fn filters(&self) -> impl Iterator<Item = (usize, &RuleFilter)> {
         (1..).zip(self.0.iter().map(|rule| &rule.filter))
     }
 
@@ -108,9 +108,11 @@ impl Rules {
         let filters = |action| {
             self.0.iter().filter(move |rule| rule.action == action).map(|rule| &rule.filter)
         };
-        let takes_all = |it: &&Filter| !it.tests_columns() && it.operation_types.is_empty();
-        filters(Action::Include).map(|filter| filter.applies_to(table)).max() != Some(false)
-            && !filters(Action::Exclude).filter(takes_all).any(|filter| filter.applies_to(table))
+        let takes_all = |it: &&RuleFilter| !it.tests_columns() && it.operation_types.is_empty();
+        filters(RuleAction::Include).map(|filter| filter.applies_to(table)).max() != Some(false)
+            && !filters(RuleAction::Exclude)
+                .filter(takes_all)
+                .any(|filter| filter.applies_to(table))
     }
 
     /// Returns the filters that apply to a table, each with its rule's number.
@@ -118,9 +120,9 @@ impl Rules {
         &'a self,
         table: &'a str,
         aliases: &'a Aliases,
-    ) -> impl Iterator<Item = (usize, &'a Filter)> {
+    ) -> impl Iterator<Item = (usize, &'a RuleFilter)> {
         self.filters()
-            .filter(move |(_, filter)| filter.names(Some(table), Some(aliases)) == Match::Yes)
+            .filter(move |(_, filter)| filter.names(Some(table), Some(aliases)) == FilterMatch::Yes)
     }
 
     /// Returns the columns of a table that a rule tests. Without a description, it may have any.
@@ -137,22 +139,23 @@ impl Rules {
 
     /// Returns true if the rules can let snapshot rows of this table through.
     pub fn selects_table(&self, table: &str, aliases: Option<&Aliases>) -> bool {
-        let matches = |filter: &Filter| {
-            let row = if filter.tests_columns() { Match::Perhaps } else { Match::Yes };
+        let matches = |filter: &RuleFilter| {
+            let row = if filter.tests_columns() { FilterMatch::Perhaps } else { FilterMatch::Yes };
             filter.names(Some(table), aliases).min(filter.has_type(Operation::SnapshotRow)).min(row)
         };
         let best = |action| {
             let rules = self.0.iter().filter(|rule| rule.action == action);
             rules.map(|rule| matches(&rule.filter)).max()
         };
-        best(Action::Include) != Some(Match::No) && best(Action::Exclude) != Some(Match::Yes)
+        best(RuleAction::Include) != Some(FilterMatch::No)
+            && best(RuleAction::Exclude) != Some(FilterMatch::Yes)
     }
 
     /// Returns a warning for each table name, column name or operation in a filter rule that
     /// matches nothing in `tables`.
     pub(super) fn unmatched(&self, tables: &[DescribedTable]) -> Vec<String> {
         let mut warnings = Vec::new();
-        for (number, Rule { filter, action, .. }) in (1..).zip(&self.0) {
+        for (number, FilterRule { filter, action, .. }) in (1..).zip(&self.0) {
             let has_name = |pattern: &str, table: &DescribedTable| {
                 filter
                     .table_names(&table.description.table, Some(&table.aliases))
@@ -176,6 +179,7 @@ impl Rules {
                     .flat_map(|table| &table.description.columns)
                     .any(|column| column.name == **name)
             };
+
             let columns = filter.columns().filter(is_unknown);
             warnings
                 .extend(columns.map(|name| format!("{name} in rule {number} matches no column")));
@@ -189,7 +193,8 @@ impl Rules {
     /// Returns a warning for each included name that a rename has outdated.
     pub(super) fn outdated(&self, tables: &[DescribedTable]) -> Vec<String> {
         let mut warnings = Vec::new();
-        for (number, rule) in (1..).zip(&self.0).filter(|(_, it)| it.action == Action::Include) {
+        for (number, rule) in (1..).zip(&self.0).filter(|(_, it)| it.action == RuleAction::Include)
+        {
             for pattern in rule.filter.object_names.iter().filter(|it| !it.ends_with('*')) {
                 warnings.extend(renamed_table(pattern, tables).map(|table| {
                     format!(
@@ -210,12 +215,14 @@ impl Rules {
             let parents = table.description.identity.parents.iter().map(|parent| &parent.table);
             parents.chain([&table.description.table]).any(|name| fits(pattern, name))
         };
-        let included: Vec<(usize, _, _)> = rules(Action::Include)
-            .flat_map(|(number, Rule { filter, .. })| {
+
+        let included: Vec<(usize, _, _)> = rules(RuleAction::Include)
+            .flat_map(|(number, FilterRule { filter, .. })| {
                 filter.object_names.iter().map(move |pattern| (number, filter, pattern))
             })
             .collect();
-        if rules(Action::Include).any(|(_, rule)| rule.filter.object_names.is_empty()) {
+
+        if rules(RuleAction::Include).any(|(_, rule)| rule.filter.object_names.is_empty()) {
             return Vec::new();
         }
 
@@ -223,8 +230,9 @@ impl Rules {
         let warning = |table: &&DescribedTable| {
             let name = table.description.table.as_str();
             let aliases = Some(&table.aliases);
-            let is_excluded = rules(Action::Exclude).any(|(_, Rule { filter, .. })| {
-                !filter.object_names.is_empty() && filter.names(Some(name), aliases) == Match::Yes
+            let is_excluded = rules(RuleAction::Exclude).any(|(_, FilterRule { filter, .. })| {
+                !filter.object_names.is_empty()
+                    && filter.names(Some(name), aliases) == FilterMatch::Yes
             });
             if is_excluded || included.iter().any(|(.., pattern)| has_name(pattern, table)) {
                 return None;
@@ -244,16 +252,17 @@ impl Rules {
 
     /// Returns false if the rules leave out the table to which a journal entry belongs.
     fn select_field(&self, field: &JournalField) -> bool {
-        let names = |filter: &Filter| {
-            field.tables.iter().any(|table| filter.names(Some(table), None) == Match::Yes)
+        let names = |filter: &RuleFilter| {
+            field.tables.iter().any(|table| filter.names(Some(table), None) == FilterMatch::Yes)
         };
         let filters = |action| {
             self.0.iter().filter(move |rule| rule.action == action).map(|rule| &rule.filter)
         };
-        let takes_all =
-            |it: &&Filter| !it.tests_columns() && it.has_type(Operation::Insert) == Match::Yes;
-        filters(Action::Include).map(names).max() != Some(false)
-            && !filters(Action::Exclude).filter(takes_all).any(names)
+        let takes_all = |it: &&RuleFilter| {
+            !it.tests_columns() && it.has_type(Operation::Insert) == FilterMatch::Yes
+        };
+        filters(RuleAction::Include).map(names).max() != Some(false)
+            && !filters(RuleAction::Exclude).filter(takes_all).any(names)
     }
 
     /// Returns true if the filter rules let a record through. `aliases` contains the other names of
@@ -271,7 +280,8 @@ impl Rules {
             let rules = self.0.iter().filter(|rule| rule.action == action);
             rules.map(|rule| rule.filter.matches(change, of_ddl.as_ref().or(aliases))).max()
         };
-        best(Action::Include) != Some(Match::No) && best(Action::Exclude) != Some(Match::Yes)
+        best(RuleAction::Include) != Some(FilterMatch::No)
+            && best(RuleAction::Exclude) != Some(FilterMatch::Yes)
     }
 }
 
@@ -301,8 +311,9 @@ pub fn add_later_names(rules: &Rules, lineage: &Lineage, aliases: &mut Aliases) 
     };
 
     for name in lineage.later_names(&table) {
-        let is_listed = patterns(Action::Include).any(|it| !it.ends_with('*') && fits(it, &name))
-            && !patterns(Action::Exclude).any(|pattern| fits(pattern, &name));
+        let is_listed = patterns(RuleAction::Include)
+            .any(|it| !it.ends_with('*') && fits(it, &name))
+            && !patterns(RuleAction::Exclude).any(|pattern| fits(pattern, &name));
         if is_listed && name != table.table && !aliases.parents.contains(&name) {
             aliases.parents.push(name);
         }
@@ -330,44 +341,48 @@ pub(super) fn existing(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
 fn ddl_aliases(
     change: &ChangeEvent<'_>,
     aliases: Option<&Aliases>,
-    action: Action,
+    action: RuleAction,
 ) -> Option<Aliases> {
     let change = change.schema_change().ok()??;
     let mut parents: Vec<String> = change.parents.into_iter().map(|parent| parent.table).collect();
     parents.extend(aliases.into_iter().flat_map(|aliases| &aliases.parents).cloned());
+
     // Oracle's record of a rename carries the old name.
-    parents.extend((action == Action::Include).then_some(change.table));
-    for step in change.actions.into_iter().filter(|_| action == Action::Include) {
-        match step {
-            SchemaAction::TableRenamed { from } | SchemaAction::ParentRenamed { from, .. } => {
-                parents.push(from)
+
+    if action == RuleAction::Include {
+        parents.push(change.table);
+        for step in change.actions {
+            match step {
+                SchemaAction::TableRenamed { from } | SchemaAction::ParentRenamed { from, .. } => {
+                    parents.push(from)
+                }
+                SchemaAction::PartitionDetached { parents: left } => {
+                    parents.extend(left.into_iter().map(|parent| parent.table));
+                }
+                _ => {}
             }
-            SchemaAction::PartitionDetached { parents: left } => {
-                parents.extend(left.into_iter().map(|parent| parent.table));
-            }
-            _ => {}
         }
     }
     Some(Aliases { parents, ..Aliases::default() })
 }
 
-impl Rule {
+impl FilterRule {
     fn parse(fields: &mut Fields<'_>) -> Self {
         let action = match fields.get("action").and_then(Value::as_str) {
-            Some("exclude") => Action::Exclude,
-            Some("include") => Action::Include,
+            Some("exclude") => RuleAction::Exclude,
+            Some("include") => RuleAction::Include,
             _ => {
                 fields.wrong("action", "must be include or exclude");
-                Action::Include
+                RuleAction::Include
             }
         };
         let filter = fields.get("filter").unwrap_or(&Value::Null);
-        let filter = fields.object("filter", filter, Filter::parse);
+        let filter = fields.object("filter", filter, RuleFilter::parse);
         Self { name: fields.text("name", 1..=64), action, filter }
     }
 }
 
-impl Filter {
+impl RuleFilter {
     fn parse(fields: &mut Fields<'_>) -> Self {
         let object_names = texts(fields, "objectNames");
         let operation_types = texts(fields, "operationTypes");
@@ -379,7 +394,7 @@ impl Filter {
             );
         }
 
-        let conditions = Condition::parse_all(fields);
+        let conditions = ColumnCondition::parse_all(fields);
         let changed_columns = texts(fields, "changedColumns");
         let filter =
             Self { object_names, operation_types, column_values, conditions, changed_columns };
@@ -417,43 +432,45 @@ impl Filter {
         &'a self,
         aliases: &'a Aliases,
     ) -> impl Iterator<Item = &'a str> {
-        let has_updates = self.has_type(Operation::Update) == Match::Yes;
-        let has_deletes = self.has_type(Operation::Delete) == Match::Yes;
+        let has_updates = self.has_type(Operation::Update) == FilterMatch::Yes;
+        let has_deletes = self.has_type(Operation::Delete) == FilterMatch::Yes;
         self.columns().filter_map(move |name| {
             let column = aliases.column(aliases.current_name(name))?;
-            let is_needed = match column.key {
-                true => has_updates && self.column_values.contains_key(name),
-                false => has_updates || has_deletes,
+            let is_needed = if column.key {
+                has_updates && self.column_values.contains_key(name)
+            } else {
+                has_updates || has_deletes
             };
-            is_needed.then_some(column.name.as_str())
+            if is_needed { Some(column.name.as_str()) } else { None }
         })
     }
 
-    fn matches(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> Match {
+    fn matches(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> FilterMatch {
         // A tombstone's aliases are those of all tables together, which only masks can use.
-        let aliases = aliases.filter(|_| change.operation != Operation::Tombstone);
+        let aliases = if change.operation == Operation::Tombstone { None } else { aliases };
         let mut kind =
             self.names(change.qualified_table(), aliases).min(self.has_type(change.operation));
-        if kind != Match::No && self.compared_columns().next().is_some() {
+        if kind != FilterMatch::No && self.compared_columns().next().is_some() {
             let row = RowValues::of(change, aliases);
             kind = kind
                 .min(row.satisfies(&self.conditions, self.assumes_null(change)))
                 .min(row.changes_any(&self.changed_columns));
         }
 
-        if kind == Match::No || self.column_values.is_empty() {
+        if kind == FilterMatch::No || self.column_values.is_empty() {
             return kind;
         }
 
         let images = [change.envelope.before, change.envelope.after].into_iter().flatten();
         let mut images =
             images.filter_map(Image::parse).map(|image| self.has_values(&image, change, aliases));
+
         // An update that moves a row into or out of the filter is an uncertain match, and so is one
         // without a before image.
         let row = match (images.next(), images.next()) {
             (Some(one), None) if change.operation != Operation::Update => one,
             (Some(before), Some(after)) if before == after => after,
-            _ => Match::Perhaps,
+            _ => FilterMatch::Perhaps,
         };
         kind.min(row)
     }
@@ -468,7 +485,7 @@ impl Filter {
         aliases: Option<&'a Aliases>,
     ) -> impl Iterator<Item = &'a str> + use<'a> {
         let parents = aliases.into_iter().flat_map(|aliases| &aliases.parents);
-        let followed = aliases.filter(|_| self.tests_columns());
+        let followed = if self.tests_columns() { aliases } else { None };
         let former = followed.into_iter().flat_map(|aliases| &aliases.former_tables);
         std::iter::once(table).chain(parents.chain(former).map(String::as_str))
     }
@@ -478,19 +495,20 @@ impl Filter {
     fn lost_table<'a>(
         &self,
         pattern: &str,
-        action: Action,
+        action: RuleAction,
         tables: &'a [DescribedTable],
     ) -> Option<&'a str> {
         let mut lost = None;
         for DescribedTable { description, aliases } in existing(tables) {
             let table = description.table.as_str();
-            if action == Action::Include
+            if action == RuleAction::Include
                 && self.table_names(table, Some(aliases)).any(|name| fits(pattern, name))
             {
                 return None;
             }
+
             if aliases.former_tables.iter().any(|name| fits(pattern, name))
-                && self.names(Some(table), Some(aliases)) == Match::No
+                && self.names(Some(table), Some(aliases)) == FilterMatch::No
             {
                 lost = Some(table);
             }
@@ -499,21 +517,21 @@ impl Filter {
     }
 
     pub(super) fn applies_to(&self, table: &DescribedTable) -> bool {
-        self.names(Some(&table.description.table), Some(&table.aliases)) == Match::Yes
+        self.names(Some(&table.description.table), Some(&table.aliases)) == FilterMatch::Yes
     }
 
-    fn names(&self, table: Option<&str>, aliases: Option<&Aliases>) -> Match {
+    fn names(&self, table: Option<&str>, aliases: Option<&Aliases>) -> FilterMatch {
         match table {
-            _ if self.object_names.is_empty() => Match::Yes,
+            _ if self.object_names.is_empty() => FilterMatch::Yes,
             Some(table) => self
                 .table_names(table, aliases)
                 .any(|name| self.object_names.iter().any(|pattern| fits(pattern, name)))
                 .into(),
-            None => Match::Perhaps,
+            None => FilterMatch::Perhaps,
         }
     }
 
-    fn has_type(&self, operation: Operation) -> Match {
+    fn has_type(&self, operation: Operation) -> FilterMatch {
         let names: &[&str] = match operation {
             // Snapshot begin and end markers are filtered like snapshot rows.
             Operation::Insert
@@ -526,15 +544,16 @@ impl Filter {
             Operation::Ddl => &["DDL"],
             Operation::Gap => &["DML"],
         };
+
         let types = &self.operation_types;
         let has = |names: &[&str]| types.iter().any(|name| names.contains(&name.as_str()));
         if types.is_empty() || has(names) {
-            Match::Yes
+            FilterMatch::Yes
         } else if operation == Operation::Gap && has(&["INSERT", "UPDATE", "DELETE"]) {
             // A gap does not record which operation was skipped.
-            Match::Perhaps
+            FilterMatch::Perhaps
         } else {
-            Match::No
+            FilterMatch::No
         }
     }
 
@@ -554,25 +573,26 @@ impl Filter {
         image: &Image<'_>,
         change: &ChangeEvent<'_>,
         aliases: Option<&Aliases>,
-    ) -> Match {
+    ) -> FilterMatch {
         let has = |(column, wanted): (&String, &Vec<Value>)| {
             let column = aliases.and_then(|aliases| aliases.renamed.get(column)).unwrap_or(column);
-            let value = image.value(column).filter(|_| !change.lacks(column));
+            let value = if change.lacks(column) { None } else { image.value(column) };
             let value = value.or_else(|| {
                 (aliases?.is_added_later(column) && self.assumes_null(change)).then_some("null")
             });
             let value = value.and_then(|value| serde_json::from_str(value).ok());
-            let Some(value) = value else { return Match::Perhaps };
-            let kind = aliases.and_then(|aliases| Comparison::of_named(aliases, column));
+            let Some(value) = value else { return FilterMatch::Perhaps };
+
+            let kind = aliases.and_then(|aliases| ComparisonKind::of_named(aliases, column));
             let kind = kind.filter(|kind| kind.has_notations());
             let results =
                 wanted.iter().map(|it| match kind.and_then(|kind| kind.equal(&value, it)) {
                     Some(is_equal) => is_equal.into(),
                     None => compare(it, &value),
                 });
-            results.max().unwrap_or(Match::Perhaps)
+            results.max().unwrap_or(FilterMatch::Perhaps)
         };
-        self.column_values.iter().map(has).min().unwrap_or(Match::Yes)
+        self.column_values.iter().map(has).min().unwrap_or(FilterMatch::Yes)
     }
 }
 
@@ -580,18 +600,20 @@ impl Filter {
 ///
 /// This is needed because rows store decimals as strings, and because `treatAllColumnsAsStrings`
 /// shows clients every value as a string.
-fn compare(one: &Value, other: &Value) -> Match {
+fn compare(one: &Value, other: &Value) -> FilterMatch {
     if one.is_null() || other.is_null() || (one.is_string() && other.is_string()) {
         return (one == other).into();
     }
+
     let one = plain(one);
     let other = plain(other);
     if one == other {
-        return Match::Yes;
+        return FilterMatch::Yes;
     }
+
     // Either one number in two notations, or two numbers that are equal as floats.
     let is_near = one.parse::<f64>().is_ok_and(|one| other.parse() == Ok(one));
-    Match::from(is_near).min(Match::Perhaps)
+    FilterMatch::from(is_near).min(FilterMatch::Perhaps)
 }
 
 /// Returns a JSON value as text, without trailing zeros after a decimal point. For example, `1.50`
@@ -633,9 +655,9 @@ mod tests {
 
     #[test]
     fn number_or_boolean_equals_its_text() {
-        assert_eq!(compare(&"10.50".into(), &10.5.into()), Match::Yes);
-        assert_eq!(compare(&true.into(), &"true".into()), Match::Yes);
-        assert_eq!(compare(&"10".into(), &1.into()), Match::No);
-        assert_eq!(compare(&"null".into(), &Value::Null), Match::No);
+        assert_eq!(compare(&"10.50".into(), &10.5.into()), FilterMatch::Yes);
+        assert_eq!(compare(&true.into(), &"true".into()), FilterMatch::Yes);
+        assert_eq!(compare(&"10".into(), &1.into()), FilterMatch::No);
+        assert_eq!(compare(&"null".into(), &Value::Null), FilterMatch::No);
     }
 }

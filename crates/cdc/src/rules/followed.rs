@@ -32,6 +32,7 @@ impl FollowedNames {
             }
             names.insert(name.to_owned());
         }
+
         self.by_name.insert(name.to_owned(), names.clone());
         self.by_id.extend(id.map(|id| (id.to_owned(), names.clone())));
         names

@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::{TableDescription, TableKey};
 
-use super::filter::{Filter, Rules, existing};
+use super::filter::{RuleFilter, Rules, existing};
 use super::lineage::DescribedTable;
 use super::row_versions::RowVersions;
 use super::warning::Warning;
 
 /// The way in which a column got its name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+enum NameOrigin {
     Added,
     Renamed,
     /// Another column had the name before.
@@ -22,7 +22,7 @@ enum Origin {
 }
 
 struct LateName {
-    origin: Origin,
+    origin: NameOrigin,
     /// The revision of the table in which the column got the name.
     revision: u32,
     /// The number of the table's versions before that one.
@@ -34,15 +34,17 @@ fn late_names(versions: &[&TableDescription]) -> BTreeMap<String, LateName> {
     let position = |table: &TableDescription, id: &String| {
         table.columns.iter().position(|column| column.id.as_ref() == Some(id))
     };
+
     let mut late = BTreeMap::new();
     let mut meanings = BTreeMap::new();
+
     for (index, version) in versions.iter().enumerate() {
         for (name, id) in version.columns.iter().filter_map(|it| Some((&it.name, it.id.as_ref()?)))
         {
             let origin = match meanings.insert(name, id) {
                 _ if index == 0 => continue,
-                None if position(versions[0], id).is_some() => Origin::Renamed,
-                None => Origin::Added,
+                None if position(versions[0], id).is_some() => NameOrigin::Renamed,
+                None => NameOrigin::Added,
                 Some(old) if old == id => continue,
                 Some(old) => {
                     let previous = versions[index - 1];
@@ -53,9 +55,10 @@ fn late_names(versions: &[&TableDescription]) -> BTreeMap<String, LateName> {
                     if is_same {
                         continue;
                     }
-                    Origin::Replaced
+                    NameOrigin::Replaced
                 }
             };
+
             late.insert(
                 name.clone(),
                 LateName { origin, revision: version.identity.revision, earlier: index },
@@ -65,7 +68,7 @@ fn late_names(versions: &[&TableDescription]) -> BTreeMap<String, LateName> {
     late
 }
 
-struct Table {
+struct TableWithLateNames {
     newest: DescribedTable,
     versions: Vec<TableKey>,
     names: BTreeMap<String, LateName>,
@@ -74,8 +77,8 @@ struct Table {
 /// A late column that a rule tests.
 pub struct LateColumn<'a> {
     number: usize,
-    filter: &'a Filter,
-    table: &'a Table,
+    filter: &'a RuleFilter,
+    table: &'a TableWithLateNames,
     name: &'a str,
     late: &'a LateName,
     /// Whether the rule is older than the column, if that is known.
@@ -91,9 +94,9 @@ impl<'a> LateColumn<'a> {
     /// Returns true if a rule that knows the column gives the right answer for earlier records.
     fn is_implied(&self) -> bool {
         match self.late.origin {
-            Origin::Added => self.filter.has_exact_names(),
-            Origin::Renamed => true,
-            Origin::Replaced => false,
+            NameOrigin::Added => self.filter.has_exact_names(),
+            NameOrigin::Renamed => true,
+            NameOrigin::Replaced => false,
         }
     }
 
@@ -103,14 +106,16 @@ impl<'a> LateColumn<'a> {
 
     /// Returns true if every reader of the earlier rows has selected them without this column.
     pub fn affects_all_readers(&self) -> bool {
-        self.follows_rule == Some(true) || self.late.origin == Origin::Replaced
+        self.follows_rule == Some(true) || self.late.origin == NameOrigin::Replaced
     }
 
     /// Returns the table's name if its readers still have rows from before the column, or if
     /// its trail has not been searched yet.
     pub fn stale_table(&self, trail: Option<&RowVersions>) -> Option<&'a String> {
-        (trail.is_none() || self.has_earlier_rows(trail)?)
-            .then_some(&self.table.newest.description.table)
+        if trail.is_some() && !self.has_earlier_rows(trail)? {
+            return None;
+        }
+        Some(&self.table.newest.description.table)
     }
 
     /// Warns if readers may have rows from before the column. `trail` is `None` if it is unknown.
@@ -123,10 +128,11 @@ impl<'a> LateColumn<'a> {
             }
             _ => return None,
         };
+
         let how = match self.late.origin {
-            Origin::Added => "was added to",
-            Origin::Renamed => "had another name in",
-            Origin::Replaced => "replaced another column of",
+            NameOrigin::Added => "was added to",
+            NameOrigin::Renamed => "had another name in",
+            NameOrigin::Replaced => "replaced another column of",
         };
         let what = format!(
             "rule {} tests {}, which {how} {}, so consumers may have other rows than it selects; {remedy}",
@@ -138,7 +144,7 @@ impl<'a> LateColumn<'a> {
 
 /// The columns of a source that got their names after their tables were first described.
 #[derive(Default)]
-pub struct LateColumns(Vec<Table>);
+pub struct LateColumns(Vec<TableWithLateNames>);
 
 impl LateColumns {
     /// Examines all versions of a source's tables.
@@ -154,7 +160,7 @@ impl LateColumns {
             let DescribedTable { description, aliases } = table;
             let mut versions = histories.remove(&description.identity.id)?;
             versions.sort_by_key(|version| version.identity.revision);
-            Some(Table {
+            Some(TableWithLateNames {
                 names: Some(late_names(&versions)).filter(|names| !names.is_empty())?,
                 newest: DescribedTable {
                     description: description.clone(),

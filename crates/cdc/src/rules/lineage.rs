@@ -99,7 +99,7 @@ impl FormerNames {
     }
 }
 
-struct Version {
+struct LineageVersion {
     description: Arc<TableDescription>,
     /// The current and former names of the table and of its partitioned parent tables.
     tables: Names,
@@ -117,7 +117,7 @@ struct Version {
 /// The relation between two table versions, when the newer version inherits table and column names
 /// from the older one.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Relation {
+enum VersionRelation {
     SameTable,
     /// The two table versions are different tables with the same name. For example, the table was
     /// dropped and created again.
@@ -130,15 +130,15 @@ enum Relation {
 /// The table descriptions in one schema topic, each with the former names of its table and columns.
 #[derive(Default)]
 pub struct Lineage {
-    versions: HashMap<TableKey, Arc<Version>>,
-    newest_by_id: HashMap<String, Arc<Version>>,
-    newest_by_name: HashMap<String, Arc<Version>>,
+    versions: HashMap<TableKey, Arc<LineageVersion>>,
+    newest_by_id: HashMap<String, Arc<LineageVersion>>,
+    newest_by_name: HashMap<String, Arc<LineageVersion>>,
     /// The most recently described partition of each top-level partitioned table, keyed by the ID
     /// of that top-level table.
-    newest_by_tree: HashMap<String, Arc<Version>>,
+    newest_by_tree: HashMap<String, Arc<LineageVersion>>,
     /// For each table name, the first description that has table and column IDs. An entry exists
     /// only if an earlier description lacked IDs, as those from release 0.2.0 do.
-    first_with_ids: HashMap<String, Arc<Version>>,
+    first_with_ids: HashMap<String, Arc<LineageVersion>>,
     /// All names that each partitioned table has had in the descriptions of its partitions, keyed
     /// by the partitioned table's ID.
     parent_names: HashMap<String, Names>,
@@ -158,28 +158,38 @@ impl Lineage {
         }
 
         let tables = self.parent_aliases(&description).chain([name.clone()]).collect();
-        let mut version = Version::new(description, tables);
+        let mut version = LineageVersion::new(description, tables);
         version.followed = self.follow(&version.description);
+
         let own = identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
         let named = self.newest_by_name.get(&name);
-        let lacks_id = |earlier: &&Arc<Version>| earlier.description.identity.id.is_none();
+        let lacks_id = |earlier: &&Arc<LineageVersion>| earlier.description.identity.id.is_none();
+
+        // The last holder of the name was described without an id, so it is this table.
         let adopts = own.is_none() && named.filter(lacks_id).is_some();
+
         let root = identity.parents.last().and_then(|root| root.id.clone());
-        own.inspect(|own| version.inherit(own, Relation::SameTable));
+        if let Some(own) = own {
+            version.inherit(own, VersionRelation::SameTable);
+        }
+
+        // A table that has just got its name also inherits from the name's last holder.
         if own.is_none_or(|own| own.description.table != name) {
             let is_same = adopts || identity.id.is_none();
-            let relation = if is_same { Relation::SameTable } else { Relation::Replaced };
-            named.inspect(|named| version.inherit(named, relation));
+            let relation =
+                if is_same { VersionRelation::SameTable } else { VersionRelation::Replaced };
+            if let Some(named) = named {
+                version.inherit(named, relation);
+            }
         }
 
         if let Some(root) = &root
             && own.is_none_or(|own| own.description.identity.parents != identity.parents)
         {
             let members = [&self.newest_by_tree, &self.newest_by_id].map(|newest| newest.get(root));
-            members
-                .into_iter()
-                .flatten()
-                .for_each(|other| version.inherit(other, Relation::SameTree));
+            for other in members.into_iter().flatten() {
+                version.inherit(other, VersionRelation::SameTree);
+            }
         }
 
         version.inherit_inputs();
@@ -212,11 +222,12 @@ impl Lineage {
                 _ => names.extend(self.followed.note(id, name)),
             }
         }
+
         names.remove(&table.table);
         names
     }
 
-    fn has_name(&self, version: &Version) -> bool {
+    fn has_name(&self, version: &LineageVersion) -> bool {
         let named = self.newest_by_name.get(&version.description.table);
         named.is_none_or(|named| named.description.identity.id == version.description.identity.id)
     }
@@ -234,7 +245,7 @@ impl Lineage {
 
     /// Returns every table description, each with the other names of its table and columns.
     pub fn all(&self) -> Vec<DescribedTable> {
-        let described = |version: &Arc<Version>| DescribedTable {
+        let described = |version: &Arc<LineageVersion>| DescribedTable {
             description: version.description.clone(),
             aliases: self.aliases_of(version),
         };
@@ -291,7 +302,7 @@ impl Lineage {
         merged
     }
 
-    fn aliases_of(&self, version: &Version) -> Aliases {
+    fn aliases_of(&self, version: &LineageVersion) -> Aliases {
         let description = &version.description;
         let mut aliases = Aliases {
             parents: version.followed.iter().cloned().collect(),
@@ -300,6 +311,7 @@ impl Lineage {
             tables: self.parent_aliases(description).chain(version.tables.clone()).collect(),
             ..Aliases::default()
         };
+
         let identified = match description.identity.id {
             Some(_) => Some(description),
             None => self.first_with_ids.get(&description.table).map(|first| &first.description),
@@ -307,13 +319,16 @@ impl Lineage {
         let newest =
             identified.and_then(|table| self.newest_by_id.get(table.identity.id.as_ref()?));
         aliases.tables.extend(newest.iter().flat_map(|newest| newest.tables.clone()));
+
         // Earlier releases stored no inputs, so only a later version may show that a column has any.
         let inputs = newest.map(|newest| Inputs::of(&newest.description)).unwrap_or_default();
+
         let is_listed = |name: &str| description.columns.iter().any(|other| other.name == name);
         for (column, former) in version.each_column().filter(|(column, _)| is_listed(&column.name))
         {
             let free = former.proved.iter().filter(|old| !is_listed(old));
             aliases.renamed.extend(free.map(|old| (old.clone(), column.name.clone())));
+
             let mut names: Names = former.all().collect();
             let id = identified.and_then(|table| {
                 table.columns.iter().find(|other| other.name == column.name)?.id.as_ref()
@@ -324,11 +339,13 @@ impl Lineage {
             {
                 names.extend(former.all().chain([later.name.clone()]));
             }
+
             if id.is_some_and(|id| !inputs.read_by(id).is_empty()) {
                 names.insert(column.name.clone());
             } else {
                 names.remove(&column.name);
             }
+
             if !names.is_empty() {
                 aliases.columns.insert(column.name.clone(), names);
             }
@@ -364,13 +381,14 @@ pub struct DescribedTable {
     pub aliases: Aliases,
 }
 
-impl Version {
+impl LineageVersion {
     fn new(description: Arc<TableDescription>, tables: Names) -> Self {
         let mut columns = description.columns.clone();
         let mut former = vec![FormerNames::default(); columns.len()];
         let excluded = description.identity.hidden.iter().filter(|hidden| hidden.is_excluded);
         let excluded: BTreeMap<_, _> =
             excluded.filter_map(|hidden| Some((hidden.position?, hidden))).collect();
+
         for (position, hidden) in excluded {
             let index = position.min(columns.len());
             let column =
@@ -401,12 +419,13 @@ impl Version {
         if self.columns.iter().any(|own| own.id.is_none() || own.name == later.name) {
             return None;
         }
+
         match self.columns.iter().find(|own| own.id == later.id) {
             Some(own) => Some(&own.name),
             None => {
                 let may_be_own =
                     former.all().any(|name| self.columns.iter().any(|it| it.name == name));
-                (!may_be_own).then_some(&later.name)
+                if may_be_own { None } else { Some(&later.name) }
             }
         }
     }
@@ -428,8 +447,8 @@ impl Version {
     ///
     /// If a column was renamed, or may have been, it receives all the names that it had in
     /// `earlier`.
-    fn inherit(&mut self, earlier: &Self, relation: Relation) {
-        if relation != Relation::SameTree {
+    fn inherit(&mut self, earlier: &Self, relation: VersionRelation) {
+        if relation != VersionRelation::SameTree {
             self.tables.extend(earlier.tables.iter().cloned());
         }
 
@@ -440,15 +459,19 @@ impl Version {
         let is_accounted_for = |index: usize, column: &Column| {
             let is_gone = |id: &String| new.identity.dropped_columns.contains(id);
             origins.contains(&Some(index))
-                || relation == Relation::SameTable && column.id.as_ref().is_some_and(is_gone)
+                || relation == VersionRelation::SameTable && column.id.as_ref().is_some_and(is_gone)
         };
-        if relation != Relation::Replaced {
+
+        if relation != VersionRelation::Replaced {
             self.departed.extend(earlier.departed.clone());
         }
 
         let mut vanished = Names::new();
         // A table that follows a dropped one is often unrelated, and ids from 0.2.0 prove nothing.
-        if relation != Relation::SameTree && !old.identity.is_dropped && new.identity.id.is_some() {
+        if relation != VersionRelation::SameTree
+            && !old.identity.is_dropped
+            && new.identity.id.is_some()
+        {
             for (index, (column, former)) in earlier.each_column().enumerate() {
                 if !is_accounted_for(index, column) {
                     let names: Names = former.all().chain([column.name.clone()]).collect();
@@ -464,7 +487,9 @@ impl Version {
             match origin.and_then(|index| earlier.each_column().nth(index)) {
                 Some((old, former)) => {
                     names.proved.extend(former.proved.iter().cloned());
-                    names.proved.extend((old.name != column.name).then(|| old.name.clone()));
+                    if old.name != column.name {
+                        names.proved.insert(old.name.clone());
+                    }
                     names.possible.extend(former.possible.iter().cloned());
                 }
                 None => names.possible.extend(vanished.iter().cloned()),
@@ -475,14 +500,19 @@ impl Version {
 
 /// Returns the index in table version `old` of the column that is at `index` in the later version
 /// `new`. Returns `None` if `old` has no such column.
-fn origin(old: &Version, new: &Version, index: usize, relation: Relation) -> Option<usize> {
+fn origin(
+    old: &LineageVersion,
+    new: &LineageVersion,
+    index: usize,
+    relation: VersionRelation,
+) -> Option<usize> {
     let column = new.columns.get(index)?;
     let by_id = old.columns.iter().position(|other| other.id.is_some() && other.id == column.id);
     let by_name = old.columns.iter().position(|other| other.name == column.name);
     match relation {
-        Relation::Replaced => by_name,
-        Relation::SameTree => by_id.or(by_name),
-        Relation::SameTable => by_id.or_else(|| {
+        VersionRelation::Replaced => by_name,
+        VersionRelation::SameTree => by_id.or(by_name),
+        VersionRelation::SameTable => by_id.or_else(|| {
             // A new id under the same name and index means that the source lost its proof.
             let namesake = old.columns.get(by_name?)?;
             let Some(id) = &namesake.id else { return by_name };

@@ -89,6 +89,7 @@ impl Masks {
         if !aliases.is_some_and(|aliases| aliases.is_generated(column)) {
             return Some(strictest);
         }
+
         let own = masks.filter(|mask| mask.covers_column(table, column));
         Some(own.min_by_key(|mask| mask.keep_last).unwrap_or(&WHOLE))
     }
@@ -126,12 +127,15 @@ impl Masks {
         if self.is_empty() {
             return change.envelope.schema_change.map(|json| json.get().to_owned());
         }
+
         let mut shown = change.schema_change().ok()??;
         let left = shown.actions.iter_mut().filter_map(|action| match action {
             SchemaAction::PartitionDetached { parents } => Some(parents),
             _ => None,
         });
-        left.flatten().chain(&mut shown.parents).for_each(|parent| parent.bounds = None);
+        for parent in left.flatten().chain(&mut shown.parents) {
+            parent.bounds = None;
+        }
         serde_json::to_string(&shown).ok()
     }
 }
@@ -203,6 +207,7 @@ impl Mask {
                 |table| fits(qualifier, table) || fits(&format!("*.{qualifier}"), table);
             fits(name.trim_matches('"'), column) && table.is_none_or(fits_table)
         };
+
         // In a pipeline file, the question mark may have been meant as a part of the name.
         let is_marked =
             self.optional && column.strip_suffix('?').is_some_and(|name| fits(&self.column, name));

@@ -9,6 +9,7 @@ pub(super) fn fits(pattern: &str, name: &str) -> bool {
     let (Some(head), Some(tail)) = (parts.next(), parts.next_back()) else {
         return pattern == name;
     };
+
     let middle = name.strip_prefix(head).and_then(|rest| rest.strip_suffix(tail));
     middle
         .and_then(|middle| parts.try_fold(middle, |rest, part| Some(rest.split_once(part)?.1)))

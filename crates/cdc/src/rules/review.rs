@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use highwater_connector::{Column, nearest};
 
-use super::agreement::{Test, check_listed, is_user_defined, needs_catalog};
+use super::agreement::{OperandTest, check_listed, is_user_defined, needs_catalog};
 use super::catalog::SourceCatalog;
-use super::filter::{Filter, Rules, existing};
+use super::filter::{RuleFilter, Rules, existing};
 use super::lineage::DescribedTable;
 use super::masks::{Masks, SO_FAR, some_names};
 use super::warning::{Warning, newest};
@@ -20,7 +20,7 @@ pub struct Review {
     /// Everything that an operator should know.
     pub warnings: Vec<Warning>,
     /// The tests that cannot work as written. Pipeline files and the console reject them.
-    pub(super) mistakes: Vec<(Filter, String)>,
+    pub(super) mistakes: Vec<(RuleFilter, String)>,
 }
 
 impl Review {
@@ -75,10 +75,10 @@ impl Review {
     pub fn rejection(&self, stored: &Rules) -> Option<String> {
         let new = self.mistakes.iter().filter(|(own, _)| stored.filters().all(|(_, it)| it != own));
         let first: Vec<_> = new.take(3).map(|(_, what)| what.as_str()).collect();
-        (!first.is_empty()).then(|| first.join("; "))
+        if first.is_empty() { None } else { Some(first.join("; ")) }
     }
 
-    fn reject(&mut self, filter: &Filter, what: String) {
+    fn reject(&mut self, filter: &RuleFilter, what: String) {
         self.mistakes.push((filter.clone(), what.clone()));
         self.warn(Warning::UNDECIDABLE, what);
     }
@@ -107,7 +107,7 @@ impl Review {
 
     fn check_operands(
         &mut self,
-        Tested { number, filter, name, .. }: &Tested<'_>,
+        TestedName { number, filter, name, .. }: &TestedName<'_>,
         catalog: &SourceCatalog,
         DescribedTable { description, .. }: &DescribedTable,
         column: &Column,
@@ -116,6 +116,7 @@ impl Review {
         let facts = catalog.column(&description.table, &column.name);
         let mut hidden = description.identity.hidden.iter().filter(|it| it.position.is_some());
         let hidden = hidden.find(|hidden| hidden.name == column.name);
+
         // The other members can test a hash, because they take values as they appear in rows.
         let is_altered = hidden.is_some() || facts.is_some_and(|facts| facts.is_masked);
         if hidden.is_some_and(|it| it.is_excluded)
@@ -130,35 +131,39 @@ impl Review {
         }
 
         let operands = filter.conditions.get(*name).into_iter().flat_map(|tests| tests.operands());
-        let listed = filter.column_values.get(*name).filter(|_| !is_altered).into_iter().flatten();
+        let listed = if is_altered { None } else { filter.column_values.get(*name) };
+        let listed = listed.into_iter().flatten();
         let described = &DescribedType::unresolved(description, column);
-        let results = operands.map(|operand| Test { column, described, facts, operand }.check());
+        let results =
+            operands.map(|operand| OperandTest { column, described, facts, operand }.check());
         let results =
             results.chain(listed.map(|value| check_listed(column, described, facts, value)));
         let worst = results.filter_map(Result::err).max_by_key(|doubt| doubt.is_mistake());
         let Some(doubt) = worst else { return };
+
         let what = format!(
             "rule {number} cannot compare its operand with {subject}, whose type is {:.60}, as the \
              database does: {}",
             column.source_type,
             doubt.explanation()
         );
-        match doubt.is_mistake() {
-            true => self.reject(filter, what),
-            false => self.warn(Warning::UNDECIDABLE, what),
+        if doubt.is_mistake() {
+            self.reject(filter, what)
+        } else {
+            self.warn(Warning::UNDECIDABLE, what)
         }
     }
 }
 
 /// A column that one rule names, with the present tables to which the rule applies.
-struct Tested<'a> {
+struct TestedName<'a> {
     number: usize,
-    filter: &'a Filter,
+    filter: &'a RuleFilter,
     name: &'a str,
     tables: Vec<&'a DescribedTable>,
 }
 
-impl<'a> Tested<'a> {
+impl<'a> TestedName<'a> {
     fn column_of(&self, DescribedTable { aliases, .. }: &'a DescribedTable) -> Option<&'a Column> {
         aliases.column(aliases.current_name(self.name))
     }
@@ -172,6 +177,7 @@ impl<'a> Tested<'a> {
         if tables.is_empty() || self.columns().next().is_some() {
             return None;
         }
+
         let known = tables.iter().flat_map(|table| &table.description.columns);
         let near = nearest(name, known.map(|column| column.name.as_str()));
         let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
@@ -189,7 +195,7 @@ pub(super) fn present(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
 }
 
 impl Rules {
-    fn tested<'a>(&'a self, tables: &'a [DescribedTable]) -> Vec<Tested<'a>> {
+    fn tested<'a>(&'a self, tables: &'a [DescribedTable]) -> Vec<TestedName<'a>> {
         let mut present = present(tables);
         // A partition that is published under its root's name is described without columns.
         present.retain(|table| !table.description.columns.is_empty() && self.may_deliver(table));
@@ -197,7 +203,7 @@ impl Rules {
         for (number, filter) in self.filters() {
             for name in BTreeSet::from_iter(filter.columns()) {
                 let tables = present.iter().copied().filter(|it| filter.applies_to(it)).collect();
-                tested.push(Tested { number, filter, name, tables });
+                tested.push(TestedName { number, filter, name, tables });
             }
         }
         tested
@@ -218,7 +224,7 @@ impl Rules {
 
     /// Returns true if a rule tests a column outside its table's key.
     pub fn tests_beyond_keys(&self, tables: &[DescribedTable]) -> bool {
-        self.tested(tables).iter().flat_map(Tested::columns).any(|(_, column)| !column.key)
+        self.tested(tables).iter().flat_map(TestedName::columns).any(|(_, column)| !column.key)
     }
 
     /// Warns about the tables whose rows all pass a test, because they lack its column. If the
@@ -230,8 +236,9 @@ impl Rules {
         let has_topic = |table: &DescribedTable| topics.iter().any(|it| is_topic_of(it, table));
         let has_table = |topic: &&str| tables.iter().any(|it| is_topic_of(topic, it));
         let reads_all = topics.is_empty() || !topics.iter().all(has_table);
-        let warning = |tested: &Tested<'_>| {
-            let Tested { number, filter, name, .. } = tested;
+
+        let warning = |tested: &TestedName<'_>| {
+            let TestedName { number, filter, name, .. } = tested;
             // A column that never existed has its own warning.
             tables.iter().find(|it| filter.applies_to(it) && it.aliases.column(name).is_some())?;
             let read = tested.tables.iter().filter(|table| reads_all || has_topic(table));

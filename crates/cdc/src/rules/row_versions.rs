@@ -51,6 +51,6 @@ impl RowVersions {
         let by_name = by_name.and_then(|marks| marks.values().max().copied());
         let emptied = self.snapshots.among(versions).max(by_name);
         let has_rows = self.rows.among(versions.get(..count)?) > emptied;
-        (has_rows || emptied.is_some() || !self.has_gap).then_some(has_rows)
+        if has_rows || emptied.is_some() || !self.has_gap { Some(has_rows) } else { None }
     }
 }

@@ -30,11 +30,13 @@ impl TestedColumns {
             let filters = rules.filters_of(table, aliases).map(|(_, filter)| filter);
             filters.flat_map(|filter| filter.value_columns().map(move |name| (filter, name)))
         };
-        for (filter, name) in tested().filter(|_| change.envelope.after.is_some()) {
-            let own = aliases.current_name(name);
-            if !(aliases.is_added_later(own) && filter.assumes_null(change)) {
-                let id = aliases.column(own).and_then(|column| column.id.clone());
-                self.used.entry(key(name)).or_default().insert(id);
+        if change.envelope.after.is_some() {
+            for (filter, name) in tested() {
+                let own = aliases.current_name(name);
+                if !(aliases.is_added_later(own) && filter.assumes_null(change)) {
+                    let id = aliases.column(own).and_then(|column| column.id.clone());
+                    self.used.entry(key(name)).or_default().insert(id);
+                }
             }
         }
 
@@ -44,10 +46,10 @@ impl TestedColumns {
             | SchemaAction::ColumnRenamed { to: name, id, .. } => Some((name, id)),
             _ => None,
         });
-        let late = named.find(|(name, id)| {
+        let (late, _) = named.find(|(name, id)| {
             let mut used = self.used.get(&key(name)).into_iter().flatten();
             tested().any(|(_, it)| it == name) && (is_resumed || used.any(|it| it != id))
-        });
-        late.filter(|_| rules.selects_table(table, Some(aliases))).map(|(name, _)| name)
+        })?;
+        if rules.selects_table(table, Some(aliases)) { Some(late) } else { None }
     }
 }

@@ -4,7 +4,7 @@ use highwater_connector::{Column, Dialect, Generation, HW_HEADER, Hw, TableDescr
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::comparison::Comparison;
+use super::comparison::ComparisonKind;
 use super::*;
 use crate::decode::ChangeEvent;
 use crate::generated::Inputs;
@@ -101,14 +101,16 @@ fn one_column(source_type: &str, type_id: &str, types: DescribedTypes) -> TableD
     table
 }
 
-fn comparison_of(table: &TableDescription) -> Comparison {
+fn comparison_of(table: &TableDescription) -> ComparisonKind {
     let column = &table.columns[0];
-    Comparison::of(column, &DescribedType::unresolved(table, column))
+    ComparisonKind::of(column, &DescribedType::unresolved(table, column))
 }
 
 #[test]
 fn descriptions_with_and_without_types_are_compared_alike() {
-    use Comparison::{Bits, CaselessText, Exact, Float, Opaque, PaddedText, Text, Time, Timestamp};
+    use ComparisonKind::{
+        Bits, CaselessText, Exact, Float, Opaque, PaddedText, Text, Time, Timestamp,
+    };
     use Dialect::{MySql, Oracle, Postgres, SqlServer};
 
     for (dialect, source_type, expected) in [
@@ -135,7 +137,7 @@ fn descriptions_with_and_without_types_are_compared_alike() {
         (SqlServer, "nvarchar(max)", Text),
         (SqlServer, "ntext", Opaque),
         (SqlServer, "datetimeoffset(7)", Timestamp),
-        (SqlServer, "uniqueidentifier", Comparison::Uuid),
+        (SqlServer, "uniqueidentifier", ComparisonKind::Uuid),
         (Oracle, "FLOAT(126)", Exact),
         (Oracle, "NUMBER(9)", Exact),
         (Oracle, "BINARY_FLOAT", Float),
@@ -156,7 +158,7 @@ fn rules_follow_the_stated_type_but_resolve_no_domain() {
     let mut types = DescribedTypes::default();
     types.add("moment", LogicalType::Timestamp { precision: 0 });
     let table = one_column("moment", "moment", types);
-    assert_eq!(comparison_of(&table), Comparison::Timestamp);
+    assert_eq!(comparison_of(&table), ComparisonKind::Timestamp);
     let typed = internal::typed_column_value(&table, &table.columns[0], r#""2024-02-29 09:30:00""#);
     assert_eq!(typed.as_deref(), Some(r#""2024-02-29T09:30:00""#));
 
@@ -377,7 +379,7 @@ proptest! {
         let value = json!(format!("{sign}{}.{:02}", left.abs() / 100, left.abs() % 100));
         let operand = json!(format!("{right}e-{power}"));
         let expected = left.cmp(&(right * 10_i64.pow(2 - power)));
-        prop_assert_eq!(Comparison::Exact.order(&value, &operand), Some(expected));
+        prop_assert_eq!(ComparisonKind::Exact.order(&value, &operand), Some(expected));
     }
 
     #[test]

@@ -24,6 +24,7 @@ pub(super) fn timestamp(text: &str) -> Option<i128> {
         "-infinity" => return Some(i128::MIN),
         _ => {}
     }
+
     let (text, era) = text.strip_suffix(" BC").map_or((text, ""), |rest| (rest, " BC"));
     // The time mode `isostring` also ends a date with Z.
     let text = text.strip_suffix('Z').unwrap_or(text);
@@ -31,6 +32,7 @@ pub(super) fn timestamp(text: &str) -> Option<i128> {
     if date.len() > MAX_DATE_LENGTH {
         return None;
     }
+
     Some(temporal::date(&[date, era].concat())? * NANOS_PER_DAY + clock(time)?)
 }
 
@@ -51,7 +53,7 @@ pub(super) fn instant(text: &str) -> Option<i128> {
         // MySQL allows a month or day of zero, and sorts it before the first one.
         let [year, month, day] = date_fields(text)?;
         let first = timestamp(&format!("{year:04}-{:02}-01", month.max(1)))?;
-        (month == 0 || day == 0).then_some(first - 1)
+        if month == 0 || day == 0 { Some(first - 1) } else { None }
     })
 }
 

@@ -29,7 +29,8 @@ pub fn typed_column_json_type(table: &TableDescription, column: &Column) -> Opti
 fn converted_json_type(source_type: &str, kind: &LogicalType) -> Option<&'static str> {
     match element_type(source_type) {
         Some(_) => Some("array"),
-        None => (*kind == LogicalType::Json).then_some(ANY_JSON),
+        None if *kind == LogicalType::Json => Some(ANY_JSON),
+        None => None,
     }
 }
 
@@ -54,6 +55,7 @@ fn converted(source_type: &str, kind: &LogicalType, json: &str) -> Option<String
     if let Some(element) = element_type(source_type) {
         return array(&logical_type_of_name(element), &text()?);
     }
+
     match kind {
         T::Json
         | T::Date
@@ -70,7 +72,11 @@ fn element_type(source_type: &str) -> Option<&str> {
     let element = source_type.strip_suffix("[]")?;
     let name = element.split('(').next()?.rsplit('.').next()?;
     // Arrays of these types do not separate their elements with commas.
-    (!matches!(name, "box" | "geometry" | "geography")).then_some(element)
+    if matches!(name, "box" | "geometry" | "geography") {
+        return None;
+    }
+
+    Some(element)
 }
 
 fn scalar(kind: &LogicalType, text: &str) -> Option<String> {
@@ -121,7 +127,7 @@ fn rfc_3339_time(text: &str) -> Option<String> {
 /// Converts a PostgreSQL array. One with explicit bounds, such as `[0:1]={7,8}`, is not converted.
 fn array(kind: &LogicalType, text: &str) -> Option<String> {
     let mut out = String::with_capacity(text.len());
-    dimension(kind, text, MAX_DEPTH, &mut out)?.is_empty().then_some(out)
+    if dimension(kind, text, MAX_DEPTH, &mut out)?.is_empty() { Some(out) } else { None }
 }
 
 /// Converts the list in braces at the start of `text`, and returns the remaining text.
@@ -135,9 +141,10 @@ fn dimension<'a>(
     out.push('[');
     let mut has_more = !rest.starts_with('}');
     while has_more {
-        rest = match rest.starts_with('{') {
-            true => dimension(kind, rest, levels.checked_sub(1)?, out)?,
-            false => element(kind, rest, out)?,
+        rest = if rest.starts_with('{') {
+            dimension(kind, rest, levels.checked_sub(1)?, out)?
+        } else {
+            element(kind, rest, out)?
         };
         has_more = rest.starts_with(',');
         if has_more {
@@ -145,6 +152,7 @@ fn dimension<'a>(
             rest = &rest[1..];
         }
     }
+
     out.push(']');
     rest.strip_prefix('}')
 }
@@ -154,7 +162,7 @@ fn element<'a>(kind: &LogicalType, text: &'a str, out: &mut String) -> Option<&'
         crate::encode::composite::item(text)?
     } else {
         let (bare, rest) = text.split_at(text.find([',', '}'])?);
-        ((bare != "NULL").then(|| bare.into()), rest)
+        (if bare == "NULL" { None } else { Some(bare.into()) }, rest)
     };
     let converted = value.as_deref().and_then(|value| scalar(kind, value));
     out.push_str(&converted.unwrap_or_else(|| Value::from(value).to_string()));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::SourceCatalog;
 use super::condition::RowValues;
-use super::filter::{Filter, Rules};
+use super::filter::{RuleFilter, Rules};
 use super::lineage::{Aliases, DescribedTable};
 use super::masks::Masks;
 use super::review::Review;
@@ -133,7 +133,7 @@ fn encoding_remedy(
         _ => described.is_structured(),
     };
     let has_encoding = matches!(column.json_type.as_str(), "string" | "number");
-    (is_encoded && has_encoding).then_some("test another column")
+    if is_encoded && has_encoding { Some("test another column") } else { None }
 }
 
 impl Rules {
@@ -146,7 +146,7 @@ impl Rules {
         &self,
         tables: &[DescribedTable],
         modes: &ValueModes,
-    ) -> Vec<(Filter, Warning)> {
+    ) -> Vec<(RuleFilter, Warning)> {
         let mut warnings = Vec::new();
         for DescribedTable { description, aliases } in newest(tables) {
             for (number, filter) in self.filters_of(&description.table, aliases) {
@@ -156,10 +156,12 @@ impl Rules {
                     let column = aliases.column(aliases.current_name(name));
                     column.is_some_and(|it| is_decimal(&DescribedType::unresolved(description, it)))
                 });
+
                 for name in compared.map(|(name, _)| name).chain(decimals) {
                     let Some(column) = aliases.column(aliases.current_name(name)) else { continue };
                     let described = DescribedType::unresolved(description, column);
                     let Some(remedy) = encoding_remedy(column, &described, modes) else { continue };
+
                     let what = format!(
                         "rule {number} compares column {} of {}, which the source encodes in \
                          Debezium's format, so the rule can pass or drop the wrong rows; {remedy}",
@@ -198,11 +200,16 @@ impl Rules {
     /// cannot ask the source.
     pub fn undecided(&self, change: &ChangeEvent<'_>, aliases: &Aliases) -> Option<Warning> {
         let is_relevant = matches!(change.operation, Operation::Update | Operation::Delete);
-        let table = change.qualified_table().filter(|_| is_relevant && self.tests_columns())?;
+        if !is_relevant || !self.tests_columns() {
+            return None;
+        }
+
+        let table = change.qualified_table()?;
         let row = RowValues::of(change, None);
         self.filters_of(table, aliases).find_map(|(number, filter)| {
             let mut needed = filter.old_values_needed(aliases);
             let column = needed.find(|column| row.old_value(column).is_none())?;
+
             let quoted = |part: &String| format!("\"{}\"", part.replace('"', "\"\""));
             let name = name_parts(table).iter().map(quoted).collect::<Vec<_>>().join(".");
             let remedy = format!(

@@ -76,6 +76,7 @@ impl ReplacingWebhook {
                     && !column.is_excluded
                     && !self.masks.removes(Some(name), Some(&table.aliases), &column.described.name)
             };
+
             let mut columns = catalog.tables.get(name).into_iter().flatten();
             if is_read && self.rules.may_deliver(&table) && columns.any(is_at_risk) {
                 names.insert(name.to_owned());
@@ -119,6 +120,7 @@ impl PartialTables {
             }
             None => format!("publish all columns (PostgreSQL) or set {LOB_MODE}=reselect (Oracle)"),
         };
+
         Some(format!(
             "replaces each document with a row, but updates of {tables} can omit unchanged values, \
              which the receiver would lose; {MERGE}, or {remedy}"

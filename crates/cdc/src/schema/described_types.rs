@@ -121,7 +121,7 @@ pub(crate) fn logical_type_of_name(declared: &str) -> LogicalType {
     classify(infer_dialect(declared), declared)
 }
 
-/// What a description states about the type of one column.
+/// The type of one column, according to its table description.
 struct ColumnNote<'a> {
     declared: &'a str,
     database: Option<Dialect>,
@@ -158,7 +158,11 @@ impl<'a> ColumnNote<'a> {
     /// Returns the noted logical type, unless an earlier classifier may have lacked the type.
     fn stated(&self) -> Option<LogicalType> {
         let logical = &self.noted.as_ref()?.logical;
-        (*logical != LogicalType::Other || self.database.is_none()).then(|| logical.clone())
+        if *logical != LogicalType::Other || self.database.is_none() {
+            Some(logical.clone())
+        } else {
+            None
+        }
     }
 
     fn described(&self) -> DescribedType {
@@ -259,7 +263,9 @@ impl DescribedTypes {
     }
 
     pub(crate) fn forget_defaults(&mut self) {
-        self.key.iter_mut().for_each(|column| column.default = None);
+        for column in &mut self.key {
+            column.default = None;
+        }
     }
 
     /// Adds what an earlier version knew, for a source that does not state it again.
@@ -278,6 +284,7 @@ impl DescribedTypes {
         if self.lacks_defaults && order(&self.key) == order(&earlier.key) {
             self.key.clone_from(&earlier.key);
         }
+
         match self.database {
             Some(_) => Self { database: self.database, key: self.key, ..earlier },
             None => earlier,
@@ -359,9 +366,10 @@ fn classify_parsed(dialect: Dialect, declared: &str, kind: SqlType) -> LogicalTy
         SqlType::Interval(_) => T::Interval,
         SqlType::Text(_) => T::Text,
         SqlType::Binary(None) if dialect == Dialect::MySql && !declared.contains("blob") => {
-            match declared.contains("binary") {
-                true => T::Binary,
-                false => T::Spatial { is_point: declared == "point" },
+            if declared.contains("binary") {
+                T::Binary
+            } else {
+                T::Spatial { is_point: declared == "point" }
             }
         }
         SqlType::Binary(_) => T::Binary,

@@ -107,7 +107,11 @@ impl SchemaChange {
         };
         let exposed_columns =
             before.map(|before| exposed_columns(before, after)).unwrap_or_default();
-        (!actions.is_empty()).then(|| Self { exposed_columns, ..Self::of(after, actions) })
+        if actions.is_empty() {
+            return None;
+        }
+
+        Some(Self { exposed_columns, ..Self::of(after, actions) })
     }
 
     pub(super) fn of(after: &TableDescription, actions: Vec<SchemaAction>) -> Self {
@@ -157,6 +161,7 @@ pub(crate) fn exposed_columns(before: &TableDescription, after: &TableDescriptio
     if before.table == after.table || !is_same_table(before, after) {
         return Vec::new();
     }
+
     let was_delivered = |id: &String| {
         before.columns.iter().any(|old| old.id.as_ref() == Some(id))
             && before.identity.hidden.iter().all(|old| old.id.as_ref() != Some(id))
@@ -188,6 +193,7 @@ fn alterations(before: &TableDescription, after: &TableDescription) -> Vec<Schem
     if before.table != after.table {
         actions.push(SchemaAction::TableRenamed { from: before.table.clone() });
     }
+
     // A description without an id does not say whether its table is a partition.
     if before.identity.id.is_some() && after.identity.id.is_some() {
         actions.extend(partition_actions(&before.identity.parents, &after.identity.parents));
@@ -209,12 +215,14 @@ fn partition_actions(before: &[Parent], after: &[Parent]) -> Vec<SchemaAction> {
         return renamed.map(action).collect();
     }
 
-    let detached =
-        (!before.is_empty()).then(|| SchemaAction::PartitionDetached { parents: before.to_vec() });
-    detached
-        .into_iter()
-        .chain((!after.is_empty()).then_some(SchemaAction::PartitionAttached))
-        .collect()
+    let mut actions = Vec::new();
+    if !before.is_empty() {
+        actions.push(SchemaAction::PartitionDetached { parents: before.to_vec() });
+    }
+    if !after.is_empty() {
+        actions.push(SchemaAction::PartitionAttached);
+    }
+    actions
 }
 
 /// Returns true if a partition has the same parent table and the same bounds in `old` and `new`.
@@ -251,16 +259,19 @@ fn departures(before: &TableDescription, after: &TableDescription) -> Vec<Schema
     let is_dropped = |id: Option<&String>| id.is_some_and(|id| dropped_columns.contains(id));
     let mut dropped = Vec::new();
     let mut removed = Vec::new();
+
     for old in &before.columns {
         if after.columns.iter().any(|new| is_same_column(old, new)) {
             continue;
         }
+
         let id = old.id.clone();
         let name = old.name.clone();
         if is_dropped(id.as_ref()) {
             dropped.push(SchemaAction::ColumnDropped { id, name });
             continue;
         }
+
         let is_hidden = hidden
             .iter()
             .filter(|hidden| hidden.position.is_some())
@@ -268,6 +279,7 @@ fn departures(before: &TableDescription, after: &TableDescription) -> Vec<Schema
         let reason = if is_hidden { RemovalReason::Excluded } else { RemovalReason::Unproven };
         removed.push(SchemaAction::ColumnRemoved { id, name, reason });
     }
+
     dropped.extend(removed);
     dropped
 }
@@ -276,6 +288,7 @@ fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
     let earlier = |new: &Column| before.iter().position(|old| is_same_column(old, new));
     let kept: Vec<(&Column, &Column)> =
         after.iter().filter_map(|new| Some((before.get(earlier(new)?)?, new))).collect();
+
     let mut actions = Vec::new();
     for (old, new) in kept.iter().filter(|(old, new)| old.name != new.name) {
         let id = new.id.clone();
@@ -314,6 +327,7 @@ fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
     if kept_key != from.len() || kept_key != to.len() {
         actions.push(SchemaAction::KeyChanged { from, to });
     }
+
     if !after.iter().filter_map(earlier).is_sorted() {
         actions.push(SchemaAction::ColumnsReordered);
     }

@@ -155,6 +155,7 @@ impl SchemaHistory {
     ) -> Resolved {
         conceal_bounds(&mut seen.identity);
         let own = self.previous(table, seen.identity.id.as_deref(), at);
+
         let is_current = |known: &&Arc<TableDescription>| {
             fits(known, table, &seen)
                 && !self.proves_late_drop(known, &seen)
@@ -170,6 +171,8 @@ impl SchemaHistory {
         let fresh = stored.is_none();
         let description =
             stored.unwrap_or_else(|| self.add(table, seen, inputs, types, at, own.as_deref()));
+
+        // A table returns if it takes back a name that another table has had in the meantime.
         let returns =
             own.as_ref().is_some_and(|own| own.table == table && self.has_lost_name(own, at));
         let replaced = if returns {
@@ -180,9 +183,12 @@ impl SchemaHistory {
                     .is_none_or(|own| own.table != table && other.identity.id != own.identity.id)
             })
         };
+
         let before = own.clone().or_else(|| replaced.clone());
         let mut change = SchemaChange::between(before.as_deref(), &description);
-        if let Some(other) = replaced.filter(|_| own.is_some()) {
+        if let Some(other) = replaced
+            && own.is_some()
+        {
             let change = change.get_or_insert_with(|| SchemaChange::of(&description, Vec::new()));
             // It follows the rename, if there is one.
             let action = SchemaAction::TableReplaced { id: other.identity.id.clone() };
@@ -218,6 +224,7 @@ impl SchemaHistory {
             TableIdentity { is_dropped: true, is_rebuilt, ..before.identity.clone() };
         identity.id = identity.id.or_else(|| id.map(str::to_owned));
         identity.is_displaced = self.has_lost_name(&before, at);
+
         let is_this_drop = |known: &&Arc<TableDescription>| {
             known.identity.is_dropped && known.identity.id == identity.id
         };
@@ -225,6 +232,7 @@ impl SchemaHistory {
         let fresh = stored.is_none();
         let columns = before.columns.clone();
         let seen = ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
+
         let description = stored.unwrap_or_else(|| {
             self.add(
                 &before.table,
@@ -235,6 +243,7 @@ impl SchemaHistory {
                 Some(&before),
             )
         });
+
         let change = SchemaChange::between(Some(&before), &description);
         Some(Resolved { description, fresh, before: Some(before), change })
     }
@@ -339,7 +348,9 @@ impl SchemaHistory {
     fn insert(&mut self, description: Arc<TableDescription>) {
         if let Some(id) = &description.identity.id {
             self.by_id.entry(id.clone()).or_default().push(Arc::clone(&description));
-            self.hiding.extend((!description.identity.hidden.is_empty()).then(|| id.clone()));
+            if !description.identity.hidden.is_empty() {
+                self.hiding.insert(id.clone());
+            }
         }
         self.by_name.entry(description.table.clone()).or_default().push(description);
     }
@@ -351,15 +362,17 @@ impl SchemaHistory {
         seen: ObservedColumns,
         inputs: Inputs,
         types: DescribedTypes,
-        (position, index): At<'_>,
+        at: At<'_>,
         before: Option<&TableDescription>,
     ) -> Arc<TableDescription> {
+        let (position, index) = at;
         let seen = carried(seen, before);
         let newest = seen.identity.id.as_ref().map(|id| self.by_id(id));
         let revision = newest.map_or(0, |newest| {
             newest.map_or(1, |known| known.identity.revision.saturating_add(1))
         });
         let last_version = self.named(table).iter().map(|known| known.version).max();
+
         let mut description = TableDescription {
             table: table.to_owned(),
             version: last_version.unwrap_or(0).saturating_add(1),

@@ -55,9 +55,10 @@ impl Hash {
     /// Returns the hash of a value.
     pub fn of(&self, text: &str) -> String {
         let mut bytes = self.salt.as_bytes().to_vec();
-        match self.is_serialized {
-            true => bytes.extend(java_serialized(text)),
-            false => bytes.extend(text.as_bytes()),
+        if self.is_serialized {
+            bytes.extend(java_serialized(text))
+        } else {
+            bytes.extend(text.as_bytes())
         }
         let mut digits = base16ct::lower::encode_string(&DIGESTS[self.algorithm].1(&bytes));
         digits.truncate(self.length.unwrap_or(usize::MAX));
@@ -76,6 +77,7 @@ fn java_serialized(text: &str) -> Vec<u8> {
             _ => body.extend([bits(12, 0xE0), bits(6, 0x80), bits(0, 0x80)]),
         }
     }
+
     let head = match u16::try_from(body.len()) {
         Ok(length) => [&[0x74][..], &length.to_be_bytes()].concat(),
         Err(_) => [&[0x7C][..], &(body.len() as u64).to_be_bytes()].concat(),
@@ -94,6 +96,7 @@ impl Mask {
         if let Some(rest) = key.strip_prefix("column.mask.with.") {
             return Some(length(rest, MAX_MASK).map(|it| Self::Constant("*".repeat(it))));
         }
+
         if let Some(rest) = key.strip_prefix("column.truncate.to.") {
             return Some(length(rest, 1 << 30).map(Self::Truncate));
         }
@@ -109,6 +112,7 @@ impl Mask {
                 length: None,
             })
         });
+
         let names = DIGESTS.map(|it| it.0).join(", ");
         Some(hash.map(Self::Hash).ok_or_else(|| {
             format!("must be column.mask.hash[.v2].ALGORITHM.with.salt.SALT, with one of {names}")

@@ -33,7 +33,7 @@ impl SchemaChange {
     /// Changes that cannot be expressed as a statement are described in a trailing SQL comment.
     pub fn statement(&self, dialect: Dialect) -> String {
         let table = quote_table(dialect, &self.table);
-        let mut script = Script { change: self, dialect, table, sql: vec![], remarks: vec![] };
+        let mut script = DdlBuilder { change: self, dialect, table, sql: vec![], remarks: vec![] };
         let mut renames = Vec::new();
         for action in &self.actions {
             if let SchemaAction::ColumnRenamed { from, to, .. } = action {
@@ -59,7 +59,7 @@ struct Rename {
 }
 
 /// A builder for the SQL statements that describe one schema change.
-struct Script<'a> {
+struct DdlBuilder<'a> {
     change: &'a SchemaChange,
     dialect: Dialect,
     /// The table's quoted name after the change.
@@ -68,7 +68,7 @@ struct Script<'a> {
     remarks: Vec<String>,
 }
 
-impl Script<'_> {
+impl DdlBuilder<'_> {
     fn add(&mut self, action: &SchemaAction) {
         let dialect = self.dialect;
         let table = self.table.clone();
@@ -145,12 +145,15 @@ impl Script<'_> {
         let old = name_parts(from);
         let new = name_parts(to);
         let mut current = quote_table(dialect, from);
-        let ([.., old_schema, old_name], [.., schema, name], false) =
-            (&old[..], &new[..], dialect == Dialect::MySql)
-        else {
-            return self
-                .sql
-                .push(format!("RENAME TABLE {current} TO {}", quote_table(dialect, to)));
+        let is_mysql = dialect == Dialect::MySql;
+        let (old_schema, old_name, schema, name) = match (&old[..], &new[..]) {
+            ([.., old_schema, old_name], [.., schema, name]) if !is_mysql => {
+                (old_schema, old_name, schema, name)
+            }
+            _ => {
+                let statement = format!("RENAME TABLE {current} TO {}", quote_table(dialect, to));
+                return self.sql.push(statement);
+            }
         };
 
         if old_schema != schema {
@@ -183,6 +186,7 @@ impl Script<'_> {
                 renames.push(Rename { from: temporary.clone(), to });
                 Rename { from, to: temporary }
             };
+
             let from = self.dialect.quote(&from);
             if self.dialect == Dialect::SqlServer {
                 self.sql.push(sp_rename(&format!("{}.{from}", self.table), &to) + ", 'COLUMN'");

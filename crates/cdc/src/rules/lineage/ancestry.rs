@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription};
 
-use super::{Lineage, Names, Relation, Version};
+use super::{Lineage, LineageVersion, Names, VersionRelation};
 use crate::generated::Inputs;
 
 /// The names of one table version and its columns, at all times.
@@ -75,20 +75,22 @@ impl Lineage {
     }
 
     /// Derives the former names of a version that follows all known ones.
-    fn announced(&self, table: &TableDescription) -> Version {
-        let mut version = Version::new(Arc::new(table.clone()), [table.table.clone()].into());
+    fn announced(&self, table: &TableDescription) -> LineageVersion {
+        let mut version =
+            LineageVersion::new(Arc::new(table.clone()), [table.table.clone()].into());
         let own = table.identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
         let root = table.identity.parents.last().and_then(|root| root.id.as_ref());
 
         if let Some(own) = own {
-            version.inherit(own, Relation::SameTable);
+            version.inherit(own, VersionRelation::SameTable);
         } else if let Some(sibling) = root.and_then(|root| self.newest_by_tree.get(root)) {
-            version.inherit(sibling, Relation::SameTree);
+            version.inherit(sibling, VersionRelation::SameTree);
         }
+
         if own.is_none_or(|own| own.description.table != table.table)
             && let Some(named) = self.newest_by_name.get(&table.table)
         {
-            version.inherit(named, Relation::Replaced);
+            version.inherit(named, VersionRelation::Replaced);
         }
 
         version.inherit_inputs();
@@ -128,7 +130,7 @@ impl Lineage {
     }
 }
 
-impl Version {
+impl LineageVersion {
     fn ancestry(&self, column: &Column, newest: &Self, inputs: &Inputs) -> ColumnAncestry {
         let mut names = ColumnAncestry::default();
         for (_, former) in self.each_column().filter(|(own, _)| own.name == column.name) {

@@ -9,7 +9,7 @@ use super::parser::{CompareOperator, RowCondition, SqlLiteral};
 use super::predicate::{RowPredicate, ValueTest};
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use super::table::{BoundCondition, MemberNames, ShapedColumn, TableShape};
-use crate::rules::condition::Match;
+use crate::rules::condition::FilterMatch;
 use crate::rules::lineage::ancestry::TableAncestry;
 use crate::rules::{Lineage, SourceColumn};
 use crate::schema::described_types::DescribedTypes;
@@ -36,7 +36,7 @@ impl DestinationShape {
 
         let is_concerned = !shape.entries.is_empty()
             || shape.description.identity.cascades != table.identity.cascades;
-        Ok(is_concerned.then_some(shape))
+        if is_concerned { Ok(Some(shape)) } else { Ok(None) }
     }
 
     /// Binds a table without regard to other tables. `facts` are the catalog's columns, if known.
@@ -50,10 +50,11 @@ impl DestinationShape {
         let ancestry = lineage.ancestry(table);
         let is_named = |entry: &&ShapeEntry| ancestry.all_names.iter().any(|it| entry.names(it));
         let columns = table.columns.iter().map(|column| {
-            let is_sent = !hidden.contains(&column.name.as_str());
-            let target = is_sent.then(|| column.name.clone());
+            let is_hidden = hidden.contains(&column.name.as_str());
+            let target = if is_hidden { None } else { Some(column.name.clone()) };
             ShapedColumn { source: column.name.clone(), target, mask: None }
         });
+
         let mut binder = ShapeBinder {
             shape: self,
             table,
@@ -235,6 +236,7 @@ impl<'a> ShapeBinder<'a> {
                     contested.push(name.clone());
                 }
             }
+
             predicates.push(self.predicate(entry, &mut condition)?);
             conditions.push(condition);
         }
@@ -269,7 +271,7 @@ impl<'a> ShapeBinder<'a> {
             RowCondition::Not(term) => Ok(RowPredicate::Not(self.predicate(entry, term)?.into())),
             RowCondition::IsNull(name) => {
                 let column = self.tested_column(entry, name)?;
-                Ok(column.map_or(RowPredicate::Fixed(Match::Yes), RowPredicate::IsNull))
+                Ok(column.map_or(RowPredicate::Fixed(FilterMatch::Yes), RowPredicate::IsNull))
             }
             RowCondition::Compare(name, operator, value) => {
                 self.comparison(entry, name, *operator, std::slice::from_ref(value))
@@ -288,7 +290,7 @@ impl<'a> ShapeBinder<'a> {
         values: &[SqlLiteral],
     ) -> Result<RowPredicate, ShapeError> {
         let Some(at) = self.tested_column(entry, name)? else {
-            return Ok(RowPredicate::Fixed(Match::Perhaps));
+            return Ok(RowPredicate::Fixed(FilterMatch::Perhaps));
         };
 
         let column = &self.table.columns[at];
@@ -321,6 +323,7 @@ impl<'a> ShapeBinder<'a> {
             let remedy = "test another column, or hide this one in the destination instead";
             return Err(ShapeRule::Where.error(&entry.table, what, remedy).at(name));
         }
+
         if found.is_none() && !self.is_added_later(name) {
             return Err(unknown_column(ShapeRule::Where, entry, self.table, name));
         }
@@ -389,6 +392,7 @@ impl<'a> ShapeBinder<'a> {
                         );
                         ShapeRule::Mask.error(&entry.table, what, remedy).at(name)
                     };
+
                     let described = self.types.column(column);
                     let mask = ColumnMask::new(spec, column, described, self.shape.key.as_ref())
                         .map_err(|remedy| error("cannot have this mask", remedy))?;
@@ -428,6 +432,7 @@ impl<'a> ShapeBinder<'a> {
                 if self.table.columns[at].key {
                     return Err(error);
                 }
+
                 column.target = None;
                 self.warnings.push(error.to_string());
             }

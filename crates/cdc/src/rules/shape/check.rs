@@ -62,7 +62,7 @@ impl DestinationShape {
         let Some(columns) = catalog.tables.get(table) else { return Ok(None) };
         let shape =
             self.bind_alone(&Lineage::default(), &describe(catalog, table, columns), &[], columns)?;
-        Ok((!shape.entries.is_empty()).then_some(shape))
+        if shape.entries.is_empty() { Ok(None) } else { Ok(Some(shape)) }
     }
 
     /// Checks the rules' names, types, keys and collations, and that the source logs old rows.
@@ -89,6 +89,7 @@ impl DestinationShape {
                 }
             }
         }
+
         findings.dedup();
         findings
     }

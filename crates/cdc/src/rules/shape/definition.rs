@@ -190,7 +190,7 @@ impl DestinationShape {
             let is_own = own.source.identity.id.as_deref() == Some(id);
             let Some(table) = (if is_own { Some(&own.source) } else { lineage.newest(id) }) else {
                 let has_rules = is_child && self.entries.iter().any(|it| it.names(&key.table));
-                return (!has_rules).then(|| vec![false; columns.len()]);
+                return if has_rules { None } else { Some(vec![false; columns.len()]) };
             };
 
             let shape = self.bind_alone(lineage, table, &[], &[]).ok()?;
@@ -209,6 +209,6 @@ impl DestinationShape {
 
         let in_parent = hashed_columns(&key.parent_id, &mut key.parent_columns, false)?;
         let in_child = hashed_columns(&key.table_id, &mut key.columns, true)?;
-        (in_parent == in_child).then_some(key)
+        if in_parent == in_child { Some(key) } else { None }
     }
 }

@@ -9,7 +9,7 @@ use super::parser::{CompareOperator, RowCondition, SqlLiteral};
 use super::spec::is_same_name;
 use super::table::TableShape;
 use crate::rules::SourceColumn;
-use crate::rules::comparison::{Comparison, Family};
+use crate::rules::comparison::{ComparisonKind, DatabaseFamily};
 use crate::rules::times::{instant, time_of_day};
 use crate::schema::LogicalType;
 use crate::schema::described_types::DescribedType;
@@ -80,6 +80,7 @@ impl TableShape {
             let what = format!("the source would convert the value that is compared with {name}");
             findings.push(self.error(what, remedy).at(name).into());
         }
+
         for (what, remedy) in test.warnings() {
             let error = self.error(what, remedy).at(name);
             findings.push(ShapeFinding { error, is_warning: true, sql: None });
@@ -116,12 +117,14 @@ impl CatalogTest<'_> {
     /// Returns the remedy if the database converts a string with a loss before it compares.
     fn conversion_remedy(&self) -> Option<&'static str> {
         self.texts().next()?;
-        let kind = Comparison::of(&self.column.described, &self.described);
+        let kind = ComparisonKind::of(&self.column.described, &self.described);
         match (self.described.database?, kind) {
             // MySQL reads the string as a double, and a word such as 'true' as zero.
-            (Dialect::MySql, Comparison::Exact) => Some("write a number, without quotes"),
-            (Dialect::MySql, Comparison::Boolean) => Some("write true or false, without quotes"),
-            (Dialect::SqlServer, Comparison::Timestamp | Comparison::Time) => {
+            (Dialect::MySql, ComparisonKind::Exact) => Some("write a number, without quotes"),
+            (Dialect::MySql, ComparisonKind::Boolean) => {
+                Some("write true or false, without quotes")
+            }
+            (Dialect::SqlServer, ComparisonKind::Timestamp | ComparisonKind::Time) => {
                 let step = sql_server_step(&self.described);
                 let nanos = |text: &str| instant(text).or_else(|| Some(time_of_day(text)?.0));
                 let is_rounded = self.texts().filter_map(nanos).any(|nanos| nanos % step != 0);
@@ -137,8 +140,9 @@ impl CatalogTest<'_> {
         let name = &column.described.name;
         let mut warnings = Vec::new();
 
-        let is_collated = Family::of(&column.described, described) == Family::Collated
-            || Comparison::of(&column.described, described) == Comparison::CaselessText
+        let is_collated = DatabaseFamily::of(&column.described, described)
+            == DatabaseFamily::Collated
+            || ComparisonKind::of(&column.described, described) == ComparisonKind::CaselessText
             || column.has_own_equality
             || column.has_own_order
                 && !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);

@@ -52,7 +52,7 @@ pub struct ShapeError {
     pub column: Option<String>,
     /// The cause, with the rule and its table.
     pub what: String,
-    /// What to do.
+    /// The steps that fix the error.
     pub remedy: String,
 }
 

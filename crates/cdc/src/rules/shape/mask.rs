@@ -129,16 +129,21 @@ impl ColumnMask {
 }
 
 fn padded_text(mut text: String, described: &DescribedType) -> String {
-    if let (true, Some(length)) = (described.is_padded, described.length) {
+    if described.is_padded
+        && let Some(length) = described.length
+    {
         text += &" ".repeat(length.saturating_sub(text.chars().count()));
     }
     text
 }
 
 fn binary_text(mut bytes: Vec<u8>, described: &DescribedType) -> String {
-    if let (true, Some(length)) = (described.is_padded, described.length) {
+    if described.is_padded
+        && let Some(length) = described.length
+    {
         bytes.resize(length, 0);
     }
+
     match described.dialect {
         Dialect::Oracle => STANDARD.encode(bytes),
         _ => format!("\\x{}", base16ct::lower::encode_string(&bytes)),
@@ -159,6 +164,7 @@ fn constant_text(text: &str, described: &DescribedType) -> Option<String> {
     use LogicalType as T;
 
     let fits = |length: usize| described.length.is_none_or(|most| length <= most);
+
     let checked = |is_valid: bool| is_valid.then(|| text.to_owned());
     match &described.logical {
         _ if text.contains('\0') => None,
@@ -195,13 +201,16 @@ fn scaled(text: &str, precision: i32, scale: i32) -> Option<String> {
     let zeros = usize::try_from(scale).ok()?.checked_sub(fraction.len())?;
     let point = if scale == 0 { "" } else { "." };
 
-    (is_decimal(text) && whole.trim_start_matches(['-', '0']).len() <= room)
-        .then(|| format!("{whole}{point}{fraction}{}", "0".repeat(zeros)))
+    if is_decimal(text) && whole.trim_start_matches(['-', '0']).len() <= room {
+        Some(format!("{whole}{point}{fraction}{}", "0".repeat(zeros)))
+    } else {
+        None
+    }
 }
 
 fn whole_seconds(text: &str) -> Option<String> {
     let (date, time) = text.split_once([' ', 'T']).unwrap_or((text, "00:00:00"));
     let text = format!("{date} {time}");
     let is_valid = is_in_calendar(&text) && timestamp(&text).is_some();
-    (is_valid && text.len() == "2000-01-01 00:00:00".len()).then_some(text)
+    if is_valid && text.len() == "2000-01-01 00:00:00".len() { Some(text) } else { None }
 }

@@ -130,6 +130,7 @@ impl<'a> ConditionParser<'a> {
         if self.keyword("not") {
             return Ok(RowCondition::Not(Box::new(self.term(depth + 1)?)));
         }
+
         if !self.symbol("(") {
             return self.test();
         }
@@ -190,6 +191,7 @@ impl<'a> ConditionParser<'a> {
         if !is_name || RESERVED.split(' ').any(|reserved| reserved.eq_ignore_ascii_case(word)) {
             return Err(self.expected("a column's name"));
         }
+
         self.advance(word.len());
         // PostgreSQL folds a bare name, which decides between columns that differ only in case.
         Ok(word.to_ascii_lowercase())
@@ -199,11 +201,13 @@ impl<'a> ConditionParser<'a> {
         if self.rest.starts_with('\'') {
             return self.quoted('\'').map(SqlLiteral::Text);
         }
+
         for (word, value) in [("true", true), ("false", false)] {
             if self.keyword(word) {
                 return Ok(SqlLiteral::Boolean(value));
             }
         }
+
         if self.word().eq_ignore_ascii_case("null") {
             return Err(self.expected("a value") + ": NULL equals nothing, so write IS NULL");
         }

@@ -8,13 +8,13 @@ use serde_json::Value;
 
 use super::parser::{CompareOperator, SqlLiteral};
 use crate::rules::SourceColumn;
-use crate::rules::agreement::{Doubt, Test};
-use crate::rules::comparison::{Comparison, text};
-use crate::rules::condition::{Match, Operand};
+use crate::rules::agreement::{AgreementDoubt, OperandTest};
+use crate::rules::comparison::{ComparisonKind, text};
+use crate::rules::condition::{FilterMatch, Operand};
 use crate::rules::times::instant;
 use crate::schema::described_types::DescribedType;
 
-/// A condition whose columns are indexes. [`Match::Perhaps`] is SQL's UNKNOWN.
+/// A condition whose columns are indexes. [`FilterMatch::Perhaps`] is SQL's UNKNOWN.
 #[derive(Debug)]
 pub(super) enum RowPredicate {
     And(Vec<Self>),
@@ -24,7 +24,7 @@ pub(super) enum RowPredicate {
     /// One of the tests holds for the column.
     Any(usize, Vec<ValueTest>),
     /// The result for a column that the table gets only later, and that counts as NULL until then.
-    Fixed(Match),
+    Fixed(FilterMatch),
 }
 
 impl RowPredicate {
@@ -32,28 +32,28 @@ impl RowPredicate {
     pub(super) fn test<'a>(
         &self,
         value: &impl Fn(usize) -> Option<Cow<'a, str>>,
-    ) -> Result<Match, usize> {
+    ) -> Result<FilterMatch, usize> {
         match self {
             Self::And(terms) => {
-                terms.iter().try_fold(Match::Yes, |all, term| Ok(all.min(term.test(value)?)))
+                terms.iter().try_fold(FilterMatch::Yes, |all, term| Ok(all.min(term.test(value)?)))
             }
             Self::Or(terms) => {
-                terms.iter().try_fold(Match::No, |any, term| Ok(any.max(term.test(value)?)))
+                terms.iter().try_fold(FilterMatch::No, |any, term| Ok(any.max(term.test(value)?)))
             }
             Self::Not(term) => Ok(match term.test(value)? {
-                Match::Yes => Match::No,
-                Match::No => Match::Yes,
-                Match::Perhaps => Match::Perhaps,
+                FilterMatch::Yes => FilterMatch::No,
+                FilterMatch::No => FilterMatch::Yes,
+                FilterMatch::Perhaps => FilterMatch::Perhaps,
             }),
             Self::IsNull(column) => Ok(value(*column).is_none().into()),
             Self::Any(column, tests) => {
-                let Some(text) = value(*column) else { return Ok(Match::Perhaps) };
+                let Some(text) = value(*column) else { return Ok(FilterMatch::Perhaps) };
                 for test in tests {
                     if test.holds(&text).ok_or(*column)? {
-                        return Ok(Match::Yes);
+                        return Ok(FilterMatch::Yes);
                     }
                 }
-                Ok(Match::No)
+                Ok(FilterMatch::No)
             }
             Self::Fixed(result) => Ok(*result),
         }
@@ -63,7 +63,7 @@ impl RowPredicate {
 /// The comparison of a column with one value.
 #[derive(Debug)]
 pub(super) struct ValueTest {
-    kind: Comparison,
+    kind: ComparisonKind,
     operator: CompareOperator,
     operand: Value,
     /// The nearest double, if numbers are compared.
@@ -90,34 +90,39 @@ impl ValueTest {
             return Err("write IS NULL, because Oracle has no empty string".to_owned());
         }
 
-        let kind = match Comparison::of(column, described) {
-            Comparison::CaselessText => Comparison::Text,
+        let kind = match ComparisonKind::of(column, described) {
+            ComparisonKind::CaselessText => ComparisonKind::Text,
             kind => kind,
         };
         let is_domain = described.base != column.source_type;
-        if matches!(kind, Comparison::Text | Comparison::PaddedText) && !operand.is_string() {
+        if matches!(kind, ComparisonKind::Text | ComparisonKind::PaddedText) && !operand.is_string()
+        {
             return Err("write a string in single quotes".to_owned());
         }
 
-        let is_text = kind == Comparison::Text || kind == Comparison::PaddedText && !is_domain;
+        let is_text =
+            kind == ComparisonKind::Text || kind == ComparisonKind::PaddedText && !is_domain;
         let is_bound = !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);
         // A comparison gets its descriptions over REST, which withholds MySQL's labels.
         let is_label =
             matches!(&*described.base, "enum" | "set") && operand.is_string() && !is_bound;
+
         if !is_text && !is_label {
             // A plan accepts only what also works where an older description names just the domain.
             let domain = described.named(&column.source_type);
             let described = if is_domain && facts.is_some() { &domain } else { described };
             let operand = Operand { value: &operand, is_bound };
-            Test { column, described, facts, operand }.check().map_err(remedy)?;
+            OperandTest { column, described, facts, operand }.check().map_err(remedy)?;
         }
 
         let rounded = match kind {
-            Comparison::Exact | Comparison::Float => text(&operand).and_then(|it| it.parse().ok()),
+            ComparisonKind::Exact | ComparisonKind::Float => {
+                text(&operand).and_then(|it| it.parse().ok())
+            }
             _ => None,
         };
         let instant = match kind {
-            Comparison::Timestamp => text(&operand).and_then(instant),
+            ComparisonKind::Timestamp => text(&operand).and_then(instant),
             _ => None,
         };
         Ok(Self { kind, operator, operand, rounded, instant })
@@ -149,17 +154,19 @@ impl ValueTest {
 
         match (self.kind, self.operand.as_str()) {
             // UTF-8 sorts by code point. Labels are tested only for equality.
-            (Comparison::Text | Comparison::Opaque, Some(operand)) => Some(value.cmp(operand)),
+            (ComparisonKind::Text | ComparisonKind::Opaque, Some(operand)) => {
+                Some(value.cmp(operand))
+            }
             (kind, _) => kind.order(&Value::from(value), &self.operand),
         }
     }
 }
 
-fn remedy(doubt: Doubt) -> String {
+fn remedy(doubt: AgreementDoubt) -> String {
     match doubt {
-        Doubt::Operand(valid) => format!("write {valid}"),
-        Doubt::Order | Doubt::Rounding => doubt.explanation(),
-        Doubt::Equality | Doubt::Collation => {
+        AgreementDoubt::Operand(valid) => format!("write {valid}"),
+        AgreementDoubt::Order | AgreementDoubt::Rounding => doubt.explanation(),
+        AgreementDoubt::Equality | AgreementDoubt::Collation => {
             "test another column, or test this one only with IS NULL".to_owned()
         }
     }

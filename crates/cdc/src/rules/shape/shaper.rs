@@ -13,7 +13,7 @@ use crate::decode::ChangeEvent;
 use crate::decode::internal::JournalField;
 use crate::rules::{Aliases, Lineage};
 
-/// What a destination gets for one record.
+/// The result of shaping one record for a destination.
 #[derive(Debug)]
 pub struct ShapedRecord {
     /// The shape of the record's table, if a rule concerns it.
@@ -77,6 +77,7 @@ impl TrailShaper {
         let bind = |table: &TableDescription| {
             self.shape.bind(lineage, table, &[]).map(|shape| shape.map(Arc::new))
         };
+
         // A schema change and a snapshot's mark can precede their description.
         if let Ok(Some(change)) = event.schema_change() {
             let announced = change.description();
@@ -95,6 +96,7 @@ impl TrailShaper {
                     remedy,
                 ));
             }
+
             let mut bare = TableDescription::default();
             bare.identity.id = lineage.holder(&key.table).map(str::to_owned);
             return bind(&TableDescription { table: key.table, ..bare });

@@ -171,6 +171,7 @@ impl ShapeEntry {
             let remedy = "write TABLE or SCHEMA.TABLE";
             return Err(ShapeRule::Rename.error(table, "the new name is invalid", remedy));
         }
+
         if let Some((column, _)) = spec.rename.iter().find(|(_, new)| is_invalid(new)) {
             let what = format!("the new name of {column} is empty or has a control character");
             return Err(ShapeRule::Rename.error(table, what, "choose another name").at(column));

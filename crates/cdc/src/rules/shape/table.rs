@@ -9,9 +9,9 @@ use super::mask::ColumnMask;
 use super::parser::RowCondition;
 use super::predicate::RowPredicate;
 use super::spec::ShapeEntry;
-use crate::rules::condition::Match;
+use crate::rules::condition::FilterMatch;
 
-/// What a destination receives of one column.
+/// The form in which a destination receives one column.
 #[derive(Clone, Debug)]
 pub struct ShapedColumn {
     /// The name in the source.
@@ -109,7 +109,7 @@ impl TableShape {
         value: &impl Fn(usize) -> Option<Cow<'a, str>>,
     ) -> Result<bool, ShapeError> {
         let Some(filter) = &self.filter else { return Ok(true) };
-        filter.predicate.test(value).map(|result| result == Match::Yes).map_err(|at| {
+        filter.predicate.test(value).map(|result| result == FilterMatch::Yes).map_err(|at| {
             let column = &self.columns[at].source;
             let what = format!("a value of column {column} cannot be compared");
             self.error(what, "test another column").at(column)
