@@ -1,0 +1,1 @@
+"""The direct copy from PostgreSQL and MariaDB into databases and lakes."""

@@ -1,0 +1,113 @@
+"""A relay before a database server that counts marked values, and can hold a connection at one. It cannot read TLS."""
+
+import contextlib
+import re
+import socket
+import threading
+from collections import Counter
+
+# A value such as `<<orders>>` is a marker.
+MARKER = re.compile(rb"<<(\w{1,30})>>")
+LONGEST_MARKER = 34
+# Only a reader of MySQL's binary log sends this. That log also has the rows of a copy on the same server.
+REPLICA_SETTING = b"_binlog_checksum ="
+
+
+def marked(name: str) -> str:
+    """Returns a marker as an SQL literal."""
+    return f"'<<{name}>>'"
+
+
+class Gate:
+    """Counts the markers in both directions in `seen`."""
+
+    def __init__(self, server_port: int) -> None:
+        self.seen: Counter[str] = Counter()
+        self.is_holding = False
+        self._server_port = server_port
+        self._held_marker = ""
+        self._is_down = False
+        self._released = threading.Event()
+        self._lock = threading.Lock()
+        self._sockets: list[socket.socket] = []
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.port: int = self._listener.getsockname()[1]
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def hold_at(self, marker: str) -> None:
+        """Stops each connection just before this marker, until `release`. Connections held earlier continue."""
+        with self._lock:
+            earlier, self._released = self._released, threading.Event()
+            self._held_marker = marker
+            self.is_holding = False
+        earlier.set()
+
+    def release(self) -> None:
+        """Lets held connections continue, and accepts new ones."""
+        self._held_marker = ""
+        self._is_down = False
+        self._released.set()
+
+    def go_down(self) -> None:
+        """Ends all connections, and every new one until `release`."""
+        with self._lock:
+            self._is_down = True
+            sockets, self._sockets = self._sockets, []
+        end(*sockets)
+
+    def close(self) -> None:
+        self.go_down()
+        self._released.set()
+        end(self._listener)
+
+    def _accept(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                client = self._listener.accept()[0]
+                with self._lock:
+                    if self._is_down:
+                        end(client)
+                        continue
+                    server = socket.create_connection(("127.0.0.1", self._server_port))
+                    self._sockets += [client, server]
+
+                is_replica = threading.Event()
+                for sender, receiver in (client, server), (server, client):
+                    sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                    threading.Thread(target=self._pass_on, args=(sender, receiver, is_replica), daemon=True).start()
+
+    def _pass_on(self, sender: socket.socket, receiver: socket.socket, is_replica: threading.Event) -> None:
+        tail = b""
+        with contextlib.suppress(OSError):
+            while data := sender.recv(1 << 16):
+                if REPLICA_SETTING in data:
+                    is_replica.set()
+
+                sent = 0
+                # A marker can begin in the previous read.
+                for found in () if is_replica.is_set() else MARKER.finditer(tail + data):
+                    if found.end() > len(tail) and (released := self._note(found[1].decode())):
+                        start = max(sent, found.start() - len(tail))
+                        receiver.sendall(data[sent:start])
+                        sent = start
+                        released.wait()
+
+                receiver.sendall(data[sent:])
+                tail = (tail + data)[-LONGEST_MARKER:]
+        end(sender, receiver)
+
+    def _note(self, marker: str) -> threading.Event | None:
+        """Counts a marker. Returns the event for which its connection must wait, if any."""
+        with self._lock:
+            self.seen[marker] += 1
+            if marker != self._held_marker:
+                return None
+            self.is_holding = True
+            return self._released
+
+
+def end(*sockets: socket.socket) -> None:
+    for each in sockets:
+        with contextlib.suppress(OSError):
+            each.shutdown(socket.SHUT_RDWR)
+        each.close()
