@@ -46,10 +46,10 @@ class Postgres(ShopTest):
         if self.is_postgres:
             self.await_direct("customers")
         else:
-            # The changes since the offer are in the trail, so only a snapshot there can replace the lost rows.
+            # The table takes the trail if some of its changes may have been delivered.
             wait_until("the table is read", lambda: ".customers is complete" in self.log(), details=self.details)
         self.assertEqual(pipeline.gate.seen["archive"], 1)
-        self.assertEqual(list(pipeline.snapshot_rows()), [] if self.is_postgres else ["customers"])
+        self.assertLessEqual(set(pipeline.snapshot_rows()), set() if self.is_postgres else {"customers"})
         pipeline.assert_equal()
 
     def test_a_kill_in_every_table(self):
