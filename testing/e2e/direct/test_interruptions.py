@@ -61,10 +61,12 @@ class Postgres(ShopTest):
             self.await_hold(pipeline.gate)
 
         self.kill(pipeline.gate)
-        self.await_direct(first)
+        # From MySQL, an interrupted table may take the trail.
+        if self.is_postgres:
+            self.await_direct(*TABLES)
         self.write()
         pipeline.assert_equal()
-        self.assertEqual(self.direct_copies()[first], 1)
+        self.assertEqual([table for table, count in self.direct_copies().items() if count > 1], [])
 
     def test_a_kill_after_only_one_destination_has_the_table(self):
         self.create("customers", "visits")
@@ -125,8 +127,8 @@ class Postgres(ShopTest):
         self.write()
         pipeline.assert_equal()
 
-    def test_renamed_columns(self):
-        renamed = [f"ALTER TABLE {table} RENAME COLUMN pad TO note" for table in ("names", "archive", "customers")]
+    def test_renamed_columns_in_a_finished_and_a_running_table(self):
+        renamed = [f"ALTER TABLE {table} RENAME COLUMN pad TO note" for table in ("archive", "customers")]
         self.migrate_during_the_read(*renamed, "UPDATE customers SET note = 'late' WHERE id % 100 = 1").assert_equal()
 
     def test_truncation(self):
