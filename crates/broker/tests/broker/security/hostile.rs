@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, BytesMut};
+use highwater_broker::BrokerConfig;
 use highwater_protocol::{
     ApiKey, DescribeConfigsRequest, DescribeConfigsResource, DescribeGroupsRequest,
     DescribeProducersRequest, DescribeProducersTopic, DescribeTransactionsRequest, ErrorCode,
@@ -175,14 +176,17 @@ async fn connection_without_a_request_is_evicted() {
 /// A slow reader cannot hold a response's memory indefinitely.
 #[tokio::test]
 async fn slow_reader_is_disconnected() {
-    let server = Server::start_with(|config| {
-        config.limits.stall = Duration::from_millis(500);
-        config.limits.bytes_per_second = 100 << 20;
-    })
-    .await;
+    // The record is written under the default limits, which a busy machine can meet.
+    let server = Server::start().await;
     server.topic_with("t", 1, &[("max.message.bytes", "30000000")]);
-    let mut client = server.client().await;
-    assert!(client.produce(9, "t", large(25_000_000)).await.error_code.is_ok());
+    assert!(server.client().await.produce(9, "t", large(25_000_000)).await.error_code.is_ok());
+
+    let mut config = BrokerConfig::local();
+    config.limits.stall = Duration::from_millis(500);
+    config.limits.bytes_per_second = 100 << 20;
+    let strict = server.another(config).await.unwrap();
+
+    let mut client = Client::connect(strict.local_addr()).await;
     let mut request = fetch("t", 0);
     request.topics[0].partitions[0].partition_max_bytes = 30_000_000;
     client.send(11, &request).await;
@@ -198,28 +202,30 @@ async fn slow_reader_is_disconnected() {
 /// client can then get an equally large response.
 #[tokio::test]
 async fn client_that_reads_nothing_is_disconnected() {
-    let server = Server::start_with(|config| {
-        config.limits.stall = Duration::from_millis(200);
-        config.limits.memory_bytes = 48 << 20;
-    })
-    .await;
+    let server = Server::start().await;
     server.topic_with("t", 1, &[("max.message.bytes", "20000000")]);
     let mut writer = server.client().await;
     for _ in 0..3 {
         let appended = writer.produce(9, "t", large(10_000_000)).await;
         assert!(appended.error_code.is_ok(), "{appended:?}");
     }
+
+    let mut config = BrokerConfig::local();
+    config.limits.stall = Duration::from_millis(200);
+    config.limits.memory_bytes = 48 << 20;
+    let strict = server.another(config).await.unwrap();
+
     let mut request = fetch("t", 0);
     request.topics[0].partitions[0].partition_max_bytes = 40_000_000;
     let mut deaf: Vec<Client> = Vec::new();
     for _ in 0..4 {
-        let mut client = server.client().await;
+        let mut client = Client::connect(strict.local_addr()).await;
         client.send(11, &request).await;
         deaf.push(client);
     }
     let began = Instant::now();
     loop {
-        let answer = server.client().await.fetch(11, &request).await;
+        let answer = Client::connect(strict.local_addr()).await.fetch(11, &request).await;
         if answer.records.unwrap().into_bytes().len() > 30_000_000 {
             break;
         }
