@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::connector::Connector;
 use crate::error::{CommandError, Exit};
 use crate::remedy::RETRY;
+use crate::server::plugins::PluginKey;
 use crate::server::{Server, decode, existing, fetch, own_path, path, status, stream_path};
 use crate::text::{items, plain, segment};
 
@@ -134,8 +135,9 @@ impl<'a> Client<'a> {
 
     /// Returns true if the server's plugin is known to have a setting.
     pub async fn plugin_has_key(self, class: &str, key: &str) -> bool {
-        let keys = self.api.get(&format!("/connector-plugins/{}/config", segment(class))).await;
-        keys.is_ok_and(|keys| items(&keys).iter().any(|known| known["name"] == key))
+        let route = format!("/connector-plugins/{}/config", segment(class));
+        let keys = fetch::<Vec<PluginKey>>(self.api, &route).await;
+        keys.is_ok_and(|keys| keys.iter().any(|known| known.name == key))
     }
 
     /// Has a webhook sink send its test request, and returns the result.

@@ -50,6 +50,7 @@ pub mod internal {
     pub use crate::ownership::verdict::{KeepReason, RecordAuthor, TopicEvidence, TopicVerdicts};
     pub use crate::refill::{kept_rows_error, request_automatic_snapshots};
     pub use crate::server::cutovers::{cut_over_sinks, record_cutover};
+    pub use crate::server::plugins::{ConfigValidation, PluginKey, ValidationAdditions};
     pub use crate::topology::{
         SourceTopics, TopicUse, TopicUser, TopicUserKind, TopicWriters, Topology, reads_only,
         topics_read,

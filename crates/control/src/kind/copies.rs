@@ -14,6 +14,7 @@ use crate::error::{CommandError, Exit};
 use crate::refill::{kept_rows_error, request_automatic_snapshots};
 use crate::selection::internal::with_present_names;
 use crate::selection::{Narrowing, qualified, selected};
+use crate::server::status::{task_fact, tasks};
 use crate::server::tables::described_tables;
 use crate::server::{Server, path};
 use crate::text::{printable, shell_word};
@@ -138,14 +139,14 @@ impl<'a> Refill<'a> {
     ) -> Result<BTreeMap<String, Defect>, CommandError> {
         let Some(inventory) = &self.inventory else {
             let status = api.get(&path(names.sink, "/status")).await?;
-            let facts = &status["tasks"][0]["highwater"]["facts"];
+            let task = tasks(&status).first().unwrap_or(&Value::Null);
             let mut problems = BTreeMap::new();
             for (fact, defect) in [
                 ("tables_incomplete", Defect::Recorded("is incomplete")),
                 ("tables_unfilled", Defect::Recorded("is incomplete")),
                 ("tables_with_kept_rows", Defect::KeptRows),
             ] {
-                let tables = facts[fact].as_str().unwrap_or_default().split_terminator(", ");
+                let tables = task_fact(task, fact).unwrap_or_default().split_terminator(", ");
                 problems.extend(tables.map(|table| (table.to_owned(), defect)));
             }
             return Ok(problems);

@@ -1,12 +1,15 @@
 //! Checks and changes a connector's configuration.
 
+use highwater_api::internal::ConnectorState;
 use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::Server;
+use super::plugins::ConfigValidation;
+use super::status::{StatusEntry, connector_entry};
 use super::watch::Watch;
 use crate::error::{CommandError, Exit};
-use crate::text::{items, plain, segment};
+use crate::text::segment;
 
 /// Parses settings of the form KEY=VALUE. The keys in `unset` become null.
 pub fn patched(keys: &[String], unset: &[String]) -> Result<Map<String, Value>, CommandError> {
@@ -27,17 +30,19 @@ pub async fn reconfigure<'a>(
     body: &Value,
     wait: bool,
 ) -> Result<(Value, Watch<'a>), CommandError> {
-    let is_restarted = |status: &Value, part: &Value| match status["connector"]["state"].as_str() {
-        Some("RUNNING") => !part["id"].is_null(),
-        state => state == Some("FAILED"),
+    let is_restarted = |status: &Value, part: &Value| match connector_entry(status).state {
+        Some(ConnectorState::Running) => StatusEntry::of(part).id.is_some(),
+        state => state == Some(ConnectorState::Failed),
     };
     let watch = Watch::before_change(api, name, wait, is_restarted).await;
+
     let path = format!("/connectors/{}/config", segment(name));
     let info = api.call(method, &path, Some(body)).await?;
-    if ["transforms", "http.rules", "http.masks"].iter().any(|key| info["config"][key].is_string())
-    {
+
+    let config = &info["config"];
+    if ["transforms", "http.rules", "http.masks"].iter().any(|key| config[key].is_string()) {
         // Only for its warnings, which the restarted tasks may not have yet.
-        drop(check(api, name, &info["config"], false).await);
+        drop(check(api, name, config, false).await);
     }
     Ok((info, watch))
 }
@@ -52,11 +57,16 @@ pub async fn check(
 ) -> Result<Option<Vec<Value>>, CommandError> {
     let class = segment(properties["connector.class"].as_str().unwrap_or_default());
     let path = format!("/connector-plugins/{class}/config/validate?connect={connect}");
-    let verdict = api.call(Method::PUT, &path, Some(properties)).await?;
-    for warning in items(&verdict["highwater"]["warnings"]) {
-        api.operator().warn(&plain(warning));
+    let validation = ConfigValidation::of(&api.call(Method::PUT, &path, Some(properties)).await?);
+
+    for warning in &validation.highwater.warnings {
+        api.operator().warn(warning);
     }
-    refused(name, &verdict).map_or(Ok(verdict["highwater"]["findings"].as_array().cloned()), Err)
+
+    match refused(name, &validation) {
+        Some(error) => Err(error),
+        None => Ok(validation.highwater.findings),
+    }
 }
 
 /// Returns the keys whose values in `config` differ from those in `stored`. The key named
@@ -69,22 +79,16 @@ pub fn changed_keys<'a>(config: &'a Value, stored: &Value, password: &str) -> Ve
 
 /// Returns an error that lists every invalid key in a validation response, or `None` if the
 /// configuration is valid.
-fn refused(name: &str, verdict: &Value) -> Option<CommandError> {
-    let values = items(&verdict["configs"]).iter().map(|key| &key["value"]);
-    let invalid = values.filter(|value| !items(&value["errors"]).is_empty());
-    let errors = invalid.clone().flat_map(|value| items(&value["errors"]));
-    let errors: Vec<String> = errors.map(plain).collect();
+fn refused(name: &str, validation: &ConfigValidation) -> Option<CommandError> {
+    let errors = validation.errors();
     if errors.is_empty() {
         return None;
     }
+
     let what = format!("the configuration of connector {name} is invalid: {}", errors.join("; "));
-    let failure = CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what)
-        .about_keys(invalid.filter_map(|value| value["name"].as_str()));
-    Some(
-        failure.remedy(
-            "correct these keys; see docs/reference/configuration.md for their valid values",
-        ),
-    )
+    let remedy = "correct these keys; see docs/reference/configuration.md for their valid values";
+    let error = CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what);
+    Some(error.about_keys(validation.invalid_keys()).remedy(remedy))
 }
 
 #[cfg(test)]
@@ -105,7 +109,11 @@ mod tests {
     fn every_configuration_error_is_reported() {
         let key =
             |name: &str, errors: Value| json!({ "value": { "name": name, "errors": errors } });
-        let verdict = |second| json!({ "configs": [key("a", json!([])), key("b", second)] });
+        let verdict = |second| {
+            let without_value = json!({ "value": null });
+            let configs = [key("a", json!([])), without_value, key("b", second)];
+            ConfigValidation::of(&json!({ "configs": configs, "highwater": null }))
+        };
         assert!(refused("x", &verdict(json!([]))).is_none());
         let failure = refused("x", &verdict(json!(["b is odd", "b is even"]))).unwrap();
         assert_eq!((failure.exit, failure.code.as_str()), (Exit::Refused, "CONFIG_INVALID"));

@@ -3,12 +3,52 @@
 use highwater_connector::remedy::{
     AS_ADMINISTRATOR, NEXT_STEP, RESTART_TASK, Subcommand, TASK_RETRIES, steps,
 };
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::error::{CommandError, Exit};
 use crate::remedy;
 use crate::remedy::Remedy;
-use crate::text::{items, plain};
+use crate::text::{items, or_dash};
+
+/// The members of a finding that its error shows.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ReportedFinding {
+    severity: Option<String>,
+    code: Option<String>,
+    what: Option<String>,
+    #[serde(rename = "do")]
+    remedy: Option<String>,
+    sql: Option<String>,
+}
+
+impl ReportedFinding {
+    fn of(finding: &Value) -> Self {
+        Self::deserialize(finding).unwrap_or_default()
+    }
+
+    fn is_error(&self) -> bool {
+        self.severity.as_deref() == Some("error")
+    }
+
+    /// Returns the remedy without its SQL, and without the steps that need a connector.
+    fn remedy_before_start(&self) -> String {
+        let remedy = or_dash(&self.remedy);
+        let needs_connector = |step: &str| {
+            Subcommand::Connector.is_in(step)
+                || TASK_RETRIES.is_in(step)
+                || RESTART_TASK.is_in(step)
+        };
+        let possible: Vec<&str> = steps(&remedy).filter(|step| !needs_connector(step)).collect();
+
+        // The SQL is shown separately.
+        let is_sql = |step: &&str| {
+            self.sql.as_ref().is_some_and(|sql| sql.contains(AS_ADMINISTRATOR.removed_from(step)))
+        };
+        if possible.iter().all(is_sql) { String::new() } else { possible.join(NEXT_STEP) }
+    }
+}
 
 /// Fails if any of the doctor's `findings` is an error. The message lists those findings, followed
 /// by the SQL that fixes them.
@@ -22,32 +62,40 @@ pub fn prerequisites_of(
     findings: &[Value],
     next: impl Into<Remedy>,
 ) -> Result<(), CommandError> {
-    let errors: Vec<&Value> = findings.iter().filter(|it| it["severity"] == "error").collect();
+    let mut errors = Vec::new();
+    let mut concerned_keys = Vec::new();
+    for json in findings {
+        let finding = ReportedFinding::of(json);
+        if finding.is_error() {
+            errors.push(finding);
+            concerned_keys.extend(keys(json));
+        }
+    }
     let Some(first) = errors.first() else { return Ok(()) };
+
     let mut what = match errors.len() {
         1 => format!("the {role} is not ready"),
         count => format!("the {role} is not ready, for {count} reasons"),
     };
     for (number, finding) in (1..).zip(&errors) {
-        let [code, problem] = ["code", "what"].map(|key| plain(&finding[key]));
-        what += &format!("\n  {number}. {code}: {problem}");
-        what.extend(
-            Some(remedy_before_start(finding))
-                .filter(|it| !it.is_empty())
-                .map(|it| format!("\n     fix: {it}")),
-        );
+        what += &format!("\n  {number}. {}: {}", or_dash(&finding.code), or_dash(&finding.what));
+        let fix = finding.remedy_before_start();
+        if !fix.is_empty() {
+            what += &format!("\n     fix: {fix}");
+        }
     }
 
-    let sql = errors.iter().filter_map(|finding| finding["sql"].as_str()).flat_map(str::lines);
+    let sql = errors.iter().filter_map(|finding| finding.sql.as_deref()).flat_map(str::lines);
     let sql: Vec<_> = sql.map(str::to_owned).collect();
     let fix = match sql.is_empty() {
         true => "fix the problems",
         false => "run this SQL in the database as an administrator, fix any other problems",
     };
     let remedy = remedy![fix, ", then ", next].with_sql(sql);
-    let mut error = CommandError::unchanged(Exit::Failed, &plain(&first["code"]), what);
+
+    let mut error = CommandError::unchanged(Exit::Failed, &or_dash(&first.code), what);
     error.details.lists_source_findings = role == "source";
-    Err(error.remedy(remedy).about_keys(errors.into_iter().flat_map(keys)))
+    Err(error.remedy(remedy).about_keys(concerned_keys))
 }
 
 /// Returns the configuration keys that a validation's finding concerns.
@@ -58,22 +106,8 @@ pub fn keys(finding: &Value) -> impl Iterator<Item = &str> {
 /// Returns a finding about a connector that does not exist yet, with the remedy that applies then.
 pub fn before_start(finding: &Value) -> Value {
     let mut adapted = finding.clone();
-    adapted["do"] = remedy_before_start(finding).into();
+    adapted["do"] = ReportedFinding::of(finding).remedy_before_start().into();
     adapted
-}
-
-/// Returns a finding's remedy without its SQL, and without the steps that need a connector.
-fn remedy_before_start(finding: &Value) -> String {
-    let remedy = plain(&finding["do"]);
-    let needs_connector = |step: &str| {
-        Subcommand::Connector.is_in(step) || TASK_RETRIES.is_in(step) || RESTART_TASK.is_in(step)
-    };
-    let possible: Vec<&str> = steps(&remedy).filter(|step| !needs_connector(step)).collect();
-    // The SQL is shown separately.
-    let is_sql = |step: &&str| {
-        finding["sql"].as_str().is_some_and(|sql| sql.contains(AS_ADMINISTRATOR.removed_from(step)))
-    };
-    if possible.iter().all(is_sql) { String::new() } else { possible.join(NEXT_STEP) }
 }
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 //!
 //! `configs` checks and changes a configuration, and `findings` interprets the checks. `status`
 //! reads a status, and `watch` waits for one. `tables` lists a source's tables and reads them again.
-//! `cutovers` records the databases that are live.
+//! `cutovers` records the databases that are live. `plugins` reads key definitions and validations.
 
 pub mod configs;
 pub(crate) mod cutovers;
 pub mod findings;
+pub(crate) mod plugins;
 pub mod status;
 pub mod tables;
 mod typed;

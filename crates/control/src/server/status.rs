@@ -1,14 +1,66 @@
 //! Reads a connector's status. No I/O.
 
+use highwater_api::internal::ConnectorState;
+use highwater_connector::remedy::{Subcommand, before_restart, followed_by};
+use serde::Deserialize;
 use serde_json::Value;
 
-use highwater_connector::remedy::{Subcommand, before_restart, followed_by};
-
+use super::typed::or_default;
 use crate::error::{CommandError, Exit};
-use crate::text::{items, plain};
+use crate::text::items;
 
 /// State of a task that failed and is retried automatically.
 pub const RESTARTING: &str = "RESTARTING";
+
+/// The entry of a connector or of one task in a status. Every member may be missing.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct StatusEntry {
+    /// The task's number. The connector's entry has none.
+    pub(super) id: Option<u64>,
+    pub(super) state: Option<ConnectorState>,
+    trace: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) highwater: EntryAdditions,
+}
+
+/// Highwater's additions to an entry of Kafka Connect's status.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct EntryAdditions {
+    activity: Option<String>,
+    /// The time at which the state began. Another worker may not report it.
+    pub(super) since: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    error: Option<EntryError>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct EntryError {
+    code: String,
+    what: String,
+    kept: String,
+    #[serde(rename = "do")]
+    remedy: String,
+}
+
+impl StatusEntry {
+    pub(super) fn of(entry: &Value) -> Self {
+        Self::deserialize(entry).unwrap_or_default()
+    }
+
+    /// Returns the first line of the activity, or else of the error trace.
+    fn sentence(&self) -> Option<String> {
+        let text = self.highwater.activity.as_ref().or(self.trace.as_ref())?;
+        text.lines().next().map(str::to_owned)
+    }
+}
+
+/// Returns the entry of the connector itself.
+pub(super) fn connector_entry(status: &Value) -> StatusEntry {
+    StatusEntry::of(&status["connector"])
+}
 
 /// Returns the statuses of the tasks.
 pub fn tasks(status: &Value) -> &[Value] {
@@ -29,18 +81,20 @@ pub fn warnings(status: &Value) -> Vec<&str> {
 /// Returns the status of the task that most needs attention. The order of preference is failed,
 /// restarting, unassigned, and finally the first task.
 pub fn telling(status: &Value) -> &Value {
-    let all = tasks(status);
-    let states = ["FAILED", RESTARTING, "UNASSIGNED"].into_iter();
-    let mut found = states.filter_map(|state| all.iter().find(|task| task["state"] == state));
-    found.next().unwrap_or(&status["tasks"][0])
+    let most_urgent = tasks(status).iter().min_by_key(|task| match StatusEntry::of(task).state {
+        Some(ConnectorState::Failed) => 0,
+        Some(ConnectorState::Restarting) => 1,
+        Some(ConnectorState::Unassigned) => 2,
+        _ => 3,
+    });
+    most_urgent.unwrap_or(&Value::Null)
 }
 
 /// Returns the connector's own status entry if the connector has failed or has no tasks. Otherwise
 /// returns the entry of the task that most needs attention.
 pub fn part(status: &Value) -> &Value {
-    let connector = &status["connector"];
-    if connector["state"] == "FAILED" || tasks(status).is_empty() {
-        return connector;
+    if connector_entry(status).state == Some(ConnectorState::Failed) || tasks(status).is_empty() {
+        return &status["connector"];
     }
     telling(status)
 }
@@ -48,40 +102,62 @@ pub fn part(status: &Value) -> &Value {
 /// Returns one sentence with the connector's activity or error. If there are several tasks, the
 /// sentence names the task.
 pub fn doing(status: &Value) -> String {
-    let part = part(status);
-    let said = said(part).or_else(|| said(&status["connector"])).unwrap_or_else(|| "-".to_owned());
-    match &part["id"] {
-        Value::Number(id) if tasks(status).len() > 1 => format!("task {id}: {said}"),
-        _ => said,
+    let entry = StatusEntry::of(part(status));
+    let sentence = entry.sentence().or_else(|| connector_entry(status).sentence());
+    let sentence = sentence.unwrap_or_else(|| "-".to_owned());
+
+    match entry.id {
+        Some(id) if tasks(status).len() > 1 => format!("task {id}: {sentence}"),
+        _ => sentence,
     }
 }
 
 /// Returns the current activity of a connector or task. If it reports none, returns the first line
 /// of its error trace.
 pub fn said(part: &Value) -> Option<String> {
-    let mut texts = [&part["highwater"]["activity"], &part["trace"]].into_iter();
-    Some(texts.find_map(Value::as_str)?.lines().next()?.to_owned())
+    StatusEntry::of(part).sentence()
 }
 
 /// Returns the error that keeps a connector from running. `retry` is the command to run once the
 /// cause is fixed.
 pub fn failure(name: &str, status: &Value, retry: impl std::fmt::Display) -> Option<CommandError> {
-    let failed = [telling(status), &status["connector"]]
+    let failed = [StatusEntry::of(telling(status)), connector_entry(status)]
         .into_iter()
-        .find(|part| part["state"] == "FAILED" || part["state"] == RESTARTING)?;
-    let error = failed["highwater"]["error"].as_object()?;
-    let part = |key: &str| error.get(key).map(plain).unwrap_or_default();
-    let (state, remedy) = match part("do") {
-        remedy if failed["state"] == RESTARTING => {
-            ("is not running yet", format!("{remedy}; if you change the configuration: {retry}"))
-        }
-        remedy => {
-            // A restart alone does not apply a corrected file, so the command's own advice replaces it.
-            let fix = before_restart(&remedy, name);
-            let has_command = Subcommand::Connector.is_in(fix);
-            ("failed", if has_command { remedy.clone() } else { followed_by(fix, retry) })
-        }
+        .find(|entry| entry.state.as_ref().is_some_and(ConnectorState::is_failing))?;
+    let EntryError { code, what, kept, remedy } = failed.highwater.error?;
+
+    let (state, remedy) = if failed.state == Some(ConnectorState::Restarting) {
+        ("is not running yet", format!("{remedy}; if you change the configuration: {retry}"))
+    } else {
+        // A restart alone does not apply a corrected file, so the command's own advice replaces it.
+        let fix = before_restart(&remedy, name);
+        let has_command = Subcommand::Connector.is_in(fix);
+        ("failed", if has_command { remedy.clone() } else { followed_by(fix, retry) })
     };
-    let what = format!("connector {name} {state}: {}", part("what"));
-    Some(CommandError::new(Exit::Failed, &part("code"), what).kept(part("kept")).remedy(remedy))
+
+    let what = format!("connector {name} {state}: {what}");
+    Some(CommandError::new(Exit::Failed, &code, what).kept(kept).remedy(remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn missing_members_and_unknown_states_do_not_hide_a_failed_task() {
+        let status = json!({
+            "connector": { "state": "RUNNING", "highwater": null },
+            "tasks": [
+                { "id": 0, "state": "HIBERNATING" },
+                { "id": 1, "state": "FAILED", "trace": "X: broken\nat line 1",
+                  "highwater": { "since": null, "error": { "code": "X", "what": "broken" } } },
+            ],
+        });
+
+        assert_eq!(doing(&status), "task 1: X: broken");
+        assert_eq!(failure("a", &status, "retry").unwrap().what, "connector a failed: broken");
+        assert_eq!(doing(&Value::Null), "-");
+    }
 }

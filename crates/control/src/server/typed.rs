@@ -1,8 +1,8 @@
 //! Calls whose queries, bodies and responses are the types of `highwater_api`.
 
 use http::Method;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
 use super::Server;
@@ -30,6 +30,14 @@ pub fn decode<T: DeserializeOwned>(answer: &Value) -> Result<T, CommandError> {
         CommandError::new(Exit::Failed, "MALFORMED", what)
             .remedy("check which server is listening at the address")
     })
+}
+
+/// Deserializes a member that is null or has another form as its default, so that the other members
+/// are still read.
+pub(super) fn or_default<'de, T: DeserializeOwned + Default, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Ok(T::deserialize(Value::deserialize(deserializer)?).unwrap_or_default())
 }
 
 /// Appends a struct's members to a path as its query. A list repeats its parameter.

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use highwater_api::internal::ConnectorState;
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::Instant;
 
 use super::Server;
-use super::status::{RESTARTING, doing, telling};
+use super::status::{StatusEntry, connector_entry, doing, tasks, telling};
 use crate::error::{CommandError, Exit};
-use crate::text::{items, segment, shell_word};
+use crate::text::{segment, shell_word};
 
 /// Time that a task must stay `RUNNING` before the command reports success, because the task's
 /// first read can fail.
@@ -27,7 +28,7 @@ pub struct Watch<'a> {
     pub name: &'a str,
     /// The states that the connector and its tasks had before the command changed them. The command
     /// waits until none of these states is reported any longer.
-    stale: Vec<Value>,
+    stale: Vec<StateMark>,
     timeout: Duration,
     /// Maximum wait for a task in the `RESTARTING` state to recover.
     retry_timeout: Duration,
@@ -57,7 +58,9 @@ impl<'a> Watch<'a> {
         let status = watch.status().await.unwrap_or_default();
         let restarted = parts(&status).filter(|part| is_restarted(&status, part));
         // A task that is being retried keeps its state and time across a restart.
-        watch.stale = restarted.filter(|part| part["state"] != RESTARTING).map(mark).collect();
+        let is_retried = |mark: &StateMark| mark.state == Some(ConnectorState::Restarting);
+        watch.stale = restarted.map(StateMark::of).filter(|mark| !is_retried(mark)).collect();
+
         watch.timeout = Duration::from_secs(if wait { 120 } else { 10 });
         watch.retry_timeout = Duration::from_secs(if wait { 10 } else { 3 });
         watch
@@ -71,26 +74,28 @@ impl<'a> Watch<'a> {
     /// Waits until the connector's tasks run, fail, or are paused or stopped, and returns the
     /// status. Returns `None` on a timeout.
     pub async fn settled(&self) -> Result<Option<Value>, CommandError> {
+        use ConnectorState::{Restarting, Running, Unassigned};
+
         let began = Instant::now();
         let mut progress = self.api.operator().progress();
         let mut running = None;
         let mut retrying = None;
         loop {
             let status = self.status().await?;
-            let is_stale = |part: &Value| {
-                let is_remote = part["highwater"]["since"].is_null();
-                self.stale.contains(&mark(part)) && !(is_remote && began.elapsed() > REMOTE_DELAY)
+            let is_stale = |mark: StateMark| {
+                let is_remote = mark.since.is_none();
+                self.stale.contains(&mark) && !(is_remote && began.elapsed() > REMOTE_DELAY)
             };
-            let states = [&status["connector"], telling(&status)].map(|it| it["state"].as_str());
-            let is_settled = match states {
-                _ if parts(&status).any(is_stale) => false,
-                [None | Some("UNASSIGNED"), _] | [Some("RUNNING"), None | Some("UNASSIGNED")] => {
-                    false
-                }
-                [Some("RUNNING"), Some(RESTARTING)] => {
+
+            let connector_state = connector_entry(&status).state;
+            let task_state = StatusEntry::of(telling(&status)).state;
+            let is_settled = match (connector_state, task_state) {
+                _ if parts(&status).map(StateMark::of).any(is_stale) => false,
+                (None | Some(Unassigned), _) | (Some(Running), None | Some(Unassigned)) => false,
+                (Some(Running), Some(Restarting)) => {
                     retrying.get_or_insert_with(Instant::now).elapsed() >= self.retry_timeout
                 }
-                [Some("RUNNING"), Some("RUNNING")] => {
+                (Some(Running), Some(Running)) => {
                     running.get_or_insert_with(Instant::now).elapsed() >= STABLE
                 }
                 _ => true,
@@ -98,6 +103,7 @@ impl<'a> Watch<'a> {
             if is_settled || began.elapsed() >= self.timeout {
                 return Ok(is_settled.then_some(status));
             }
+
             progress.say(&format!("connector {}: {}", self.name, doing(&status)));
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -116,11 +122,22 @@ impl<'a> Watch<'a> {
 
 /// Returns the statuses of the connector and of each task.
 fn parts(status: &Value) -> impl Iterator<Item = &Value> {
-    std::iter::once(&status["connector"]).chain(items(&status["tasks"]))
+    std::iter::once(&status["connector"]).chain(tasks(status))
 }
 
-fn mark(part: &Value) -> Value {
-    json!([part["id"], part["state"], part["highwater"]["since"]])
+/// Identifies one stay of a connector or task in a state.
+#[derive(PartialEq, Eq)]
+struct StateMark {
+    task: Option<u64>,
+    state: Option<ConnectorState>,
+    since: Option<String>,
+}
+
+impl StateMark {
+    fn of(part: &Value) -> Self {
+        let entry = StatusEntry::of(part);
+        Self { task: entry.id, state: entry.state, since: entry.highwater.since }
+    }
 }
 
 /// Resumes a connector, and returns the watch on its tasks.
@@ -129,8 +146,9 @@ pub async fn resume<'a>(
     name: &'a str,
     wait: bool,
 ) -> Result<Watch<'a>, CommandError> {
-    let is_resumed =
-        |_: &Value, part: &Value| part["state"] == "PAUSED" || part["state"] == "STOPPED";
+    let is_resumed = |_: &Value, part: &Value| {
+        StatusEntry::of(part).state.is_some_and(|state| state.is_inactive())
+    };
     let watch = Watch::before_change(api, name, wait, is_resumed).await;
     api.call(Method::PUT, &format!("/connectors/{}/resume", segment(name)), None).await?;
     Ok(watch)
