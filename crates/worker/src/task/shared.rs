@@ -124,8 +124,9 @@ pub(crate) trait SinkBaselines:
     /// Returns true if the log may free the trail's confirmed records before their retention time.
     fn follows_readers(&self, topic: &str) -> bool;
 
-    /// Returns the sink that receives the source's first snapshot instead of the trail. The name is
-    /// empty if the setting was cleared, possibly after such a copy.
+    /// Returns the sinks, separated by commas, that receive the source's first snapshot instead of
+    /// the trail. The list is empty if the setting was cleared, possibly after such a copy. Returns
+    /// `None` if the source lacks the setting, or was started by a recovery.
     fn direct_sink(&self, topic: &str) -> Option<String>;
 
     /// Returns true if a cut-over has ended this generation, so that the next one misses no change.
