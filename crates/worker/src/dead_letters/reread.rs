@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use highwater_api::snapshots::{SnapshotAccepted, SnapshotProgress, SnapshotState};
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_cdc::schema::LogicalType;
 use highwater_cdc::schema::described_types::DescribedType;
 use highwater_connector::{Dialect, TableDescription};
-use serde_json::Value;
 
 use super::LetterId;
 
@@ -162,20 +162,16 @@ pub(crate) enum ReadState {
 
 /// Finds an accepted request in the source's snapshot report. Another request's completion does not
 /// count, because it may have read other rows.
-pub(crate) fn state(accepted: &Value, report: &Value) -> ReadState {
-    fn items(list: &Value) -> &[Value] {
-        list.as_array().map_or(&[], Vec::as_slice)
-    }
-    let id = &accepted["request"];
-    let tables = items(&accepted["tables"]);
-    let entries = items(&report["tables"]).iter().filter(|entry| tables.contains(&entry["table"]));
-    let is_open = |entry: &Value| entry["state"] == "waiting" || entry["state"] == "reading";
-    let own: Vec<_> = entries.clone().filter(|entry| entry["request"] == *id).collect();
-    if items(&report["pending_requests"]).contains(id) || entries.clone().any(is_open) {
+pub(crate) fn state(accepted: &SnapshotAccepted, report: &SnapshotProgress) -> ReadState {
+    let id = &accepted.request;
+    let entries = || report.tables.iter().filter(|entry| accepted.tables.contains(&entry.table));
+    let own: Vec<_> = entries().filter(|entry| entry.request.as_ref() == Some(id)).collect();
+
+    if report.pending_requests.contains(id) || entries().any(|entry| entry.state.is_open()) {
         ReadState::Running
-    } else if own.iter().any(|entry| entry["state"] != "completed") {
+    } else if own.iter().any(|entry| entry.state != SnapshotState::Completed) {
         ReadState::Failed
-    } else if own.is_empty() || own.len() < tables.len() {
+    } else if own.is_empty() || own.len() < accepted.tables.len() {
         ReadState::Unreported
     } else {
         ReadState::Completed

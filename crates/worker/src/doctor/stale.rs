@@ -1,11 +1,11 @@
 //! The doctor's finding for stale tables: source tables whose downstream copies no longer match the
 //! source.
 
+use highwater_api::snapshots::{SnapshotProgress, SnapshotState};
 use highwater_connector::remedy::internal::{DISCARDS, is_doubt};
 use highwater_connector::remedy::{Action, with_recovery};
 use highwater_connector::text::shell_word;
 use highwater_connector::{Finding, Severity, StaleTable};
-use serde_json::Value;
 
 use crate::herder::Herder;
 use crate::status::{State, Status};
@@ -31,7 +31,8 @@ pub(super) async fn of_report(herder: &Herder, name: &str) -> Option<Finding> {
         return None;
     }
 
-    finding(&reported(&herder.report(name, "snapshot").await.ok()?))
+    let report = herder.report(name, "snapshot").await.ok()?;
+    finding(&reported(serde_json::from_value(report).ok()?))
 }
 
 /// Returns a finding if a sink's task reports incomplete tables in its target.
@@ -74,12 +75,10 @@ fn of_sink(task: &Status) -> Option<Finding> {
     ))
 }
 
-fn reported(report: &Value) -> Vec<StaleTable> {
-    let entries = report["tables"].as_array().into_iter().flatten();
-    let stale = entries.filter(|entry| entry["state"] == "stale");
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+fn reported(report: SnapshotProgress) -> Vec<StaleTable> {
+    let stale = report.tables.into_iter().filter(|entry| entry.state == SnapshotState::Stale);
     stale
-        .map(|entry| StaleTable { table: text(&entry["table"]), reason: text(&entry["reason"]) })
+        .map(|entry| StaleTable { table: entry.table, reason: entry.reason.unwrap_or_default() })
         .collect()
 }
 
@@ -88,9 +87,10 @@ fn finding(stale: &[StaleTable]) -> Option<Finding> {
     let sentence =
         |StaleTable { table, reason }: &StaleTable| format!("{table} is stale: {reason}");
     let mut sentences: Vec<_> = named.iter().map(sentence).collect();
-    sentences.extend(
-        (stale.len() > NAMED).then(|| format!("{} more tables are stale", stale.len() - NAMED)),
-    );
+    if stale.len() > NAMED {
+        sentences.push(format!("{} more tables are stale", stale.len() - NAMED));
+    }
+
     let tables: Vec<_> = named.iter().map(|stale| stale.table.clone()).collect();
     let mut remedy = Action::Snapshot(tables).to_string();
     if stale.iter().any(|table| is_doubt(&table.reason)) {

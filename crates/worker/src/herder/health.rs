@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::Herder;
 use crate::distributed::{LocalAssignment, Work};
-use crate::status::{RemoteStatus, State, Whereabouts};
+use crate::status::{Blocked, RemoteStatus, State, Whereabouts};
 
 /// Time for which the result of a log probe is cached, so that frequent checks add no load.
 const FRESH: Duration = Duration::from_secs(1);
@@ -75,18 +76,33 @@ pub(crate) async fn look(herder: &Herder) -> Health {
     if failures.is_empty() { Health::Healthy } else { Health::Stuck(failures.join("; ")) }
 }
 
+/// The member `highwater` of the health report.
+#[derive(Serialize)]
+pub(crate) struct WorkerSummary<'a> {
+    #[serde(flatten)]
+    own_tasks: Value,
+    worker_id: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    blocked: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    others: Option<Value>,
+}
+
+/// Returns the error of a full log. The worker stays healthy, because a probe that restarted it
+/// would free no space.
+pub(crate) fn log_full(herder: &Herder) -> Option<Blocked> {
+    herder.runners.log_full.lock().clone()
+}
+
 /// Summarizes this worker's tasks and, separately, the tasks that other workers have reported.
-pub(crate) fn tasks(herder: &Herder) -> Value {
-    let mut tasks = own_tasks(herder);
-    tasks["worker_id"] = json!(herder.config.worker_id);
-    // A full log leaves the worker healthy: a probe that restarted it would free no space.
-    if let Some(full) = &*herder.runners.log_full.lock() {
-        tasks["blocked"] = full.json();
+pub(crate) fn summary<'a>(herder: &'a Herder, log_full: Option<&Blocked>) -> WorkerSummary<'a> {
+    let is_alone = matches!(*herder.assignment(), LocalAssignment::Alone);
+    WorkerSummary {
+        own_tasks: own_tasks(herder),
+        worker_id: &herder.config.worker_id,
+        blocked: log_full.map(Blocked::json),
+        others: (!is_alone).then(|| others(&remote(herder))),
     }
-    if !matches!(*herder.assignment(), LocalAssignment::Alone) {
-        tasks["others"] = others(&remote(herder));
-    }
-    tasks
 }
 
 /// Summarizes this worker's tasks: the count in each state, the failed tasks and the blocked tasks.

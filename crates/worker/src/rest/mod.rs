@@ -149,12 +149,13 @@ async fn health(State(herder): App) -> (StatusCode, Json<Value>) {
             (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy", format!("{STUCK} {why}"))
         }
     };
-    let ours = health::tasks(&herder);
-    if let Some((code, what)) =
-        ours["blocked"]["code"].as_str().zip(ours["blocked"]["what"].as_str())
-    {
-        message = format!("{message} {code}: {what}");
+
+    let log_full = health::log_full(&herder);
+    if let Some(full) = &log_full {
+        message = format!("{message} {}: {}", full.cause.code, full.cause.what);
     }
+
+    let ours = health::summary(&herder, log_full.as_ref());
     (code, Json(json!({ "status": status, "message": message, "highwater": ours })))
 }
 

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use highwater_api::build;
+use highwater_api::snapshots::{SnapshotAccepted, SnapshotProgress, SnapshotRequest};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::dead_letters::LetterId;
@@ -37,7 +39,7 @@ struct Read {
     scope: Scope,
     letters: Spans,
     /// The source's answer to the request, once it is sent.
-    accepted: Option<Value>,
+    accepted: Option<SnapshotAccepted>,
     last_reported: Instant,
 }
 
@@ -80,9 +82,10 @@ impl Reads {
 
     async fn advance(&mut self, herder: &Herder) {
         let sources: BTreeSet<_> = self.0.iter().map(|read| read.scope.source.clone()).collect();
-        let mut reports = json!({});
+        let mut reports = BTreeMap::<_, SnapshotProgress>::new();
         for source in sources {
-            reports[&source] = herder.report(&source, "snapshot").await.unwrap_or_default();
+            let report = herder.report(&source, "snapshot").await.unwrap_or_default();
+            reports.insert(source, serde_json::from_value(report).unwrap_or_default());
         }
 
         for mut read in std::mem::take(&mut self.0) {
@@ -107,17 +110,23 @@ impl Reads {
 
 impl Read {
     async fn request(&mut self, herder: &Herder) -> Result<(), Refusal> {
-        let mut arguments = json!({ "tables": [self.scope.table] });
-        if let Some(condition) = &self.scope.condition {
-            arguments["where"] = condition.as_str().into();
-        }
-        self.accepted = Some(herder.order(&self.scope.source, "snapshot", &arguments).await?);
+        let arguments = json!(build!(SnapshotRequest {
+            tables: vec![self.scope.table.clone()],
+            condition: self.scope.condition.clone()
+        }));
+        let answer = herder.order(&self.scope.source, "snapshot", &arguments).await?;
+
+        self.accepted = Some(serde_json::from_value(answer).unwrap_or_default());
         self.last_reported = Instant::now();
         Ok(())
     }
 
     /// Returns true while the read is unfinished.
-    async fn advance(&mut self, herder: &Herder, report: &Value) -> Result<bool, String> {
+    async fn advance(
+        &mut self,
+        herder: &Herder,
+        report: &SnapshotProgress,
+    ) -> Result<bool, String> {
         if !herder.leads() {
             return Err("this server no longer leads its group".to_owned());
         }
