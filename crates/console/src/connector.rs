@@ -3,17 +3,23 @@
 use std::collections::BTreeMap;
 
 use axum::http::{Method, StatusCode};
-use axum::response::{IntoResponse, Redirect};
+use axum::response::{IntoResponse, Redirect, Response};
 use highwater_access::{Operation, Resource};
-use highwater_api::build;
 use highwater_api::moves::{MoveApproval, MoveRequest};
+use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{SnapshotProgress, SnapshotRequest, SnapshotState, TableSnapshot};
 use highwater_api::topics::SourceTables;
+use highwater_api::{Received, build};
 use highwater_control::text::{items, plain, segment};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use super::render::merged;
 use super::repair;
 use super::visit::{Failure, Page, Visit};
+
+/// The tabs that this module renders.
+const TABS: [&str; 5] = ["status", "tables", "position", "configuration", "history"];
 
 /// Returns the URL path of a Kafka Connect REST endpoint for the connector that this page shows.
 /// `rest` is appended to the path.
@@ -32,49 +38,98 @@ pub(super) async fn show(visit: Visit) -> Page {
     render(&visit, tab, StatusCode::OK, Value::Null).await
 }
 
-/// Returns the data of `connector/layout.html`, which every tab extends.
-pub(super) async fn heading(visit: &Visit, tab: &str) -> Result<Value, Failure> {
-    let may = |operation| visit.pass.allows(operation, Resource::Connector(visit.param("name")));
-    Ok(json!({
-        "connector": visit.get(&own(visit, "overview")).await?,
-        "tab": tab,
-        "query": visit.fields,
-        "may": { "operate": may(Operation::Alter), "administer": may(Operation::AlterConfigs) },
-    }))
+/// The data of `connector/layout.html`, which every tab extends.
+pub(super) struct ConnectorHeading<'a> {
+    visit: &'a Visit,
+    tab: &'a str,
+    pub(super) connector: Received<ConnectorOverview>,
+    pub(super) may: ConnectorPermissions,
+    /// Whether the template gets the request's fields.
+    pub(super) shows_fields: bool,
+}
+
+/// What the visitor may do with a connector.
+#[derive(Serialize)]
+pub(super) struct ConnectorPermissions {
+    operate: bool,
+    administer: bool,
+    /// Compare a sink's target with its source. Only the tab of the target sets it.
+    pub(super) verify: bool,
+    /// Read a webhook's attempts. Only their tab sets it.
+    pub(super) read: bool,
+}
+
+impl<'a> ConnectorHeading<'a> {
+    pub(super) async fn fetch(visit: &'a Visit, tab: &'a str) -> Result<Self, Failure> {
+        let connector = visit.fetch(&own(visit, "overview")).await?;
+
+        let resource = || Resource::Connector(visit.param("name"));
+        let may = ConnectorPermissions {
+            operate: visit.pass.allows(Operation::Alter, resource()),
+            administer: visit.pass.allows(Operation::AlterConfigs, resource()),
+            verify: false,
+            read: false,
+        };
+        Ok(Self { visit, tab, connector, may, shows_fields: true })
+    }
+
+    /// Renders a page below the heading, with the members of `content`.
+    pub(super) fn page(&self, status: StatusCode, template: &str, content: Value) -> Response {
+        let query = if self.shows_fields { self.visit.fields.clone() } else { Map::new() };
+        let heading = json!({
+            "connector": self.connector.json,
+            "tab": self.tab,
+            "query": query,
+            "may": self.may,
+        });
+        self.visit.page_with(status, template, &merged(heading, content))
+    }
 }
 
 /// Renders one tab of a connector's page. After a form submission, `outcome` contains the resulting
 /// `plan` or `error`.
 pub(super) async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome: Value) -> Page {
-    let parts = match tab {
-        "status" => {
-            vec![("status", connect(visit, "status")), ("topics", connect(visit, "topics"))]
-        }
-        "tables" => vec![
-            ("status", connect(visit, "status")),
-            ("described", own(visit, "tables")),
-            ("snapshots", own(visit, "snapshots")),
-        ],
-        "position" => {
-            vec![("stored", connect(visit, "offsets")), ("history", own(visit, "history"))]
-        }
-        "configuration" => vec![("config", connect(visit, "config"))],
-        "history" => vec![("history", own(visit, "history"))],
-        _ => return Err(visit.not_found()),
-    };
-    let mut data = heading(visit, tab).await?;
-    data["outcome"] = outcome;
-    data["stale_button"] = repair::stale_button(&data["connector"]);
-    for (name, path) in parts {
-        data[name] = visit.get_part(&path).await;
+    if !TABS.contains(&tab) {
+        return Err(visit.not_found());
     }
 
+    let heading = ConnectorHeading::fetch(visit, tab).await?;
+    let content = match tab {
+        "status" => json!({
+            "status": visit.get_part(&connect(visit, "status")).await,
+            "topics": visit.get_part(&connect(visit, "topics")).await,
+            "stale_button": repair::stale_button(&heading.connector.body),
+        }),
+        "tables" => tables_tab(visit).await,
+        "position" => position_tab(visit).await,
+        "configuration" => json!({ "config": visit.get_part(&connect(visit, "config")).await }),
+        _ => json!({ "history": visit.get_part(&own(visit, "history")).await }),
+    };
+
+    let content = merged(content, json!({ "outcome": outcome }));
+    Ok(heading.page(status, &format!("connector/{tab}.html"), content))
+}
+
+async fn tables_tab(visit: &Visit) -> Value {
+    let status = visit.get_part(&connect(visit, "status")).await;
+    let described = visit.get_part(&own(visit, "tables")).await;
+    let snapshots = visit.get_part(&own(visit, "snapshots")).await;
+
     // A part that has failed shows its own error, and adds no tables.
-    let described = visit.decode(&data["described"]).unwrap_or_default();
-    data["tables"] = tables(described, visit.decode(&data["snapshots"]).unwrap_or_default());
-    let partitions = items(&data["stored"]["offsets"]).iter().map(|it| it["partition"].to_string());
-    data["partitions"] = partitions.collect();
-    Ok(visit.page_with(status, &format!("connector/{tab}.html"), &data))
+    let rows = tables(
+        visit.decode(&described).unwrap_or_default(),
+        visit.decode(&snapshots).unwrap_or_default(),
+    );
+    json!({ "status": status, "described": described, "snapshots": snapshots, "tables": rows })
+}
+
+async fn position_tab(visit: &Visit) -> Value {
+    let stored = visit.get_part(&connect(visit, "offsets")).await;
+    let history = visit.get_part(&own(visit, "history")).await;
+
+    let offsets = items(&stored["offsets"]);
+    let partitions: Vec<_> = offsets.iter().map(|it| it["partition"].to_string()).collect();
+    json!({ "stored": stored, "history": history, "partitions": partitions })
 }
 
 /// Merges a connector's table list with each table's snapshot progress. Tables with an unfinished

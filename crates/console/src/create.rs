@@ -4,7 +4,8 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use highwater_access::{Operation, Resource};
 use highwater_connector::{is_connection_string, url_passwords};
-use highwater_control::text::{items, plain, segment};
+use highwater_control::internal::{ConfigValidation, PluginKey, ValidationAdditions};
+use highwater_control::text::{plain, segment};
 use highwater_worker::is_suspect;
 use serde_json::{Map, Value, json};
 
@@ -22,10 +23,6 @@ const WITHOUT_FIELD: [&str; 5] =
 /// database need different values for it.
 const WITH_FIELD: &str = "publication.name";
 
-fn plugin_path(visit: &Visit) -> String {
-    format!("/connector-plugins/{}/config", segment(visit.field("class")))
-}
-
 pub(super) async fn form(visit: Visit) -> Page {
     if visit.field("class").is_empty() {
         let plugins = visit.get("/connector-plugins").await?;
@@ -38,29 +35,36 @@ fn has_password(value: &str) -> bool {
     is_connection_string(value) && !url_passwords(value).is_empty()
 }
 
+/// Returns true if the form has a field for this key.
+fn has_field(key: &PluginKey) -> bool {
+    let name = key.name.as_str();
+    let is_wanted = key.required || key.is_important() || name == WITH_FIELD;
+    is_wanted && !WITHOUT_FIELD.contains(&name) && !name.contains('<')
+}
+
 /// Renders the new-connector form, filled in with the submitted values except secrets.
 async fn render(visit: &Visit, status: StatusCode, result: Value) -> Page {
-    let definitions = visit.get(&plugin_path(visit)).await?;
-    let field = |key: &Value| {
-        let name =
-            key["name"].as_str().filter(|it| !WITHOUT_FIELD.contains(it) && !it.contains('<'))?;
-        let typed = Some(visit.field(&format!("{KEY_FIELD}{name}")))
-            .filter(|typed| key["type"] != "PASSWORD" && !has_password(typed));
-        (key["required"] == true || key["importance"] == "HIGH" || name == WITH_FIELD)
-            .then(|| json!({ "key": key, "typed": typed }))
+    let definitions = visit.plugin_keys(visit.field("class")).await?;
+    let field = |key: &PluginKey| {
+        let typed = visit.field(&format!("{KEY_FIELD}{}", key.name));
+        let is_secret = key.is_password() || has_password(typed);
+        json!({ "key": key, "typed": (!is_secret).then_some(typed) })
     };
+    let fields: Value = definitions.iter().filter(|key| has_field(key)).map(field).collect();
+
     let is_secret = |line: &str| {
         let (name, value) = line.split_once('=').unwrap_or((line, line));
         let name = name.trim();
         is_suspect(name)
             || has_password(value)
-            || items(&definitions).iter().any(|it| it["name"] == name && it["type"] == "PASSWORD")
+            || definitions.iter().any(|key| key.name == name && key.is_password())
     };
     let more: Vec<_> = visit.field("more").lines().filter(|line| !is_secret(line)).collect();
+
     let data = json!({
         "class": visit.field("class"),
         "name": visit.field("name"),
-        "fields": items(&definitions).iter().filter_map(field).collect::<Value>(),
+        "fields": fields,
         "more": more.join("\n"),
         "result": result,
         "may_create": visit.pass.allows(Operation::Create, Resource::Connector("*")),
@@ -89,65 +93,67 @@ fn config(fields: &Map<String, Value>) -> Result<Map<String, Value>, usize> {
 
 pub(super) async fn submit(visit: Visit) -> Page {
     match check_and_create(&visit).await {
-        Ok(Outcome::Created { name, trail }) => {
+        Ok(FormOutcome::Created { name, trail }) => {
             let mut page = format!("/console/connectors/{}?done=create", segment(&name));
             page.extend(trail.map(|trail| format!("&trail={}", segment(&trail))));
             Ok(Redirect::to(&page).into_response())
         }
-        Ok(Outcome::Checked(result)) => render(&visit, StatusCode::OK, result).await,
+        Ok(FormOutcome::Checked(result)) => render(&visit, StatusCode::OK, result).await,
         Err(failure) => render(&visit, failure.status, json!({ "error": failure.error })).await,
     }
 }
 
-enum Outcome {
+enum FormOutcome {
     Checked(Value),
     Created { name: String, trail: Option<String> },
 }
 
-/// Returns the trail that a database source writes. `checked` is the validation of its `config`.
-fn trail_of(config: &Map<String, Value>, checked: &Value) -> Option<String> {
-    let has_routing =
-        items(&checked["configs"]).iter().any(|it| it["value"]["name"] == "topic.routing");
+/// Returns the trail that a database source writes.
+fn trail_of(config: &Map<String, Value>) -> Option<String> {
     let prefix = ["topic.prefix", "cdc.topic.prefix"].into_iter().find_map(|key| config.get(key));
     let is = |key: &str, value: &str| {
         config.get(key).map(|given| plain(given).trim().eq_ignore_ascii_case(value))
     };
     let is_trail =
         is("topic.routing", "trail").unwrap_or(is("debezium.defaults", "true") != Some(true));
-    prefix.filter(|_| has_routing && is_trail).map(|it| plain(it).trim().to_owned())
+
+    if is_trail { prefix.map(|it| plain(it).trim().to_owned()) } else { None }
 }
 
-async fn check_and_create(visit: &Visit) -> Result<Outcome, Failure> {
+async fn check_and_create(visit: &Visit) -> Result<FormOutcome, Failure> {
     let config = config(&visit.fields).map_err(|line| {
         let what = format!("line {line} of the other settings is not KEY=VALUE");
         visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", &what, "correct or remove the line")
     })?;
-    let path = format!("{}/validate?connect=true&strict=true", plugin_path(visit));
-    let checked = visit.call(Method::PUT, &path, Some(config.clone().into())).await?;
-    let mut problems: Vec<_> = items(&checked["configs"])
-        .iter()
-        .flat_map(|it| items(&it["value"]["errors"]))
-        .cloned()
-        .collect();
+
+    let class = segment(visit.field("class"));
+    let path = format!("/connector-plugins/{class}/config/validate?connect=true&strict=true");
+    let response = visit.call(Method::PUT, &path, Some(config.clone().into())).await?;
+    let validation = ConfigValidation::of(&response);
+
+    let mut problems = validation.errors();
     let name = visit.field("name").trim();
     if !name.is_empty() && visit.get(&format!("/connectors/{}/status", segment(name))).await.is_ok()
     {
-        problems.push(format!("connector {name} already exists; choose another name").into());
+        problems.push(format!("connector {name} already exists; choose another name"));
     }
 
-    let findings = &checked["highwater"]["findings"];
-    let warnings = &checked["highwater"]["warnings"];
-    let has_errors = items(findings).iter().any(|it| it["severity"] == "error");
+    let ValidationAdditions { findings, warnings } = &validation.highwater;
+    let has_errors = findings.iter().flatten().any(|it| it["severity"] == "error");
     let is_ready = problems.is_empty() && !has_errors;
     if !is_ready || visit.field("action") != "create" {
-        return Ok(Outcome::Checked(
-            json!({ "is_ready": is_ready, "problems": problems, "findings": findings, "warnings": warnings }),
-        ));
+        return Ok(FormOutcome::Checked(json!({
+            "is_ready": is_ready,
+            "problems": problems,
+            "findings": findings,
+            "warnings": warnings,
+        })));
     }
 
     let body = json!({ "name": config.get("name"), "config": config });
     let created = visit.call(Method::POST, "/connectors", Some(body)).await?;
-    Ok(Outcome::Created { name: plain(&created["name"]), trail: trail_of(&config, &checked) })
+    let trail = if validation.has_key("topic.routing") { trail_of(&config) } else { None };
+    Ok(FormOutcome::Created { name: plain(&created["name"]), trail })
 }
 
 #[cfg(test)]

@@ -9,11 +9,13 @@ use highwater_api::delivery::{
 };
 use highwater_api::overview::{ConnectorKind, ServerOverview};
 use highwater_control::server::with_query;
-use highwater_control::text::{items, plain};
+use highwater_control::text::items;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::connector::own;
 use super::pages::records_path;
+use super::render::merged;
 use super::visit::{Failure, Page, Visit};
 use super::{Routes, overview};
 
@@ -32,6 +34,16 @@ pub(super) fn routes() -> Routes {
         .route("/console/dead-letters/{name}", get(show).post(resolve))
 }
 
+/// A connector's dead-letter topic, with its newest records.
+#[derive(Serialize)]
+struct DeadLetterSection<'a> {
+    connector: &'a str,
+    is_sink: bool,
+    topic: &'a str,
+    letters: Value,
+    pending: Option<&'a str>,
+}
+
 async fn dead_letters(visit: Visit) -> Page {
     let overview: ServerOverview = visit.fetch(overview::route(&visit)).await?;
     let mut queues = Vec::new();
@@ -39,17 +51,17 @@ async fn dead_letters(visit: Visit) -> Page {
         if let Some(topic) = &connector.dead_letter_topic {
             let letters =
                 visit.get_part(&records_path(topic, &format!("limit={DEAD_LETTERS}"))).await;
-            queues.push(json!({
-                "connector": connector.name,
-                "is_sink": connector.kind == ConnectorKind::Sink,
-                "topic": topic,
-                "letters": letters,
-                "pending": connector.dead_letters,
-            }));
+            queues.push(DeadLetterSection {
+                connector: &connector.name,
+                is_sink: connector.kind == ConnectorKind::Sink,
+                topic,
+                letters,
+                pending: connector.dead_letters.as_deref(),
+            });
         }
     }
 
-    queues.sort_by_key(|it| (items(&it["letters"]["records"]).is_empty(), plain(&it["connector"])));
+    queues.sort_by_key(|it| (items(&it.letters["records"]).is_empty(), it.connector));
     let may_resolve = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
     Ok(visit
         .page("dead_letters/all.html", &json!({ "queues": queues, "may_resolve": may_resolve })))
@@ -93,12 +105,15 @@ async fn show(visit: Visit) -> Page {
 async fn render(visit: &Visit, status: StatusCode, outcome: Value) -> Page {
     let after = visit.field("after");
     let with_resolved = visit.field("all") == "true";
-    let mut data = json!(Listing { after, limit: PAGE, with_resolved }.get(visit).await?);
-    data["name"] = visit.param("name").into();
-    data["after"] = after.into();
-    data["with_resolved"] = with_resolved.into();
-    data["outcome"] = outcome;
-    Ok(visit.page_with(status, "dead_letters/sink.html", &data))
+    let letters = Listing { after, limit: PAGE, with_resolved }.get(visit).await?;
+
+    let request = json!({
+        "name": visit.param("name"),
+        "after": after,
+        "with_resolved": with_resolved,
+        "outcome": outcome,
+    });
+    Ok(visit.page_with(status, "dead_letters/sink.html", &merged(json!(letters), request)))
 }
 
 async fn resolve(visit: Visit) -> Page {

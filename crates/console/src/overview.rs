@@ -10,8 +10,8 @@ use highwater_api::overview::{PipelineOverview, ServerOverview, Step};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::render;
-use super::visit::{Page, Visit};
+use super::render::{self, merged};
+use super::visit::{Failure, Page, Visit};
 
 /// Maximum age of the content that an automatic refresh shows. A page load always renders fresh
 /// content.
@@ -61,53 +61,71 @@ pub(super) fn sees_server(visit: &Visit) -> bool {
 }
 
 pub(super) async fn show(visit: Visit) -> Page {
-    let SharedOverview(shared) = &visit.console.overview;
     let audience = Audience::of(&visit);
-    let wanted = visit.field("q").trim().to_lowercase();
-    let may_share =
-        || visit.field("q").is_empty() && sees_server(&visit) && sees_whole_pipelines(&visit.pass);
-    let was_shareable = may_share();
-    let recent = shared.lock().get(&audience).filter(|_| was_shareable).cloned();
-    let content = match recent.filter(|recent| visit.is_refresh && Instant::now() < recent.expires)
-    {
-        Some(recent) => recent.html,
-        None => {
-            let at = Instant::now();
-            let Received::<ServerOverview> { body: overview, json: mut data, .. } =
-                visit.fetch(route(&visit)).await?;
-            // The visitor's grants may have changed meanwhile. An empty overview prints the address
-            // that this visitor uses.
-            let is_shareable = was_shareable
-                && may_share()
-                && Audience::of(&visit) == audience
-                && !overview.pipelines.is_empty();
-            if !wanted.is_empty() {
-                data["pipelines"] =
-                    overview.pipelines.into_iter().map(|it| filtered(it, &wanted)).collect();
-            }
+    let Some(content) = content(&visit, audience).await? else { return Ok(render::failed()) };
 
-            data["connector_index"] = index(overview.connectors.iter().map(|it| &it.name));
-            data["stream_index"] = index(overview.streams.iter().map(|it| &it.name));
-            data["query"] = visit.fields.clone().into();
-            data["origin"] = visit.origin().into();
-            data["may_create_connector"] = audience.may_create_connector.into();
-            data["may_create_stream"] = audience.may_create_stream.into();
-            data["may_resolve"] = audience.may_resolve.into();
-            let Some(html) = render::html("overview/content.html", &json!({}), &data) else {
-                return Ok(render::failed());
-            };
-
-            let html: Arc<str> = html.into();
-            if is_shareable {
-                let is_large = overview.connectors.len() > MANY_CONNECTORS;
-                let expires = at + if is_large { 2 * MAX_AGE } else { MAX_AGE };
-                shared.lock().insert(audience, Rendered { expires, html: Arc::clone(&html) });
-            }
-            html
-        }
-    };
     let data = json!({ "content": &*content, "may_create": audience.may_create_connector });
     Ok(visit.page("overview/page.html", &data))
+}
+
+/// Returns true if the visitor gets the same overview as the rest of its audience.
+fn may_share(visit: &Visit) -> bool {
+    visit.field("q").is_empty() && sees_server(visit) && sees_whole_pipelines(&visit.pass)
+}
+
+/// Returns a recent or a new rendering, or `None` if the template fails.
+async fn content(visit: &Visit, audience: Audience) -> Result<Option<Arc<str>>, Failure> {
+    let SharedOverview(shared) = &visit.console.overview;
+    let was_shareable = may_share(visit);
+    if was_shareable && visit.is_refresh {
+        let recent = shared.lock().get(&audience).cloned();
+        if let Some(recent) = recent.filter(|recent| Instant::now() < recent.expires) {
+            return Ok(Some(recent.html));
+        }
+    }
+
+    let at = Instant::now();
+    let overview: Received<ServerOverview> = visit.fetch(route(visit)).await?;
+    // The visitor's grants may have changed meanwhile. An empty overview prints the address that
+    // this visitor uses.
+    let is_shareable = was_shareable
+        && may_share(visit)
+        && Audience::of(visit) == audience
+        && !overview.body.pipelines.is_empty();
+    let is_large = overview.body.connectors.len() > MANY_CONNECTORS;
+
+    let data = content_data(visit, audience, overview);
+    let Some(html) = render::html("overview/content.html", &json!({}), &data) else {
+        return Ok(None);
+    };
+
+    let html: Arc<str> = html.into();
+    if is_shareable {
+        let expires = at + if is_large { 2 * MAX_AGE } else { MAX_AGE };
+        shared.lock().insert(audience, Rendered { expires, html: Arc::clone(&html) });
+    }
+    Ok(Some(html))
+}
+
+/// Returns the data of `overview/content.html`.
+fn content_data(visit: &Visit, audience: Audience, received: Received<ServerOverview>) -> Value {
+    let Received { body: overview, json: mut data, .. } = received;
+    let wanted = visit.field("q").trim().to_lowercase();
+    if !wanted.is_empty() {
+        data["pipelines"] =
+            overview.pipelines.into_iter().map(|it| filtered(it, &wanted)).collect();
+    }
+
+    let added = json!({
+        "connector_index": index(overview.connectors.iter().map(|it| &it.name)),
+        "stream_index": index(overview.streams.iter().map(|it| &it.name)),
+        "query": visit.fields,
+        "origin": visit.origin(),
+        "may_create_connector": audience.may_create_connector,
+        "may_create_stream": audience.may_create_stream,
+        "may_resolve": audience.may_resolve,
+    });
+    merged(data, added)
 }
 
 /// Returns the position of each item of a list, by its name.
@@ -124,11 +142,13 @@ fn filtered(mut pipeline: PipelineOverview, wanted: &str) -> Value {
     let is_shown = pipeline.sources.iter().chain(&pipeline.readers).any(matches)
         || pipeline.condition.as_str() == wanted
         || pipeline.topics.iter().chain(&pipeline.name).any(has_text);
+
     if pipeline.sources.iter().any(matches) {
         pipeline.sources.retain(matches);
     } else {
         pipeline.readers.sort_by_key(|step| !matches(step));
     }
+
     let mut data = json!(pipeline);
     data["is_hidden"] = (!is_shown).into();
     data

@@ -73,6 +73,14 @@ pub(super) fn value(json: &Json) -> Value {
     }
 }
 
+/// Returns the object `base` with the members of `added`, which replace those of the same name.
+pub(super) fn merged(mut base: Json, added: Json) -> Json {
+    if let (Json::Object(members), Json::Object(added)) = (&mut base, added) {
+        members.extend(added);
+    }
+    base
+}
+
 /// Renders a template with the members of `data` and the shared layout data in `frame`. Logs a
 /// failure and returns `None`.
 pub(super) fn html(template: &str, frame: &Json, data: &Json) -> Option<String> {

@@ -6,6 +6,8 @@ use axum::routing::get;
 use highwater_access::internal::operates_pipeline_of;
 use highwater_access::{Operation, Resource};
 use highwater_api::build;
+use highwater_api::internal::{ConnectorDirection, ConnectorStatus};
+use highwater_api::overview::ConnectorKind;
 use highwater_api::snapshots::SnapshotRequest;
 use highwater_api::target::{SinkTarget, TableState};
 use highwater_api::verify::{VerifyRequest, VerifyStage, VerifyState, VerifyStatus};
@@ -13,7 +15,7 @@ use highwater_control::text::segment;
 use serde_json::{Value, json};
 
 use super::Routes;
-use super::connector::{self, connect, heading, own};
+use super::connector::{self, ConnectorHeading, connect, own};
 use super::visit::{Failure, Page, Visit};
 
 /// The states of the tables that need no attention, which are listed last.
@@ -31,10 +33,11 @@ pub(super) fn routes() -> Routes {
 
 /// Shows a tab of a connector. A sink's tables are on the tab of its target.
 pub(super) async fn tab(visit: Visit) -> Page {
-    if visit.param("part") == "tables"
-        && visit.get(&connect(&visit, "status")).await?["type"] == "sink"
-    {
-        return Ok(redirect(&visit, "target"));
+    if visit.param("part") == "tables" {
+        let status: ConnectorStatus = visit.fetch(&connect(&visit, "status")).await?;
+        if status.direction == ConnectorDirection::Sink {
+            return Ok(redirect(&visit, "target"));
+        }
     }
     connector::show(visit).await
 }
@@ -48,22 +51,28 @@ async fn show(visit: Visit) -> Page {
 }
 
 async fn render(visit: &Visit, failure: Option<Failure>) -> Page {
-    let mut data = heading(visit, "target").await?;
-    if data["connector"]["type"] == "source" {
+    let mut heading = ConnectorHeading::fetch(visit, "target").await?;
+    if heading.connector.body.kind == ConnectorKind::Source {
         return Ok(redirect(visit, "tables"));
     }
+
     let target = visit.fetch::<SinkTarget>(&own(visit, "target")).await;
-    let may_verify = visit.pass.allows(Operation::ClusterAction, Resource::Cluster)
+    let is_copy = target.as_ref().is_ok_and(|it| it.feeds.iter().any(|feed| feed.replication));
+    heading.may.verify = visit.pass.allows(Operation::ClusterAction, Resource::Cluster)
         || operates_pipeline_of(&visit.pass, visit.param("name"));
-    if may_verify && target.as_ref().is_ok_and(|it| it.feeds.iter().any(|feed| feed.replication)) {
-        let status = visit.fetch(&own(visit, "verify")).await;
-        data["verify"] = status.map_or_else(Failure::into_part, comparison);
-    }
-    data["may"]["verify"] = may_verify.into();
-    data["report"] = target.map_or_else(Failure::into_part, |target| report(visit, target));
+    let verify = if heading.may.verify && is_copy {
+        visit.fetch(&own(visit, "verify")).await.map_or_else(Failure::into_part, comparison)
+    } else {
+        Value::Null
+    };
+
     let status = failure.as_ref().map_or(StatusCode::OK, |failure| failure.status);
-    data["outcome"] = json!({ "error": failure.map(|failure| failure.error) });
-    Ok(visit.page_with(status, "replication/target.html", &data))
+    let content = json!({
+        "verify": verify,
+        "report": target.map_or_else(Failure::into_part, |target| report(visit, target)),
+        "outcome": { "error": failure.map(|failure| failure.error) },
+    });
+    Ok(heading.page(status, "replication/target.html", content))
 }
 
 fn report(visit: &Visit, mut target: SinkTarget) -> Value {

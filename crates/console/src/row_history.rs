@@ -4,12 +4,14 @@
 use axum::http::StatusCode;
 use axum::routing::get;
 use highwater_api::overview::ServerOverview;
-use highwater_api::row_history::{KeyValue, RowHistory, SearchableTables};
+use highwater_api::row_history::{KeyValue, RowHistory, SearchableTable, SearchableTables};
 use highwater_api::topics::{ChangedRow, SourceTables};
 use highwater_control::text::{plain, segment, shell_word};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::Routes;
+use super::render::merged;
 use super::visit::{Failure, Page, Visit};
 
 const PATH: &str = "/console/row-history";
@@ -39,13 +41,14 @@ pub(super) fn link(topic: &str, row: &ChangedRow) -> Option<String> {
 }
 
 /// The connector or topic that the visitor has chosen.
-struct Source<'a> {
+#[derive(Serialize)]
+struct HistorySource<'a> {
     /// The name of its query parameter: `connector` or `topic`.
     kind: &'static str,
     name: &'a str,
 }
 
-impl Source<'_> {
+impl HistorySource<'_> {
     /// Returns the address of the history of a key, which is a list of columns and values.
     fn address(&self, table: &str, key: &[KeyValue]) -> String {
         let field = |part: &KeyValue| (format!("{KEY_FIELD}{}", part.column), plain(&part.value));
@@ -54,28 +57,49 @@ impl Source<'_> {
     }
 }
 
-async fn show(visit: Visit) -> Page {
-    let mut data = json!({ "query": visit.fields });
-    let chosen = ["connector", "topic"].map(|kind| Source { kind, name: visit.field(kind) });
-    let Some(source) = chosen.into_iter().find(|source| !source.name.is_empty()) else {
-        let overview: ServerOverview = visit.fetch("/highwater/v1/overview/granted").await?;
-        data["connectors"] = json!(overview.connectors);
-        return Ok(visit.page("row_history/sources.html", &data));
-    };
-    data["source"] = json!({ "kind": source.kind, "name": source.name });
-    let mut status = StatusCode::OK;
-    if let Err(failure) = fill(&visit, &source, &mut data).await {
-        status = failure.status;
-        data["is_denied"] = (status == StatusCode::FORBIDDEN).into();
-        data["failure"] = failure.error;
-    }
-    Ok(visit.page_with(status, "row_history/page.html", &data))
+/// The part of `row_history/page.html` that depends on the choices.
+#[derive(Default, Serialize)]
+struct HistorySearch {
+    /// The tables to choose from. Null if the connector reports none.
+    tables: Value,
+    /// Whether each table has its own topic.
+    is_per_table: bool,
+    table: Option<SearchableTable>,
+    result: Value,
+    /// The address of the next piece of the search.
+    next: Option<String>,
+    command: Option<String>,
 }
 
-/// Adds the tables, the chosen table's key and the result to `data`, as far as the choices go. What
-/// was added before a failure is still shown.
-async fn fill(visit: &Visit, source: &Source<'_>, data: &mut Value) -> Result<(), Failure> {
-    let Some(topic) = topic(visit, source, data).await? else { return Ok(()) };
+async fn show(visit: Visit) -> Page {
+    let chosen = ["connector", "topic"].map(|kind| HistorySource { kind, name: visit.field(kind) });
+    let Some(source) = chosen.into_iter().find(|source| !source.name.is_empty()) else {
+        let overview: ServerOverview = visit.fetch("/highwater/v1/overview/granted").await?;
+        let data = json!({ "query": visit.fields, "connectors": overview.connectors });
+        return Ok(visit.page("row_history/sources.html", &data));
+    };
+
+    let mut search = HistorySearch::default();
+    let failure = fill(&visit, &source, &mut search).await.err();
+
+    let status = failure.as_ref().map_or(StatusCode::OK, |failure| failure.status);
+    let request = json!({
+        "query": visit.fields,
+        "source": source,
+        "is_denied": status == StatusCode::FORBIDDEN,
+        "failure": failure.map(|failure| failure.error),
+    });
+    Ok(visit.page_with(status, "row_history/page.html", &merged(json!(search), request)))
+}
+
+/// Adds the tables, the chosen table's key and the result to `search`, as far as the choices go.
+/// What was added before a failure is still shown.
+async fn fill(
+    visit: &Visit,
+    source: &HistorySource<'_>,
+    search: &mut HistorySearch,
+) -> Result<(), Failure> {
+    let Some(topic) = topic(visit, source, search).await? else { return Ok(()) };
     let base = format!("/highwater/v1/topics/{}", segment(&topic));
     let SearchableTables { tables, .. } = visit.fetch(&format!("{base}/tables")).await?;
     let wanted = match (visit.field("table"), &tables[..]) {
@@ -83,9 +107,9 @@ async fn fill(visit: &Visit, source: &Source<'_>, data: &mut Value) -> Result<()
         (wanted, _) => wanted.to_owned(),
     };
     let find = |name: &str| tables.iter().find(|table| table.table == name);
-    data["table"] = json!(find(&wanted));
-    if data["is_per_table"] != true {
-        data["tables"] = json!(tables);
+    search.table = find(&wanted).cloned();
+    if !search.is_per_table {
+        search.tables = json!(tables);
     }
 
     let key = visit.fields.iter().filter_map(|(field, value)| {
@@ -103,39 +127,41 @@ async fn fill(visit: &Visit, source: &Source<'_>, data: &mut Value) -> Result<()
     query.extend(options.iter().cloned().chain(given("continue")).chain([pair("table", &wanted)]));
     let result: RowHistory = visit.fetch(&format!("{base}/row-history?{}", encoded(query))).await?;
 
-    data["result"] = json!(result);
+    search.result = json!(result);
     for (at, entry) in result.entries.iter().enumerate() {
         let other_key = entry.old_key.as_ref().or(entry.new_key.as_ref());
-        data["result"]["entries"][at]["other_history"] =
+        search.result["entries"][at]["other_history"] =
             other_key.map(|key| source.address(&result.table, key)).into();
     }
 
     if let Some(continuation) = &result.continuation {
         let rest = encoded(options.into_iter().chain([pair("continue", continuation)]));
-        data["next"] = format!("{}&{rest}", source.address(&result.table, &result.key)).into();
+        search.next = Some(format!("{}&{rest}", source.address(&result.table, &result.key)));
     }
 
-    data["command"] = command(source.name, &result, visit.field("since")).into();
-    data["table"] = json!(find(&result.table));
+    search.command = Some(command(source.name, &result, visit.field("since")));
+    search.table = find(&result.table).cloned();
     Ok(())
 }
 
-/// Returns the topic to search, and lists a connector's tables in `data`. Returns `None` if there is
-/// none yet, as when each table has its own topic and no table is chosen.
+/// Returns the topic to search, and lists a connector's tables in `search`. Returns `None` if there
+/// is none yet, as when each table has its own topic and no table is chosen.
 async fn topic(
     visit: &Visit,
-    source: &Source<'_>,
-    data: &mut Value,
+    source: &HistorySource<'_>,
+    search: &mut HistorySearch,
 ) -> Result<Option<String>, Failure> {
     if source.kind == "topic" {
         return Ok(Some(source.name.to_owned()));
     }
+
     let path = format!("/highwater/v1/connectors/{}/tables", segment(source.name));
     let mut listing: SourceTables = visit.fetch(&path).await?;
-    data["tables"] = json!(listing.tables);
+    search.tables = json!(listing.tables);
+
     let table = visit.field("table");
     if !matches!(listing.topic, Some(Some(_))) && !table.is_empty() {
-        data["is_per_table"] = true.into();
+        search.is_per_table = true;
         listing = visit.fetch(&format!("{path}?table={}", segment(table))).await?;
     }
     Ok(listing.topic.flatten())

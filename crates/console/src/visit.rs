@@ -9,7 +9,9 @@ use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use highwater_access::{Principal, Session};
+use highwater_control::internal::PluginKey;
 use highwater_control::server::decode;
+use highwater_control::text::segment;
 use highwater_pipeline::guided::{Action, Outcome, PipelineRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -33,6 +35,15 @@ pub(super) struct Failure {
 }
 
 impl Failure {
+    pub(super) fn code(&self) -> Option<&str> {
+        self.error["code"].as_str()
+    }
+
+    /// Replaces the advice that the REST API gives its clients.
+    pub(super) fn set_remedy(&mut self, remedy: &str) {
+        self.error["do"] = remedy.into();
+    }
+
     /// Returns the data of a section that shows this error instead of its content.
     pub(super) fn into_part(self) -> Value {
         json!({ "failure": self.error })
@@ -93,7 +104,8 @@ impl FromRequest<Arc<Console>> for Visit {
         let cookie = login::Cookie::of(request.headers());
         let (mut head, body) = request.into_parts();
         let is_safe = head.method.is_safe();
-        let url = head.uri.path_and_query().filter(|_| is_safe).map(ToString::to_string);
+        let url = if is_safe { head.uri.path_and_query().map(ToString::to_string) } else { None };
+
         let session = console.sessions.find(&cookie.secret, Instant::now());
         let has_session = session.is_some();
         let pass = match session {
@@ -103,9 +115,11 @@ impl FromRequest<Arc<Console>> for Visit {
                 pass.map_err(|_| login::required(url.as_deref(), head.uri.path()))?
             }
         };
+
         let params = RawPathParams::from_request_parts(&mut head, &()).await;
         let params = params.iter().flatten().map(|(key, value)| (key.to_owned(), value.into()));
         let params = params.collect();
+
         let owner = format!("{} {}", pass.principal(), cookie.secret);
         let frame = Arc::new(json!({
             "url": url,
@@ -116,6 +130,7 @@ impl FromRequest<Arc<Console>> for Visit {
             "host": head.headers.get(header::HOST).and_then(|host| host.to_str().ok()),
             "secure": console.is_secure,
         }));
+
         let is_refresh = head.headers.contains_key("highwater-refresh");
         let fields = fields(Request::from_parts(head, body)).await;
         let console = Arc::clone(console);
@@ -208,6 +223,11 @@ impl Visit {
     /// Calls a route with GET, and decodes the response.
     pub(super) async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         self.decode(&self.get(path).await?)
+    }
+
+    /// Returns the definitions of a connector class's configuration keys.
+    pub(super) async fn plugin_keys(&self, class: &str) -> Result<Vec<PluginKey>, Failure> {
+        self.fetch(&format!("/connector-plugins/{}/config", segment(class))).await
     }
 
     /// Calls a route with POST, and decodes the response.

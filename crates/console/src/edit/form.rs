@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use highwater_api::edits::EditPlan;
 use highwater_cdc::debezium::keys::RESTRICTED;
-use highwater_control::text::{is_hidden, items, segment};
+use highwater_control::internal::PluginKey;
+use highwater_control::text::{is_hidden, segment};
 use highwater_worker::reason_to_ignore;
 use serde_json::{Map, Value, json};
 
@@ -112,40 +113,49 @@ impl Submission {
 
 /// Returns the form's fields, for the worker's `plan` of the pending changes and the class's key
 /// `definitions`. The key `focus` is shown even if it is not set.
-pub(super) fn fields(plan: &EditPlan, definitions: &Value, focus: &str) -> Vec<Value> {
-    let defined = items(definitions).iter().filter_map(|it| it["name"].as_str());
+pub(super) fn fields(plan: &EditPlan, definitions: &[PluginKey], focus: &str) -> Vec<Value> {
+    let defined = definitions.iter().map(|it| it.name.as_str());
     let stored = plan.stored.keys().map(String::as_str);
     let changed = plan.changes.iter().map(|it| it.key.as_str());
     let mut seen = BTreeSet::from(FIXED);
     let keys = defined.filter(|key| !key.contains('<')).chain(stored).chain(changed);
     let keys = keys.filter(|key| seen.insert(*key));
+
     let numbered = |(index, key): (usize, &str)| {
-        let mut field = field(plan, definitions, key, key == focus);
-        field["id"] = format!("setting-{index}").into();
-        field
+        let definition = definitions.iter().find(|it| it.name == key);
+        field(plan, index, key, definition, key == focus)
     };
     keys.enumerate().map(numbered).collect()
 }
 
-fn field(plan: &EditPlan, definitions: &Value, key: &str, has_focus: bool) -> Value {
-    let definition = items(definitions).iter().find(|it| it["name"] == key).unwrap_or(&Value::Null);
+fn field(
+    plan: &EditPlan,
+    index: usize,
+    key: &str,
+    definition: Option<&PluginKey>,
+    has_focus: bool,
+) -> Value {
     let change = plan.changes.iter().find(|it| it.key == key);
     let stored = plan.stored.get(key).map(String::as_str);
     let value = change.map_or(stored, |change| change.after.as_deref());
     let problems = plan.problems.iter().filter(|it| it.key == key);
     let problems: Vec<_> = problems.map(|it| &it.message).collect();
+
     // The value of a misspelt key may be a secret.
-    let is_misspelt = definition.is_null() && stored.is_none() && !problems.is_empty();
-    let is_password = definition["type"] == "PASSWORD";
+    let is_misspelt = definition.is_none() && stored.is_none() && !problems.is_empty();
+    let is_password = definition.is_some_and(PluginKey::is_password);
     let is_secret = is_password || is_misspelt || plan.secret_keys.iter().any(|it| it == key);
-    let shown = value.filter(|_| !is_misspelt).unwrap_or_default();
-    let help = definition["documentation"].as_str().unwrap_or_default();
+    let shown = if is_misspelt { "" } else { value.unwrap_or_default() };
+
+    let help = definition.and_then(|it| it.documentation.as_deref()).unwrap_or_default();
     let is_for_compatibility =
         reason_to_ignore(help).is_some() || RESTRICTED.iter().any(|(name, ..)| *name == key);
+
     json!({
+        "id": format!("setting-{index}"),
         "key": key,
         "value": shown,
-        "default": definition["default_value"],
+        "default": definition.and_then(|it| it.default_value.as_deref()),
         "help": help,
         "problems": problems,
         "has_focus": has_focus,
@@ -153,7 +163,7 @@ fn field(plan: &EditPlan, definitions: &Value, key: &str, has_focus: bool) -> Va
         "is_main": has_focus || change.is_some() || !problems.is_empty()
             || stored.is_some() && !is_for_compatibility
             || PROMINENT.contains(&key)
-            || is_password && definition["importance"] == "HIGH",
+            || is_password && definition.is_some_and(PluginKey::is_important),
         "is_secret": is_secret,
         "is_stored": stored.is_some(),
         "is_changed": change.is_some(),

@@ -11,7 +11,8 @@ use highwater_api::edits::EditPlan;
 use serde_json::{Value, json};
 
 use super::Routes;
-use super::connector::{self, connect, own};
+use super::connector::{ConnectorHeading, connect, own};
+use super::render::merged;
 use super::visit::{Failure, Page, Visit};
 
 pub(super) use form::with_unix_newlines;
@@ -41,15 +42,13 @@ async fn plan(visit: &Visit, query: &str, patch: Value) -> Result<EditPlan, Fail
 
 /// Renders a page below the connector's heading, with the members of `data`.
 async fn render(visit: &Visit, template: &str, data: Value, failure: Option<Failure>) -> Page {
-    let mut all = connector::heading(visit, "configuration").await?;
+    let mut heading = ConnectorHeading::fetch(visit, "configuration").await?;
     // The submitted fields can contain secrets.
-    all["query"] = json!({});
-    for (name, value) in data.as_object().into_iter().flatten() {
-        all[name] = value.clone();
-    }
+    heading.shows_fields = false;
+
     let status = failure.as_ref().map_or(StatusCode::OK, |it| it.status);
-    all["failure"] = json!(failure.map(|it| it.error));
-    Ok(visit.page_with(status, template, &all))
+    let content = merged(data, json!({ "failure": failure.map(|it| it.error) }));
+    Ok(heading.page(status, template, content))
 }
 
 /// Fails unless the form's field `confirm` has the name of the page's connector or stream.

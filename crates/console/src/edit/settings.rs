@@ -126,8 +126,7 @@ async fn show_form(
     failure: Option<Failure>,
 ) -> Page {
     let class = or_dash(&planned.stored.get("connector.class"));
-    let definitions =
-        visit.get_part(&format!("/connector-plugins/{}/config", segment(&class))).await;
+    let definitions = visit.plugin_keys(&class).await.unwrap_or_default();
     let data = json!({
         "fields": form::fields(planned, &definitions, visit.field("focus")),
         "added_rows": form::ADDED_ROWS,

@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 
 use axum::http::{Method, StatusCode};
 use highwater_access::{Operation, Resource};
-use highwater_control::text::{items, plain};
+use highwater_api::delivery::Attempts;
+use highwater_api::internal::ConnectorStatus;
 use serde_json::{Value, json};
 
-use crate::connector::{connect, heading, own};
+use crate::connector::{ConnectorHeading, connect, own};
 use crate::visit::{Page, Visit};
 
 const MAX_ATTEMPTS: usize = 100;
@@ -24,28 +25,26 @@ pub(super) async fn test(visit: Visit) -> Page {
 }
 
 async fn render(visit: &Visit, status: StatusCode, outcome: Value) -> Page {
-    let mut data = heading(visit, "attempts").await?;
-    // Each refresh would otherwise log a denied request.
-    let may_read = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
+    let mut heading = ConnectorHeading::fetch(visit, "attempts").await?;
+    heading.may.read = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
+
     let mut attempts = Vec::new();
     let mut failures = Vec::new();
-    if may_read {
-        let tasks = visit.get(&connect(visit, "status")).await?;
-        for task in items(&tasks["tasks"]) {
-            match visit.get(&own(visit, &format!("tasks/{}/attempts", task["id"]))).await {
-                Ok(answer) => attempts.extend_from_slice(items(&answer["attempts"])),
-                Err(failure) => {
-                    failures.push(json!({ "task": task["id"], "error": failure.error }))
-                }
+    // Each refresh would otherwise log a denied request.
+    if heading.may.read {
+        let connector: ConnectorStatus = visit.fetch(&connect(visit, "status")).await?;
+        for task in connector.tasks {
+            let path = own(visit, &format!("tasks/{}/attempts", task.id));
+            match visit.fetch::<Attempts>(&path).await {
+                Ok(answer) => attempts.extend(answer.attempts),
+                Err(failure) => failures.push(json!({ "task": task.id, "error": failure.error })),
             }
         }
     }
 
-    attempts.sort_by_cached_key(|attempt| Reverse(plain(&attempt["at"])));
+    attempts.sort_by_cached_key(|attempt| Reverse(attempt.at.clone()));
     attempts.truncate(MAX_ATTEMPTS);
-    data["may"]["read"] = may_read.into();
-    data["attempts"] = attempts.into();
-    data["failures"] = failures.into();
-    data["outcome"] = outcome;
-    Ok(visit.page_with(status, "connector/attempts.html", &data))
+
+    let content = json!({ "attempts": attempts, "failures": failures, "outcome": outcome });
+    Ok(heading.page(status, "connector/attempts.html", content))
 }

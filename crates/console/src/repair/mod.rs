@@ -11,13 +11,16 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 use highwater_access::sees_row_data;
+use highwater_api::health::DoctorReport;
+use highwater_api::overview::ConnectorOverview;
 use highwater_cdc::skip::{SKIP_ROWS, SkipList};
 use highwater_connector::remedy::Setting;
-use highwater_control::text::{items, plain, segment};
+use highwater_control::text::or_dash;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::Routes;
-use super::connector::{self, connect, own};
+use super::connector::{self, ConnectorHeading, connect, own};
 use super::visit::{Failure, Page, Visit};
 use offers::{Button, Move, page_of};
 
@@ -33,44 +36,66 @@ pub(super) fn routes() -> Routes {
 /// An action, and the error or finding whose remedy has it.
 struct Offer {
     action: Button,
-    problem: Value,
+    problem: Option<RemediedProblem>,
 }
 
-fn offers_of(name: &str, problem: &Value) -> Vec<Offer> {
-    let text = |member: &str| problem[member].as_str().unwrap_or_default();
-    let actions = offers::of_remedy(name, text("code"), text("do"));
-    actions.into_iter().map(|action| Offer { action, problem: problem.clone() }).collect()
+/// The members of an error, a hold or a finding from which its actions are derived.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct RemediedProblem {
+    /// A hold has no code.
+    code: Option<String>,
+    /// Only a finding has a subject.
+    subject: Option<String>,
+    #[serde(rename = "do")]
+    remedy: Option<String>,
 }
 
-fn stale_snapshot(connector: &Value) -> Option<Button> {
-    let stale = items(&connector["stale_tables"]).iter().take(MAX_STALE_TABLES);
-    let tables: Vec<_> = stale.map(|entry| plain(&entry["table"])).collect();
+impl RemediedProblem {
+    fn of(problem: impl Serialize) -> Self {
+        serde_json::from_value(json!(problem)).unwrap_or_default()
+    }
+
+    fn offers(&self, connector: &str) -> Vec<Offer> {
+        let code = self.code.as_deref().unwrap_or_default();
+        let remedy = self.remedy.as_deref().unwrap_or_default();
+        let actions = offers::of_remedy(connector, code, remedy);
+        actions.into_iter().map(|action| Offer { action, problem: Some(self.clone()) }).collect()
+    }
+}
+
+fn stale_snapshot(connector: &ConnectorOverview) -> Option<Button> {
+    let stale = connector.stale_tables.iter().flatten().take(MAX_STALE_TABLES);
+    let tables: Vec<_> = stale.map(|entry| entry.table.clone()).collect();
     (!tables.is_empty()).then_some(Button::Snapshot { tables })
 }
 
-/// Returns the button that reads a connector's stale tables again, or null if it has none.
-pub(super) fn stale_button(connector: &Value) -> Value {
-    stale_snapshot(connector).map(|action| action.json(&plain(&connector["name"]))).into()
+/// Returns the button that reads a connector's stale tables again, if it has any.
+pub(super) fn stale_button(connector: &ConnectorOverview) -> Option<Value> {
+    stale_snapshot(connector).map(|action| action.json(&connector.name))
 }
 
 /// Looks up the requested action among the connector's current remedies. The action of an error that
 /// has ended, or that another one has replaced, is therefore never performed.
-async fn requested(visit: &Visit, connector: &Value) -> Result<Offer, Failure> {
+async fn requested(visit: &Visit, connector: &ConnectorOverview) -> Result<Offer, Failure> {
     let name = visit.param("name");
     let is_requested = |offer: &Offer| offer.action.id() == visit.field("action");
-    let mut offers = offers_of(name, &connector["error"]);
-    offers.extend(offers_of(name, &connector["hold"]));
-    offers.extend(stale_snapshot(connector).map(|action| Offer { action, problem: Value::Null }));
+
+    let mut offers = RemediedProblem::of(&connector.error).offers(name);
+    offers.extend(RemediedProblem::of(&connector.hold).offers(name));
+    offers.extend(stale_snapshot(connector).map(|action| Offer { action, problem: None }));
+
     // The doctor logs in to every source, so it is asked last.
     if visit.field("from") == "doctor" && !offers.iter().any(is_requested) {
-        let report = visit.get("/highwater/v1/doctor").await?;
-        let subject = format!("connector {name}");
-        let own = items(&report["findings"]).iter().filter(|it| it["subject"] == *subject);
-        offers.extend(own.flat_map(|finding| offers_of(name, finding)));
+        let report: DoctorReport = visit.fetch("/highwater/v1/doctor").await?;
+        let subject = Some(format!("connector {name}"));
+        let own =
+            report.findings.iter().map(RemediedProblem::of).filter(|it| it.subject == subject);
+        offers.extend(own.flat_map(|finding| finding.offers(name)));
     }
 
     // The connector's pipeline file would undo the change.
-    if connector["file"].is_string() {
+    if connector.file.is_some() {
         offers.retain(|offer| !matches!(offer.action, Button::Patch { .. }));
     }
 
@@ -82,10 +107,10 @@ async fn requested(visit: &Visit, connector: &Value) -> Result<Offer, Failure> {
 }
 
 async fn review(visit: Visit) -> Page {
-    let heading = connector::heading(&visit, "status").await?;
-    match requested(&visit, &heading["connector"]).await {
+    let heading = ConnectorHeading::fetch(&visit, "status").await?;
+    match requested(&visit, &heading.connector.body).await {
         Ok(Offer { action: Button::Move(planned), .. }) => plan(visit, planned).await,
-        Ok(offer) => Ok(show(&visit, heading, &offer, None).await),
+        Ok(offer) => Ok(show(&visit, &heading, &offer, None).await),
         Err(failure) => show_status(&visit, failure).await,
     }
 }
@@ -113,41 +138,55 @@ fn object(settings: &[Setting]) -> Value {
     members.collect::<Map<_, _>>().into()
 }
 
-async fn show(visit: &Visit, mut data: Value, offer: &Offer, failure: Option<Failure>) -> Response {
-    if let Button::Patch { settings, .. } = &offer.action {
-        data["changes"] = changes(visit, &plain(&data["connector"]["class"]), settings).await;
-    }
-    data["action"] = offer.action.json(visit.param("name"));
-    data["problem"] = offer.problem.clone();
+async fn show(
+    visit: &Visit,
+    heading: &ConnectorHeading<'_>,
+    offer: &Offer,
+    failure: Option<Failure>,
+) -> Response {
+    let changes = match &offer.action {
+        Button::Patch { settings, .. } => {
+            changes(visit, &or_dash(&heading.connector.body.class), settings).await
+        }
+        _ => Value::Null,
+    };
+
     let status = failure.as_ref().map_or(StatusCode::OK, |failure| failure.status);
-    data["outcome"] = json!({ "error": failure.map(|failure| failure.error) });
-    visit.page_with(status, "connector/repair.html", &data)
+    let content = json!({
+        "changes": changes,
+        "action": offer.action.json(visit.param("name")),
+        "problem": offer.problem,
+        "outcome": { "error": failure.map(|failure| failure.error) },
+    });
+    heading.page(status, "connector/repair.html", content)
 }
 
 /// Describes each setting with its present value, if the visitor may see that, and its documentation.
 async fn changes(visit: &Visit, class: &str, settings: &[Setting]) -> Value {
     let config = visit.get(&connect(visit, "config")).await.ok();
-    let keys = visit.get_part(&format!("/connector-plugins/{}/config", segment(class))).await;
+    let keys = visit.plugin_keys(class).await.unwrap_or_default();
+
     let change = |Setting { key, value, .. }: &Setting| {
-        let definition = items(&keys).iter().find(|definition| definition["name"] == **key);
+        let definition = keys.iter().find(|definition| definition.name == *key);
         json!({
             "key": key,
             "value": value,
             "is_known": config.is_some(),
             "stored": config.as_ref().map(|config| &config[key]),
-            "default": definition.map(|definition| &definition["default_value"]),
-            "help": definition.map(|definition| &definition["documentation"]),
+            "default": definition.map(|definition| &definition.default_value),
+            "help": definition.map(|definition| &definition.documentation),
         })
     };
     settings.iter().map(change).collect()
 }
 
 async fn perform(visit: Visit) -> Page {
-    let heading = connector::heading(&visit, "status").await?;
-    let offer = match requested(&visit, &heading["connector"]).await {
+    let heading = ConnectorHeading::fetch(&visit, "status").await?;
+    let offer = match requested(&visit, &heading.connector.body).await {
         Ok(offer) => offer,
         Err(failure) => return show_status(&visit, failure).await,
     };
+
     let (result, next) = match &offer.action {
         Button::Patch { settings, .. } => {
             (patch(&visit, object(settings)).await, "status?repaired=patch")
@@ -163,9 +202,10 @@ async fn perform(visit: Visit) -> Page {
         // The other actions have their own forms.
         _ => return Err(visit.not_found()),
     };
+
     Ok(match result {
         Ok(_) => Redirect::to(&page_of(visit.param("name"), next)).into_response(),
-        Err(failure) => show(&visit, heading, &offer, Some(failure)).await,
+        Err(failure) => show(&visit, &heading, &offer, Some(failure)).await,
     })
 }
 
@@ -190,10 +230,11 @@ async fn skip(visit: &Visit, row: &str) -> Result<Value, Failure> {
         .map_err(|it| invalid(&format!("{} {}", it.key, it.message), "correct that key"))?;
     list.add(row, visit.field("reason").trim())
         .map_err(|rule| invalid(&rule, "correct the reason"))?;
+
     patch(visit, json!({ SKIP_ROWS: list.text() })).await.map_err(|mut failure| {
-        if failure.error["code"] == "CONNECTOR_DECLARED" {
+        if failure.code() == Some("CONNECTOR_DECLARED") {
             let remedy = format!("in that file, set {SKIP_ROWS} to the string {}", list.text());
-            failure.error["do"] = remedy.into();
+            failure.set_remedy(&remedy);
         }
         failure
     })

@@ -103,12 +103,10 @@ impl Button {
 
     /// Returns the action as templates show it. `needs` is a member of a connector page's `may`.
     pub(super) fn json(&self, connector: &str) -> Value {
-        let mut json = json!(self);
-        json["label"] = self.label().into();
-        json["needs"] = match self {
-            Self::Restart | Self::Resume => "operate".into(),
-            Self::Open { .. } => Value::Null,
-            _ => "administer".into(),
+        let needs = match self {
+            Self::Restart | Self::Resume => Some("operate"),
+            Self::Open { .. } => None,
+            _ => Some("administer"),
         };
         let link = match self {
             Self::Edit { key: Some(key) } => {
@@ -116,14 +114,24 @@ impl Button {
             }
             Self::Edit { key: None } => page_of(connector, "edit"),
             Self::Open { path, .. } => path.clone(),
-            _ => {
-                json["id"] = self.id().into();
-                page_of(connector, &format!("repair?action={}", self.id()))
-            }
+            _ => page_of(connector, &format!("repair?action={}", self.id())),
         };
-        json["link"] = link.into();
-        json
+        let is_link = matches!(self, Self::Edit { .. } | Self::Open { .. });
+        let id = (!is_link).then(|| self.id());
+
+        json!(ShownButton { action: self, label: self.label(), needs, id, link })
     }
+}
+
+#[derive(Serialize)]
+struct ShownButton<'a> {
+    #[serde(flatten)]
+    action: &'a Button,
+    label: String,
+    needs: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    link: String,
 }
 
 pub(super) fn page_of(connector: &str, tab: &str) -> String {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_api::pipelines::{OfferedColumn, OfferedTable};
 use highwater_connector::mask_connection_string;
 use highwater_control::kind::Form;
-use highwater_control::text::{items, plain};
-use highwater_pipeline::guided::PipelineRequest;
+use highwater_pipeline::guided::{Outcome, PipelineRequest};
 use serde_json::{Map, Value, json};
 
 use crate::visit::{future_columns, text};
@@ -47,9 +47,9 @@ pub(super) struct Draft {
     /// The source's URL as the server has understood it, without its password.
     source: String,
     /// The tables that can be ticked instead of typed, if there is no catalog.
-    table_names: Arc<Vec<Value>>,
-    /// The source's tables. Null if they cannot be listed, and their names are typed instead.
-    catalog: Arc<Value>,
+    table_names: Arc<Vec<String>>,
+    /// The source's tables. `None` if they cannot be listed, and their names are typed instead.
+    catalog: Option<Arc<[OfferedTable]>>,
     /// The chosen tables. `None` means all, including those that are created later.
     tables: Option<Vec<String>>,
     excluded_columns: Vec<String>,
@@ -93,7 +93,7 @@ impl Draft {
                 self.name.clear();
                 self.excluded_columns.clear();
                 self.tables = None;
-                self.catalog = Arc::default();
+                self.catalog = None;
                 self.table_names = Arc::default();
             }
             Step::Source => {}
@@ -129,7 +129,8 @@ impl Draft {
 
     fn read_selection(&mut self, fields: &Map<String, Value>) {
         text(fields, "name").trim().clone_into(&mut self.name);
-        let Some(catalog) = self.catalog.as_array() else {
+
+        let Some(catalog) = &self.catalog else {
             let names = |field| -> Vec<String> {
                 let names = text(fields, field).split([',', '\n']).map(str::trim);
                 names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
@@ -147,55 +148,52 @@ impl Draft {
         let mut excluded = future_columns(fields);
         for (row, table) in catalog.iter().enumerate() {
             if fields.contains_key(&format!("t{row}")) {
-                tables.push(plain(&table["argument"]));
+                tables.push(table.argument.clone());
             }
-            for (at, column) in items(&table["columns"]).iter().enumerate() {
-                if column["is_key"] != true && !fields.contains_key(&format!("c{row}-{at}")) {
-                    excluded.push(plain(&column["argument"]));
+            for (at, column) in table.columns.iter().enumerate() {
+                if !column.is_key && !fields.contains_key(&format!("c{row}-{at}")) {
+                    excluded.push(column.argument.clone());
                 }
             }
         }
+
         self.tables = (tables.len() < catalog.len()).then_some(tables);
         self.excluded_columns = excluded;
     }
 
-    /// Takes the name and the tables from an answer of the source's route. Returns true if the
-    /// source was reached.
-    pub(super) fn learn(&mut self, answer: &Value) -> bool {
-        if let Some(name) = answer["name"].as_str() {
-            name.clone_into(&mut self.name);
+    /// Takes the name and the tables from an inspection of the source. Returns true if the source
+    /// was reached.
+    pub(super) fn learn(&mut self, inspection: &Outcome) -> bool {
+        let answer = &inspection.answer;
+        if let Some(name) = &answer.name {
+            self.name.clone_from(name);
         }
-        if let Some(source) = answer["source"].as_str() {
-            source.clone_into(&mut self.source);
+        if let Some(source) = &answer.source {
+            self.source.clone_from(source);
         }
-        if let Some(names) = answer["table_names"].as_array().filter(|names| !names.is_empty()) {
-            self.table_names = Arc::new(names.clone());
+        if !inspection.table_names.is_empty() {
+            self.table_names = Arc::new(inspection.table_names.clone());
         }
-        let Some(catalog) = answer.get("tables") else { return false };
-        self.catalog = Arc::new(catalog.clone());
+
+        let Some(catalog) = &answer.tables else { return false };
+        self.catalog = catalog.as_deref().map(Arc::from);
         true
     }
 
-    fn chosen_tables(&self) -> impl Iterator<Item = &Value> {
-        let is_chosen = |table: &&Value| {
-            self.tables
-                .as_ref()
-                .is_none_or(|chosen| chosen.iter().any(|own| table["argument"] == *own))
-        };
-        items(&self.catalog).iter().filter(is_chosen)
+    fn is_chosen(&self, table: &OfferedTable) -> bool {
+        self.tables.as_ref().is_none_or(|chosen| chosen.contains(&table.argument))
     }
 
     /// Returns the excluded columns, without those of tables that are not captured. A column that the
     /// list no longer has stays, so that the route reports it.
     fn effective_exclusions(&self) -> Vec<&str> {
-        let chosen: BTreeSet<_> =
-            self.chosen_tables().map(|table| table["argument"].as_str()).collect();
-        let others = items(&self.catalog)
-            .iter()
-            .filter(|table| !chosen.contains(&table["argument"].as_str()));
-        let columns = others.flat_map(|table| items(&table["columns"]));
-        let irrelevant: BTreeSet<_> =
-            columns.filter_map(|column| column["argument"].as_str()).collect();
+        let catalog = self.catalog.as_deref().unwrap_or_default();
+        let others = catalog.iter().filter(|table| !self.is_chosen(table));
+        let irrelevant: BTreeSet<_> = others
+            .flat_map(|table| &table.columns)
+            .map(|column| column.argument.as_str())
+            .collect();
+
         let excluded = self.excluded_columns.iter().map(String::as_str);
         excluded.filter(|column| !irrelevant.contains(column)).collect()
     }
@@ -211,7 +209,7 @@ impl Draft {
             request.tables = self.tables.clone().unwrap_or_default();
             request.exclude_columns =
                 self.effective_exclusions().into_iter().map(str::to_owned).collect();
-            request.exact = self.catalog.is_array();
+            request.exact = self.catalog.is_some();
         }
         request
     }
@@ -251,19 +249,28 @@ impl Draft {
         })
     }
 
-    /// Returns the catalog with `is_ticked` on each table and column.
+    /// Returns the catalog with `is_ticked` on each table and column, or null if there is none.
     fn ticked_catalog(&self) -> Value {
-        let excluded: BTreeSet<_> = self.excluded_columns.iter().cloned().collect();
-        let mut catalog = Value::clone(&self.catalog);
-        for table in catalog.as_array_mut().into_iter().flatten() {
-            let argument = plain(&table["argument"]);
-            table["is_ticked"] =
-                self.tables.as_ref().is_none_or(|own| own.contains(&argument)).into();
-            for column in table["columns"].as_array_mut().into_iter().flatten() {
-                column["is_ticked"] = (!excluded.contains(&plain(&column["argument"]))).into();
-            }
-        }
-        catalog
+        let Some(catalog) = &self.catalog else { return Value::Null };
+
+        let excluded: BTreeSet<_> = self.excluded_columns.iter().collect();
+        let ticked_column = |column: &OfferedColumn| {
+            json!({
+                "name": column.name,
+                "type": column.type_name,
+                "is_key": column.is_key,
+                "is_ticked": !excluded.contains(&column.argument),
+            })
+        };
+        let ticked_table = |table: &OfferedTable| {
+            json!({
+                "name": table.name,
+                "rows": table.rows,
+                "columns": table.columns.iter().map(ticked_column).collect::<Value>(),
+                "is_ticked": self.is_chosen(table),
+            })
+        };
+        catalog.iter().map(ticked_table).collect()
     }
 }
 
@@ -297,6 +304,8 @@ fn unmasked(typed: &str, earlier: &str, has_new_password: bool) -> String {
 
 #[cfg(test)]
 mod tests {
+    use highwater_api::build;
+
     use super::*;
 
     fn submit(draft: &mut Draft, step: Step, fields: &Value) {
@@ -325,12 +334,16 @@ mod tests {
     #[test]
     fn only_the_unticked_columns_of_ticked_tables_are_excluded() {
         let table = |name: &str| {
-            let column =
-                |own: &str| json!({ "argument": format!("{name}.{own}"), "is_key": own == "id" });
-            json!({ "argument": name, "columns": [column("id"), column("a"), column("b")] })
+            let column = |own: &str| {
+                build!(OfferedColumn { argument: format!("{name}.{own}"), is_key: own == "id" })
+            };
+            let columns = vec![column("id"), column("a"), column("b")];
+            build!(OfferedTable { argument: name.to_owned(), columns })
         };
+        let mut inspection = Outcome::default();
+        inspection.answer.tables = Some(Some(vec![table("s"), table("t")]));
         let mut draft = Draft::default();
-        assert!(draft.learn(&json!({ "tables": [table("s"), table("t")] })));
+        assert!(draft.learn(&inspection));
         submit(&mut draft, Step::Tables, &json!({ "t0": "on", "c0-1": "on" }));
         assert_eq!(json!(draft.source_request())["tables"], json!(["s"]));
         assert_eq!(json!(draft.source_request())["exclude_columns"], json!(["s.b"]));

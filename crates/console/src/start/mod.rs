@@ -12,11 +12,13 @@ use axum::http::Method;
 use axum::response::Response;
 use axum::routing::get;
 use highwater_access::{Operation, Resource};
+use highwater_control::error::CommandError;
 use highwater_pipeline::guided::{Action, Outcome};
 use serde_json::{Value, json};
 
 use super::Routes;
 use super::drafts::{self, Drafts};
+use super::render::merged;
 use super::visit::{Page, Visit};
 use draft::{Draft, Step};
 
@@ -36,6 +38,9 @@ pub(super) fn routes() -> Routes {
 fn is_allowed(visit: &Visit) -> bool {
     visit.pass.allows(Operation::ClusterAction, Resource::Cluster)
 }
+
+/// The outcome of an action, or the error that kept it from being performed.
+type Performed = Result<Arc<Outcome>, Value>;
 
 /// The outcome of a submission, as the page shows it.
 #[derive(Default)]
@@ -91,10 +96,14 @@ async fn submit(Extension(drafts): Extension<Arc<Drafts<Draft>>>, visit: Visit) 
         None if step == Step::Source => (drafts::new_id(&visit)?, Draft::default()),
         None => return Ok(render(&visit, "", &Draft::default(), noticed(EXPIRED))),
     };
+
     draft.read(step, &visit.fields, &visit.console.forms);
-    let result = advance(&visit, &mut draft).await;
-    if result["parts"].as_array().is_some_and(|parts| !parts.is_empty())
-        || result["is_created"] == true
+    let performed = advance(&visit, &mut draft).await;
+    let result = performed.as_ref().map_or(Value::Null, view);
+
+    let is_creation = step == Step::Destination && visit.field("action") == "create";
+    if let Some(Ok(outcome)) = &performed
+        && (has_parts(outcome) || is_creation && outcome.error.is_none())
     {
         drafts.remove(&id);
         let data = json!({ "result": result, "server": visit.origin() });
@@ -106,71 +115,97 @@ async fn submit(Extension(drafts): Extension<Arc<Drafts<Draft>>>, visit: Visit) 
     Ok(page)
 }
 
-/// Performs the action of the pressed button, and moves the draft to the step that comes next.
-async fn advance(visit: &Visit, draft: &mut Draft) -> Value {
-    match (draft.step, visit.field("action")) {
-        (Step::Tables, "back") => draft.step = Step::Source,
-        (Step::Destination, "back") => draft.step = Step::Tables,
-        (Step::Tables, _) if draft.has_no_table() => {
-            return json!({ "error": { "what": "No table is ticked. Tick at least one." } });
-        }
-        (Step::Source | Step::Tables, action) => {
-            let result = perform(visit, Action::Inspect, draft).await;
-            let is_reached = draft.learn(&result);
-            // The only fault so far is that no table is named, which the next step asks for.
-            if draft.step == Step::Source && result["table_names"].get(0).is_some() {
-                draft.step = Step::Tables;
-                return Value::Null;
-            }
-            draft.step = match draft.step {
-                Step::Source if !is_reached => Step::Source,
-                Step::Tables if action == "next" && result["error"].is_null() => Step::Destination,
-                _ => Step::Tables,
-            };
-            return if draft.step == Step::Destination { Value::Null } else { result };
-        }
-        (Step::Destination, "create") => {
-            let mut result = perform(visit, Action::Create, draft).await;
-            result["is_created"] = result["error"].is_null().into();
-            return result;
-        }
-        (Step::Destination, _) => return perform(visit, Action::Check, draft).await,
-    }
-    Value::Null
+/// Returns true if the action has left parts of a pipeline, even if it has failed.
+fn has_parts(outcome: &Outcome) -> bool {
+    outcome.answer.parts.as_ref().is_some_and(|parts| !parts.is_empty())
 }
 
-/// Performs an action on the draft. Returns the data for its page, with a failure as the member `error`.
-async fn perform(visit: &Visit, action: Action, draft: &Draft) -> Value {
+/// Performs the action of the pressed button, and moves the draft to the step that comes next.
+/// Returns the result, if that step shows it.
+async fn advance(visit: &Visit, draft: &mut Draft) -> Option<Performed> {
+    match (draft.step, visit.field("action")) {
+        (Step::Tables, "back") => {
+            draft.step = Step::Source;
+            None
+        }
+        (Step::Destination, "back") => {
+            draft.step = Step::Tables;
+            None
+        }
+        (Step::Tables, _) if draft.has_no_table() => {
+            Some(Err(json!({ "what": "No table is ticked. Tick at least one." })))
+        }
+        (Step::Source | Step::Tables, action) => inspect(visit, draft, action == "next").await,
+        (Step::Destination, "create") => Some(perform(visit, Action::Create, draft).await),
+        (Step::Destination, _) => Some(perform(visit, Action::Check, draft).await),
+    }
+}
+
+/// Checks the source, and moves the draft as far as the result allows.
+async fn inspect(visit: &Visit, draft: &mut Draft, wants_next: bool) -> Option<Performed> {
+    let outcome = match perform(visit, Action::Inspect, draft).await {
+        Ok(outcome) => outcome,
+        Err(error) => return Some(Err(error)),
+    };
+    let is_reached = draft.learn(&outcome);
+
+    match draft.step {
+        // The only fault so far is that no table is named, which the next step asks for.
+        Step::Source if !outcome.table_names.is_empty() => {
+            draft.step = Step::Tables;
+            return None;
+        }
+        Step::Source if is_reached => draft.step = Step::Tables,
+        Step::Tables if wants_next && outcome.error.is_none() => {
+            draft.step = Step::Destination;
+            return None;
+        }
+        _ => {}
+    }
+    Some(Ok(outcome))
+}
+
+async fn perform(visit: &Visit, action: Action, draft: &Draft) -> Performed {
     let request = if action == Action::Inspect { draft.source_request() } else { draft.request() };
     match visit.perform(action, &request).await {
-        Ok(outcome) => view(&outcome),
-        Err(failure) if failure.error.is_object() => json!({ "error": failure.error }),
-        Err(failure) => json!({ "error": { "what": failure.status.to_string() } }),
+        Ok(outcome) => Ok(outcome),
+        Err(failure) if failure.error.is_object() => Err(failure.error),
+        Err(failure) => Err(json!({ "what": failure.status.to_string() })),
     }
 }
 
-fn view(outcome: &Outcome) -> Value {
-    let mut page = json!(outcome.answer);
-    page["notes"] = json!(outcome.messages);
-    page["is_unconfirmed"] = outcome.is_unconfirmed.into();
-    page["table_names"] = json!(outcome.table_names);
-    for finding in page["findings"].as_array_mut().into_iter().flatten() {
+/// Returns the data for the page, with a failure as the member `error`.
+fn view(performed: &Performed) -> Value {
+    let outcome = match performed {
+        Ok(outcome) => outcome,
+        Err(error) => return json!({ "error": error }),
+    };
+
+    let mut findings = outcome.answer.findings.clone().unwrap_or_default();
+    for finding in &mut findings {
         // The subject is a connector that the user has not named yet.
         finding["subject"] = "Source database".into();
     }
 
-    if let Some(error) = &outcome.error {
-        let remedy = &error.details.remedy;
-        page["error"] = json!({
-            "code": error.code,
-            "what": error.what,
-            "kept": error.kept,
-            "is_unchanged": error.details.is_unchanged,
-            "do": remedy.form,
-            "command_do": remedy.command,
-            "sql": remedy.sql.join("\n"),
-            "lists_findings": error.details.lists_source_findings,
-        });
-    }
-    page
+    let adapted = json!({
+        "findings": findings,
+        "notes": outcome.messages,
+        "is_unconfirmed": outcome.is_unconfirmed,
+        "error": outcome.error.as_ref().map(error_view),
+    });
+    merged(json!(outcome.answer), adapted)
+}
+
+fn error_view(error: &CommandError) -> Value {
+    let remedy = &error.details.remedy;
+    json!({
+        "code": error.code,
+        "what": error.what,
+        "kept": error.kept,
+        "is_unchanged": error.details.is_unchanged,
+        "do": remedy.form,
+        "command_do": remedy.command,
+        "sql": remedy.sql.join("\n"),
+        "lists_findings": error.details.lists_source_findings,
+    })
 }

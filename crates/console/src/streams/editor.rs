@@ -4,7 +4,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use highwater_access::{Operation, Resource};
-use highwater_api::streams::{PreviewRecord, StreamPreview};
+use highwater_api::streams::{PreviewRecord, StreamPreview, StreamStatus};
 use highwater_api::topics::TopicList;
 use highwater_control::text::segment;
 use ring::digest::{SHA256, digest};
@@ -48,6 +48,11 @@ async fn trails(visit: &Visit) -> Vec<String> {
     described.filter(|trail| names.iter().any(|name| name == trail)).map(str::to_owned).collect()
 }
 
+/// Returns the number of the stream's connections to this server, if it is known.
+async fn connected_clients(visit: &Visit) -> Option<usize> {
+    visit.fetch::<StreamStatus>(&status(visit)).await.ok()?.connections
+}
+
 pub(super) async fn show(visit: Visit) -> Page {
     let stored = stored(&visit).await?;
     let mut form = StreamForm::of(&stored);
@@ -80,7 +85,7 @@ pub(super) async fn submit(visit: Visit) -> Page {
 
 /// Replaces the advice that the stream API gives its clients with advice for the form.
 fn for_form(mut failure: Failure) -> Failure {
-    let remedy = match failure.error["code"].as_str() {
+    let remedy = match failure.code() {
         Some("stream_exists") => Some("choose another name, or edit that stream"),
         Some("configuration_invalid") => Some("correct the form, and save again"),
         Some("trail_missing") => {
@@ -89,9 +94,10 @@ fn for_form(mut failure: Failure) -> Failure {
         Some("stream_name_invalid") => None,
         _ => return failure,
     };
+
     failure.error["kept"] = "nothing was changed".into();
     if let Some(remedy) = remedy {
-        failure.error["do"] = remedy.into();
+        failure.set_remedy(remedy);
     }
     failure
 }
@@ -182,7 +188,12 @@ impl Editor<'_> {
         let visit = self.visit;
         let code = failure.as_ref().map_or(StatusCode::OK, |it| it.status);
         let preview = self.preview().await;
-        let mut data = json!({
+
+        let is_new = self.stored.is_null();
+        let trails = if is_new { trails(visit).await } else { Vec::new() };
+        let clients = if is_new { None } else { connected_clients(visit).await };
+
+        let data = json!({
             "name": visit.param("name"),
             "form": self.form,
             "topic": self.topic(),
@@ -190,13 +201,10 @@ impl Editor<'_> {
             "may": permissions(visit),
             "preview": preview,
             "failure": failure.map(|it| it.error),
+            "trails": trails,
+            "changes": (!is_new).then(|| self.changes()),
+            "clients": clients,
         });
-        if self.stored.is_null() {
-            data["trails"] = trails(visit).await.into();
-        } else {
-            data["changes"] = self.changes();
-            data["clients"] = visit.get_part(&status(visit)).await["connections"].take();
-        }
         Ok(visit.page_with(code, "streams/form.html", &data))
     }
 }

@@ -16,6 +16,10 @@ const OPERATIONS: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "TRUNCATE", "DDL"];
 /// The form's name for the test `"isNull": false`.
 const NOT_NULL: &str = "notNull";
 
+/// The error for a mask that does not name exactly one table and one column.
+const SEVERAL_NAMES: &str =
+    "name one table and one column, or use * in a name; add a mask for each further column";
+
 /// Reads the numbered groups of fields `PREFIX.0.`, `PREFIX.1.` and so on, each of which has the
 /// field `required`.
 pub(super) fn groups<T>(
@@ -80,6 +84,7 @@ impl TestForm {
             operator @ ("in" | "notIn") => (operator, Operand.parse_list(value)?.into()),
             operator => (operator, Operand.parse(value)?),
         };
+
         let place = &mut conditions[plain(&Name.parse(column)?)][operator];
         if !place.is_null() {
             return Err(format!(
@@ -121,6 +126,7 @@ impl RuleForm {
             name: name.to_owned(),
             is_chosen: stored.iter().any(|it| it == name),
         };
+
         let mut tests = Vec::new();
         for (column, condition) in filter["where"].as_object().into_iter().flatten() {
             let operands = condition.as_object().into_iter().flatten();
@@ -246,12 +252,11 @@ impl MaskForm {
         }
 
         // A list would be one pattern that matches nothing, and so would hide nothing.
-        let one = |text: &str| {
-            match Name.parse_list(text)?.as_slice() {
+        let one = |text: &str| match Name.parse_list(text)?.as_slice() {
             [name] => Ok(name.clone()),
-            _ => Err("name one table and one column, or use * in a name; add a mask for each further column".to_owned()),
-        }
+            _ => Err(SEVERAL_NAMES.to_owned()),
         };
+
         let mut mask = json!({
             "table": one(if table.is_empty() { "*" } else { table })?,
             "column": one(column)?,
