@@ -2,6 +2,7 @@
 //! and they change nothing.
 //!
 //! - `overview`: the state of each connector, stream and pipeline.
+//! - `detailed_status`: a connector's status, decoded.
 //! - `file_terms`: remedies as lines of a pipeline's file.
 //! - `activity`: the sizes and changes of a source's tables. Only this part queries a database.
 //! - `sink_target`: a sink's target, and the progress of its tables.
@@ -11,6 +12,7 @@
 //!   according to the same offsets that the overview reports.
 
 mod activity;
+mod detailed_status;
 mod file_terms;
 pub mod full_log;
 mod overview;
@@ -27,6 +29,9 @@ pub use overview::delay_of;
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::detailed_status::{
+        ConnectorPart, DetailedStatus, PartDetails, ReportedError, SourceHold,
+    };
     pub use crate::file_terms::FileTerms;
     pub use crate::overview::{PipelineConditions, file_terms, pipeline_names};
 }

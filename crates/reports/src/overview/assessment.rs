@@ -1,14 +1,15 @@
 //! Derives a connector's one-word state and a one-sentence explanation from its status (rule U4).
 //! No I/O.
 
+use highwater_api::Received;
+use highwater_api::internal::ConnectorState;
 use highwater_api::overview::ConnectorHealth as State;
-use highwater_control::text::items;
 use highwater_control::units;
 use highwater_worker::ConnectorSummary;
 use jiff::Timestamp;
-use serde_json::Value;
 
 use super::history::Trend;
+use crate::detailed_status::{ConnectorPart, DetailedStatus, ReportedError};
 
 /// Time without a delivered record after which a running connector counts as idle, in milliseconds.
 const RECENT_MS: i64 = 15_000;
@@ -26,40 +27,30 @@ pub(super) struct ConnectorAssessment {
     pub(super) state: State,
     pub(super) sentence: String,
     pub(super) since: Option<String>,
-    /// The error that caused the state, as JSON with `code`, `what`, `kept` and `do`. Null if there
-    /// is no error.
-    pub(super) error: Value,
+    /// The error that caused the state.
+    pub(super) error: Option<Received<ReportedError>>,
 }
 
 /// Returns the current lag in seconds. A source's last measured lag is ignored once the source
 /// stops delivering records.
-pub(super) fn lag_seconds(connector: &ConnectorSummary, now: Timestamp) -> Option<f64> {
+pub(super) fn lag_seconds(
+    connector: &ConnectorSummary,
+    status: &DetailedStatus,
+    now: Timestamp,
+) -> Option<f64> {
     let is_current = |lag: &f64| {
         let limit_ms = if *lag < BEHIND_SECONDS { RECENT_MS } else { BUSY_MS };
-        connector.status["type"] == "sink" || has_delivered(connector, limit_ms, now)
+        status.is_sink() || has_delivered(connector, limit_ms, now)
     };
+
     let measured = connector.lag_ms.map(|ms| ms.max(0) as f64 / 1e3).filter(is_current);
-    let reported = facts(connector, "lag_seconds").filter_map(|it| it.parse().ok());
+    let reported = status.task_facts("lag_seconds").filter_map(|it| it.parse().ok());
     measured.or_else(|| reported.reduce(f64::max))
 }
 
-/// Returns each task's value for the entry `name` in the `facts` object of its status.
-pub(super) fn facts<'a>(
-    connector: &'a ConnectorSummary,
-    name: &'a str,
-) -> impl Iterator<Item = &'a str> {
-    let tasks = items(&connector.status["tasks"]).iter();
-    tasks.filter_map(move |task| task["highwater"]["facts"][name].as_str())
-}
-
-/// Returns the entry `name` in the `facts` of the connector itself.
-pub(super) fn own_fact<'a>(connector: &'a ConnectorSummary, name: &str) -> Option<&'a str> {
-    connector.status["connector"]["highwater"]["facts"][name].as_str()
-}
-
 /// Returns the warning of a sink whose unconfirmed records retention has deleted.
-pub(super) fn loss(connector: &ConnectorSummary) -> Option<String> {
-    let count = own_fact(connector, "records_lost")?;
+pub(super) fn loss(status: &DetailedStatus) -> Option<String> {
+    let count = status.connector.fact("records_lost")?;
     Some(format!(
         "retention has deleted up to {count} records that the destination has not confirmed"
     ))
@@ -79,7 +70,7 @@ fn only_skipping_at(connector: &ConnectorSummary, now: Timestamp) -> Option<i64>
 /// count as progress (rule U7).
 fn skipping(
     connector: &ConnectorSummary,
-    task: &Value,
+    task: &ConnectorPart,
     now: Timestamp,
 ) -> Option<ConnectorAssessment> {
     let is_recent = now.as_millisecond() - only_skipping_at(connector, now)? < RECENT_MS;
@@ -97,101 +88,111 @@ fn has_delivered(connector: &ConnectorSummary, within_ms: i64, now: Timestamp) -
 /// connector and its tasks.
 pub(super) fn decide(
     connector: &ConnectorSummary,
+    status: &DetailedStatus,
     trend: Trend,
     now: Timestamp,
 ) -> ConnectorAssessment {
-    let own = &connector.status["connector"];
-    let tasks = items(&connector.status["tasks"]);
+    let DetailedStatus { connector: own, tasks, .. } = status;
     // A task's verdict wins a tie, because it has the details.
     let troubled = tasks.iter().chain([own]).filter_map(|part| Some((trouble(part)?, part)));
     if let Some((state, part)) = troubled.min_by_key(|(state, _)| state.clone()) {
         let mut verdict = of_part(state, part);
-        if tasks.len() > 1 && part["id"].is_number() {
-            verdict.sentence = format!("Task {}: {}", part["id"], verdict.sentence);
+        if let Some(id) = part.id
+            && tasks.len() > 1
+        {
+            verdict.sentence = format!("Task {id}: {}", verdict.sentence);
         }
         return verdict;
     }
 
-    if let Some(task) = tasks.iter().find(|task| task["highwater"]["facts"]["filling"].is_string())
-    {
+    let Some(first_task) = tasks.first() else { return of_part(State::Waiting, own) };
+
+    if let Some(task) = tasks.iter().find(|task| task.fact("filling").is_some()) {
         let sentence = "Copying the existing rows as the source reads them".to_owned();
         return ConnectorAssessment { sentence, ..of_part(State::Snapshot, task) };
     }
 
-    let has_snapshot = |task: &&Value| {
-        let facts = &task["highwater"]["facts"];
-        facts["snapshot_table"].is_string() || facts["snapshot_paused"].is_string()
-    };
-    match (tasks.first(), tasks.iter().find(has_snapshot)) {
-        (None, _) => of_part(State::Waiting, own),
-        (_, Some(task)) => of_part(State::Snapshot, task),
-        (Some(task), _) if connector.records.is_none() => of_part(State::Remote, task),
-        (Some(task), _) if let Some(skipping) = skipping(connector, task, now) => skipping,
-        (Some(task), _) if let Some(since) = own_fact(connector, "silent_since") => {
-            let verdict = of_part(State::Waiting, task);
-            let sentence = format!(
-                "The source has sent nothing since {since}, and has not proved that it has nothing to send. {}",
-                verdict.sentence
-            );
-            ConnectorAssessment { sentence, since: Some(since.to_owned()), ..verdict }
-        }
-        (Some(task), _) if !has_delivered(connector, RECENT_MS, now) => {
-            let last = connector.last_record_ms.and_then(|at| Timestamp::from_millisecond(at).ok());
-            let verdict = of_part(State::Idle, task);
-            ConnectorAssessment {
-                since: last.map(|at| at.to_string()).or(verdict.since.clone()),
-                ..verdict
-            }
-        }
-        _ => moving(trend, lag_seconds(connector, now), lag_limit(connector)),
+    if let Some(task) = tasks.iter().find(|task| has_snapshot(task)) {
+        return of_part(State::Snapshot, task);
     }
+
+    if connector.records.is_none() {
+        return of_part(State::Remote, first_task);
+    }
+
+    if let Some(skipping) = skipping(connector, first_task, now) {
+        return skipping;
+    }
+
+    if let Some(since) = own.fact("silent_since") {
+        let verdict = of_part(State::Waiting, first_task);
+        let sentence = format!(
+            "The source has sent nothing since {since}, and has not proved that it has nothing to send. {}",
+            verdict.sentence
+        );
+        return ConnectorAssessment { sentence, since: Some(since.to_owned()), ..verdict };
+    }
+
+    if !has_delivered(connector, RECENT_MS, now) {
+        let last = connector.last_record_ms.and_then(|at| Timestamp::from_millisecond(at).ok());
+        let mut verdict = of_part(State::Idle, first_task);
+        if let Some(last) = last {
+            verdict.since = Some(last.to_string());
+        }
+        return verdict;
+    }
+
+    moving(trend, lag_seconds(connector, status, now), lag_limit(status))
+}
+
+fn has_snapshot(task: &ConnectorPart) -> bool {
+    task.fact("snapshot_table").is_some() || task.fact("snapshot_paused").is_some()
 }
 
 /// Returns the state of a connector or task that is failed, stopped, paused, blocked or waiting.
 /// Returns `None` if it runs normally.
-fn trouble(part: &Value) -> Option<State> {
-    let own = &part["highwater"];
-    match part["state"].as_str()? {
-        "FAILED" => Some(State::Failed),
-        "STOPPED" => Some(State::Stopped),
-        "PAUSED" => Some(State::Paused),
-        _ if own["unknown"] == true => Some(State::Remote),
-        _ if own["blocked"].is_object() || own["error"]["code"] == "LOG_NO_SPACE" => {
-            Some(State::Blocked)
-        }
-        _ if own["unconfirmed_since"].is_string() => Some(State::Waiting),
-        // A task that keeps failing is RUNNING for a moment after each restart.
-        "RUNNING" if own["restarts"].as_u64().unwrap_or(0) < 2 => None,
+fn trouble(part: &ConnectorPart) -> Option<State> {
+    let details = &part.details;
+    let code = details.error.as_ref().and_then(|error| error.body.code.as_deref());
+
+    match part.state.as_ref()? {
+        ConnectorState::Failed => Some(State::Failed),
+        ConnectorState::Stopped => Some(State::Stopped),
+        ConnectorState::Paused => Some(State::Paused),
+        _ if details.unknown => Some(State::Remote),
+        _ if details.blocked.is_some() || code == Some("LOG_NO_SPACE") => Some(State::Blocked),
+        _ if details.unconfirmed_since.is_none() && part.runs_steadily() => None,
         _ => Some(State::Waiting),
     }
 }
 
-fn of_part(state: State, part: &Value) -> ConnectorAssessment {
-    let own = &part["highwater"];
-    let cause = [&own["blocked"], &own["error"]].into_iter().find(|it| it.is_object());
-    let cause = cause.unwrap_or(&Value::Null);
-    let sentence = match (&state, cause["what"].as_str()) {
+fn of_part(state: State, part: &ConnectorPart) -> ConnectorAssessment {
+    let details = &part.details;
+    let activity = details.activity.as_deref();
+    let error = details.blocked.as_ref().or(details.error.as_ref());
+    let cause = error.map(|error| error.body.clone()).unwrap_or_default();
+
+    let sentence = match (&state, cause.what.as_deref()) {
         // The activity has the reason, such as the target's last error, and ends with the cause.
-        (State::Blocked, Some(what)) if cause["code"] == "TASK_STANDS_STILL" => {
-            let reason = own["error"]["what"].as_str().map(|reason| format!("{what}: {reason}"));
-            capitalized(reason.as_deref().or(own["activity"].as_str()).unwrap_or(what))
+        (State::Blocked, Some(what)) if cause.code.as_deref() == Some("TASK_STANDS_STILL") => {
+            match details.error.as_ref().and_then(|error| error.body.what.as_deref()) {
+                Some(reason) => capitalized(&format!("{what}: {reason}")),
+                None => capitalized(activity.unwrap_or(what)),
+            }
         }
         (State::Failed | State::Blocked, Some(what)) => capitalized(what),
         (State::Waiting, Some(what)) => format!("Retrying: {what}"),
-        _ => capitalized(own["activity"].as_str().unwrap_or("The state is unknown")),
+        _ => capitalized(activity.unwrap_or("The state is unknown")),
     };
-    let since = [&cause["since"], &own["unconfirmed_since"], &own["since"]];
-    ConnectorAssessment {
-        state,
-        sentence,
-        since: since.into_iter().find_map(Value::as_str).map(str::to_owned),
-        error: cause.clone(),
-    }
+
+    let since =
+        cause.since.as_ref().or(details.unconfirmed_since.as_ref()).or(details.since.as_ref());
+    ConnectorAssessment { state, sentence, since: since.cloned(), error: error.cloned() }
 }
 
 /// Returns the lag at which a connector is behind. The pause between a source's polls is no backlog.
-fn lag_limit(connector: &ConnectorSummary) -> f64 {
-    let expected = facts(connector, "expected_lag_seconds").filter_map(|it| it.parse().ok());
+fn lag_limit(status: &DetailedStatus) -> f64 {
+    let expected = status.task_facts("expected_lag_seconds").filter_map(|it| it.parse().ok());
     BEHIND_SECONDS + expected.fold(0.0, f64::max)
 }
 
@@ -207,10 +208,11 @@ fn moving(trend: Trend, lag: Option<f64>, limit: f64) -> ConnectorAssessment {
         (Some(_), Some(_)) => (State::Behind, "; the lag is not shrinking".to_owned()),
         (Some(_), None) => (State::Behind, "; the trend is not known yet".to_owned()),
     };
+
     let pace = pace.unwrap_or_default();
     let behind = behind.unwrap_or_default();
     let sentence = format!("Delivering records{pace}{behind}{outlook}");
-    ConnectorAssessment { state, sentence, since: None, error: Value::Null }
+    ConnectorAssessment { state, sentence, since: None, error: None }
 }
 
 /// Capitalizes a plain first word. Names such as `public.orders` keep their spelling.
@@ -224,7 +226,7 @@ fn capitalized(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -241,6 +243,10 @@ mod tests {
     fn connector(state: &str, tasks: &[Value]) -> ConnectorSummary {
         let status = json!({ "type": "source", "connector": { "state": state }, "tasks": tasks });
         ConnectorSummary { status, records: Some(7), ..ConnectorSummary::default() }
+    }
+
+    fn assess(connector: &ConnectorSummary, trend: Trend, now: Timestamp) -> ConnectorAssessment {
+        decide(connector, &DetailedStatus::of(&connector.status), trend, now)
     }
 
     #[test]
@@ -267,11 +273,11 @@ mod tests {
         ];
         for (state, task, expected) in cases {
             let verdict =
-                decide(&connector(state, &[running(), task.clone()]), Trend::default(), NOW);
+                assess(&connector(state, &[running(), task.clone()]), Trend::default(), NOW);
             assert_eq!(verdict.state, expected, "{state} {task}");
         }
 
-        let state = |connector| decide(&connector, Trend::default(), NOW).state;
+        let state = |connector| assess(&connector, Trend::default(), NOW).state;
         assert_eq!(state(connector("STOPPED", &[])), State::Stopped);
         assert_eq!(state(connector("RUNNING", &[])), State::Waiting);
         let remote = ConnectorSummary { records: None, ..connector("RUNNING", &[running()]) };
@@ -284,7 +290,7 @@ mod tests {
             let own = json!({ "facts": { "lag_seconds": lag, "expected_lag_seconds": "31" } });
             let mut source = connector("RUNNING", &[part("RUNNING", own)]);
             source.last_record_ms = Some(NOW.as_millisecond());
-            assert_eq!(decide(&source, Trend::default(), NOW).state, state);
+            assert_eq!(assess(&source, Trend::default(), NOW).state, state);
         }
     }
 
@@ -292,7 +298,7 @@ mod tests {
     fn a_silent_source_is_not_idle() {
         let mut silent = connector("RUNNING", &[running()]);
         silent.status["connector"]["highwater"] = json!({ "facts": { "silent_since": "then" } });
-        let verdict = decide(&silent, Trend::default(), NOW);
+        let verdict = assess(&silent, Trend::default(), NOW);
         assert_eq!((verdict.state, verdict.since.as_deref()), (State::Waiting, Some("then")));
     }
 
@@ -312,7 +318,7 @@ mod tests {
                 last_written_ms: written_ago.map(time),
                 ..connector("RUNNING", &[running()])
             };
-            let found = decide(&connector, Trend::default(), NOW);
+            let found = assess(&connector, Trend::default(), NOW);
             assert_eq!((found.state, found.sentence.starts_with("Skipping")), (state, is_reported));
         }
     }
@@ -321,9 +327,9 @@ mod tests {
     fn a_failure_names_its_task_cause_and_time() {
         let error = json!({ "code": "X", "what": "public.t is gone" });
         let failed = part("FAILED", json!({ "error": error, "since": "then" }));
-        let verdict = decide(&connector("RUNNING", &[running(), failed]), Trend::default(), NOW);
+        let verdict = assess(&connector("RUNNING", &[running(), failed]), Trend::default(), NOW);
         assert_eq!(verdict.sentence, "Task 1: public.t is gone");
-        assert_eq!((verdict.since.as_deref(), verdict.error), (Some("then"), error));
+        assert_eq!((verdict.since.as_deref(), verdict.error.unwrap().json), (Some("then"), error));
     }
 
     #[test]
@@ -334,8 +340,9 @@ mod tests {
                 lag_ms: Some(lag_ms),
                 ..connector("RUNNING", &[running()])
             };
-            let verdict = decide(&connector, Trend { rate: Some(1204.0), lag_slope }, NOW);
-            (verdict.state, verdict.sentence, lag_seconds(&connector, NOW))
+            let verdict = assess(&connector, Trend { rate: Some(1204.0), lag_slope }, NOW);
+            let status = DetailedStatus::of(&connector.status);
+            (verdict.state, verdict.sentence, lag_seconds(&connector, &status, NOW))
         };
         let text = |rest| format!("Delivering records at 1,204/s, {rest}");
         assert_eq!(decided(100, 40, None), (State::Moving, text("40 ms behind"), Some(0.04)));

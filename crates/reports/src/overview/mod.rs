@@ -22,6 +22,7 @@ use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session, sees_whole_pipelines};
 use highwater_api::build;
+use highwater_api::internal::ConnectorState;
 use highwater_api::overview::{
     ConnectorHealth, ConnectorKind, ConnectorOverview, Hold, LogOverview, PipelineOverview,
     ServerOverview, StateChange,
@@ -30,16 +31,15 @@ use highwater_api::problem::ErrorObject;
 use highwater_api::snapshots::StaleTable;
 use highwater_api::streams::StreamStatus;
 use highwater_control::cluster::Cluster;
-use highwater_control::text::{items, plain};
 use highwater_kafka::Bootstrap;
 use highwater_streams::Streams;
 use highwater_worker::{ConnectorSummary, Worker};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use serde_json::Value;
 
 use super::sink_target::has_incomplete_copy;
 use crate::EmbeddedLog;
+use crate::detailed_status::DetailedStatus;
 use crate::file_terms::FileTerms;
 use crate::response::connector_not_found;
 use assessment::ConnectorAssessment;
@@ -218,17 +218,15 @@ async fn connector(
 
 /// Returns a connector's state, such as `stopped`, if it may not have delivered the latest changes.
 pub fn delay_of(connector: &ConnectorSummary) -> Option<String> {
-    let state = assessment::decide(connector, history::Trend::default(), Timestamp::now()).state;
+    let status = DetailedStatus::of(&connector.status);
+    let state =
+        assessment::decide(connector, &status, history::Trend::default(), Timestamp::now()).state;
     (!state.is_well()).then(|| state.to_string())
 }
 
-/// Converts an entry of a task's status.
-fn stale_table(entry: &Value) -> StaleTable {
-    build!(StaleTable { table: plain(&entry["table"]), reason: plain(&entry["reason"]) })
-}
-
-fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
-    Sample { at, records: connector.records, lag_seconds: assessment::lag_seconds(connector, at) }
+fn sample_of(connector: &ConnectorSummary, status: &DetailedStatus, at: Timestamp) -> Sample {
+    let lag_seconds = assessment::lag_seconds(connector, status, at);
+    Sample { at, records: connector.records, lag_seconds }
 }
 
 impl Overview {
@@ -252,13 +250,15 @@ impl Overview {
         let mut previous = std::mem::take(&mut *histories);
         for connector in connectors {
             let mut history = previous.remove(&connector.name).unwrap_or_else(|| History::new(now));
-            let sample = sample_of(&connector, now);
+            let status = DetailedStatus::of(&connector.status);
+            let sample = sample_of(&connector, &status, now);
             let ConnectorAssessment { state, sentence, error, .. } =
-                assessment::decide(&connector, history.trend(&sample), now);
+                assessment::decide(&connector, &status, history.trend(&sample), now);
+
             history.note(build!(StateChange {
                 at: format!("{now:.0}"),
                 state: if state.is_well() { "running".to_owned() } else { state.to_string() },
-                code: error["code"].as_str().map(str::to_owned),
+                code: error.and_then(|error| error.body.code),
                 sentence
             }));
             history.add(sample);
@@ -273,39 +273,40 @@ impl Overview {
         files: &[FileTerms],
         now: Timestamp,
     ) -> ConnectorOverview {
-        let sample = sample_of(connector, now);
+        let status = DetailedStatus::of(&connector.status);
+        let own = &status.connector;
+        let sample = sample_of(connector, &status, now);
         let trend = self.histories.lock().get(&connector.name).map(|it| it.trend(&sample));
-        let verdict = assessment::decide(connector, trend.unwrap_or_default(), now);
-        let own = &connector.status["connector"];
+        let verdict = assessment::decide(connector, &status, trend.unwrap_or_default(), now);
+
         // The numbers of a source that cannot be reached are from before the error.
-        let is_retrying = verdict.state == ConnectorHealth::Waiting && verdict.error.is_object();
-        let hold = &own["highwater"]["hold"];
-        let hold = if is_retrying && hold["pressing"] != true { &Value::Null } else { hold };
+        let is_retrying = verdict.state == ConnectorHealth::Waiting && verdict.error.is_some();
+        let hold = own.details.hold.as_ref().filter(|hold| hold.body.pressing || !is_retrying);
+        let held_bytes = hold.and_then(|hold| hold.body.facts.get("behind_bytes")?.as_str());
+
         // A task that is not reading reports stale facts, whereas the source's retention is still
         // measured.
         let is_reading =
             verdict.state == ConnectorHealth::Behind || verdict.state > ConnectorHealth::Paused;
-        let behind = assessment::facts(connector, "behind_bytes").next().filter(|_| is_reading);
-        let warnings = assessment::facts(connector, "warnings").flat_map(str::lines);
-        let tasks = items(&connector.status["tasks"]).iter();
-        let stale: Vec<_> = tasks
-            .flat_map(|task| items(&task["highwater"]["stale_tables"]))
-            .map(stale_table)
-            .collect();
-        let dead_letters = &own["highwater"]["dead_letters"];
-        let is_incomplete = has_incomplete_copy(connector);
-        let loss = assessment::loss(connector);
+        let reported_bytes = if is_reading { status.task_fact("behind_bytes") } else { None };
+
+        let warnings = status.task_facts("warnings").flat_map(str::lines);
+        let stale: Vec<StaleTable> = status.stale_tables().cloned().collect();
+        let dead_letters = own.details.dead_letters.clone();
+        let is_incomplete = has_incomplete_copy(&status);
+        let loss = assessment::loss(&status);
         let lacks_records = loss.is_some()
             || !stale.is_empty()
             || is_incomplete
-            || dead_letters.as_str().is_some_and(|it| it != "0");
+            || dead_letters.as_deref().is_some_and(|count| count != "0");
         let audit =
             self.worker.audit(&connector.name).and_then(|it| audit::audit_overview(&it, now));
+
         // The time is measured at intervals, and perhaps by another server.
         let differs = ["receiver_differs", "missed_changes", "history_incomplete"]
             .iter()
-            .any(|name| assessment::facts(connector, name).next().is_some());
-        let time = |fact| if differs { None } else { assessment::own_fact(connector, fact) };
+            .any(|name| status.task_fact(name).is_some());
+        let time = |fact| if differs { None } else { own.fact(fact) };
         let fresh_until = time("complete_until").or_else(|| time("delivered_until"));
         let sentence = match time("complete_until") {
             Some(time) if verdict.state == ConnectorHealth::Idle && !lacks_records => {
@@ -316,28 +317,29 @@ impl Overview {
 
         let mut entry = build!(ConnectorOverview {
             name: connector.name.clone(),
-            kind: connector.status["type"].as_str().map_or(ConnectorKind::Unknown, Into::into),
+            kind: status.kind.clone().unwrap_or(ConnectorKind::Unknown),
             class: connector.class.clone(),
             state: verdict.state,
             sentence,
-            at_rest: matches!(own["state"].as_str(), Some("PAUSED" | "STOPPED")),
+            at_rest: own.state.as_ref().is_some_and(ConnectorState::is_inactive),
             since: verdict.since,
             fresh_until: fresh_until.map(str::to_owned),
-            error: verdict.error.as_object().map(ErrorObject::of),
+            error: verdict.error.map(|error| ErrorObject::of(error.json)),
             warnings: warnings.map(str::to_owned).chain(loss).collect(),
             stale_tables: Some(stale),
             incomplete_copy: Some(is_incomplete),
             audit,
             rate: trend.and_then(|it| it.rate),
             lag_seconds: sample.lag_seconds,
-            lag_bytes: behind.or(hold["facts"]["behind_bytes"].as_str()).map(str::to_owned),
+            lag_bytes: reported_bytes.or(held_bytes).map(str::to_owned),
             lag_records: connector.lag_records.map(|it| it.to_string()),
             records: connector.records.map(|it| it.to_string()),
             skipped: connector.skipped.to_string(),
-            hold: Hold::of(hold),
-            dead_letters: dead_letters.as_str().map(str::to_owned),
+            hold: hold.and_then(|hold| Hold::of(&hold.json)),
+            dead_letters,
             dead_letter_topic: connector.dead_letter_topic.clone()
         });
+
         files.iter().for_each(|file| file.reword(&mut entry));
         entry.needs_attention =
             pipelines::connector_concerns(&entry).iter().any(|it| it.needs_attention);

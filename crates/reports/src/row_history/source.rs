@@ -6,12 +6,12 @@ use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::{Routing, TableDescription, name_parts, schema_topic};
 use highwater_control::cluster::Cluster;
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::text::{items, plain};
 use highwater_kafka::{ErrorCode, TopicDescription};
 use highwater_worker::{ConnectorSummary, RecordLayout, Worker};
 
 use super::table::{Table, find_name};
 use super::unavailable;
+use crate::detailed_status::DetailedStatus;
 use crate::overview::delay_of;
 
 /// Reads the table descriptions in a schema topic, oldest first.
@@ -84,9 +84,8 @@ pub(super) struct Writer {
 
 impl Writer {
     fn new(connector: &ConnectorSummary, layout: RecordLayout) -> Self {
-        let tasks = items(&connector.status["tasks"]).iter();
-        let stale = tasks.flat_map(|task| items(&task["highwater"]["stale_tables"]));
-        let stale_tables = stale.map(|entry| plain(&entry["table"])).collect();
+        let status = DetailedStatus::of(&connector.status);
+        let stale_tables = status.stale_tables().map(|stale| stale.table.clone()).collect();
         Self { delay: delay_of(connector), stale_tables, layout }
     }
 }

@@ -33,6 +33,7 @@ use highwater_kafka::Bootstrap;
 use highwater_worker::{ConnectorSummary, Feed, SinkInputs, Worker};
 
 use self::place::SinkKind;
+use crate::detailed_status::DetailedStatus;
 use crate::overview::audit::table_audits;
 use crate::response::{connector_not_found, http_error};
 use backlog::Backlog;
@@ -183,12 +184,14 @@ impl Targets {
         // The trail is read after the source's state, so it has the marks of every finished snapshot.
         let unconfirmed = backlog.update(&self.cluster, trail, &position).await?;
         // The sink's status is read last, so it has the defects of every confirmed record.
-        let [source, sink] = [source, &sink.name].map(|name| self.worker.summary(name));
+        let [source, sink] = [source, &sink.name]
+            .map(|name| DetailedStatus::of(&self.worker.summary(name).unwrap_or_default().status));
+
         Ok(Replication {
             position,
             unconfirmed,
-            source: source.unwrap_or_default(),
-            sink: sink.unwrap_or_default(),
+            source,
+            sink,
             reroutes: inputs.reroutes,
             began_at_end: progress::begins_at_end(&inputs.settings.resolved),
         })

@@ -5,14 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use highwater_api::snapshots::{SnapshotState, StaleTable, TableSnapshot};
 pub(super) use highwater_api::target::TableState as State;
 use highwater_cdc::baseline::ReadState;
 use highwater_control::kind::{Settings, setting};
-use highwater_control::text::items;
-use highwater_worker::{ConnectorSummary, TrailPosition};
-use serde_json::Value;
+use highwater_worker::TrailPosition;
+use serde::Deserialize;
 
 use super::backlog::Unconfirmed;
+use crate::detailed_status::{ConnectorPart, DetailedStatus};
 
 const INCOMPLETE: &str = "The sink reports that the copy is incomplete.";
 
@@ -52,34 +53,27 @@ pub(super) fn begins_at_end(sink: &Settings) -> bool {
 pub(super) struct Replication {
     pub(super) position: TrailPosition,
     pub(super) unconfirmed: Unconfirmed,
-    pub(super) source: ConnectorSummary,
-    pub(super) sink: ConnectorSummary,
+    pub(super) source: DetailedStatus,
+    pub(super) sink: DetailedStatus,
     /// Whether a transform of the sink can drop records.
     pub(super) reroutes: bool,
     pub(super) began_at_end: bool,
 }
 
-fn tasks(connector: &ConnectorSummary) -> &[Value] {
-    items(&connector.status["tasks"])
-}
-
-fn fact<'a>(connector: &'a ConnectorSummary, name: &str) -> Option<&'a str> {
-    tasks(connector).iter().find_map(|task| task["highwater"]["facts"][name].as_str())
+/// The part of a source's `snapshot` report that lists its tables.
+#[derive(Default, Deserialize)]
+struct ReportedSnapshots {
+    tables: Vec<TableSnapshot>,
 }
 
 /// Returns true if all tasks run, and none retries or waits for its target.
-fn is_running(connector: &ConnectorSummary) -> bool {
-    let is_well = |task: &Value| {
-        let own = &task["highwater"];
-        task["state"] == "RUNNING"
-            && own["restarts"].as_u64().unwrap_or(0) < 2
-            && ["blocked", "unconfirmed_since"].iter().all(|key| own[key].is_null())
+fn is_running(connector: &DetailedStatus) -> bool {
+    let is_well = |task: &ConnectorPart| {
+        task.runs_steadily()
+            && task.details.blocked.is_none()
+            && task.details.unconfirmed_since.is_none()
     };
-    !tasks(connector).is_empty() && tasks(connector).iter().all(is_well)
-}
-
-fn by_table<'a>(entries: impl Iterator<Item = &'a Value>) -> BTreeMap<&'a str, &'a Value> {
-    entries.filter_map(|entry| Some((entry["table"].as_str()?, entry))).collect()
+    !connector.tasks.is_empty() && connector.tasks.iter().all(is_well)
 }
 
 /// The tables whose copies a sink reports as incomplete.
@@ -92,16 +86,16 @@ struct Defects<'a> {
 }
 
 impl<'a> Defects<'a> {
-    fn of(sink: &'a ConnectorSummary) -> Self {
-        match fact(sink, "tables_incomplete").or_else(|| fact(sink, "copies_incomplete")) {
+    fn of(sink: &'a DetailedStatus) -> Self {
+        match sink.task_fact("tables_incomplete").or_else(|| sink.task_fact("copies_incomplete")) {
             Some(list) => Self { names: list.split(", ").collect(), has_more: false },
             None => Self::of_sql_sink_0_3(sink),
         }
     }
 
     /// Reads the warning of a worker of release 0.3.0, which names one table and counts the others.
-    fn of_sql_sink_0_3(sink: &'a ConnectorSummary) -> Self {
-        let warnings = fact(sink, "warnings").unwrap_or_default().lines();
+    fn of_sql_sink_0_3(sink: &'a DetailedStatus) -> Self {
+        let warnings = sink.task_fact("warnings").unwrap_or_default().lines();
         let mut warnings = warnings.filter_map(|line| line.strip_prefix("table "));
         let Some(warning) = warnings.find(|line| line.contains("; check the copy with")) else {
             return Self::default();
@@ -110,7 +104,7 @@ impl<'a> Defects<'a> {
             [" was dropped in the target", " may have wrong or", " has changes that could"];
         let name = causes.iter().find_map(|cause| Some(warning.split_once(cause)?.0));
         let recreated =
-            fact(sink, "tables_recreated").into_iter().flat_map(|list| list.split(", "));
+            sink.task_fact("tables_recreated").into_iter().flat_map(|list| list.split(", "));
         Self {
             names: name.into_iter().chain(recreated).collect(),
             has_more: name.is_none() || warning.contains(" more tables are incomplete)"),
@@ -119,7 +113,7 @@ impl<'a> Defects<'a> {
 }
 
 /// Returns true if a sink reports that its copy of a table differs from the source.
-pub(crate) fn has_incomplete_copy(sink: &ConnectorSummary) -> bool {
+pub(crate) fn has_incomplete_copy(sink: &DetailedStatus) -> bool {
     Defects::of(sink) != Defects::default()
 }
 
@@ -138,36 +132,45 @@ impl Subject<'_> {
 impl Replication {
     /// Returns the progress of each subject.
     pub(super) fn progress(&self, subjects: &[Subject<'_>]) -> Vec<Progress> {
-        let snapshots = by_table(items(&self.position.snapshots["tables"]).iter());
-        let stale = tasks(&self.source).iter().map(|task| &task["highwater"]["stale_tables"]);
-        let stale = by_table(stale.flat_map(items));
+        let report = ReportedSnapshots::deserialize(&self.position.snapshots).unwrap_or_default();
+        let snapshots: BTreeMap<_, _> =
+            report.tables.iter().map(|it| (it.table.as_str(), it)).collect();
+        let stale: BTreeMap<_, _> =
+            self.source.stale_tables().map(|it| (it.table.as_str(), it)).collect();
+
         let defects = Defects::of(&self.sink);
         let is_listed = |name: &&str| subjects.iter().any(|subject| subject.is_named(name));
         let settled = self.settled(defects.has_more || !defects.names.iter().all(is_listed));
+
         let decide = |subject: &Subject<'_>| {
-            let entry = |list: &BTreeMap<&str, &Value>| {
-                list.get(subject.table).map_or(Value::Null, |entry| (*entry).clone())
-            };
-            self.unfinished(subject.table, &entry(&snapshots), &entry(&stale)).unwrap_or_else(
-                || match defects.names.iter().any(|name| subject.is_named(name)) {
-                    _ if self.lists("tables_unfilled", subject.table) => {
-                        Progress::because(State::Stale, UNFILLED)
-                    }
-                    true => Progress::because(State::Stale, INCOMPLETE),
-                    false => settled.clone(),
-                },
-            )
+            let table = subject.table;
+            let unfinished =
+                self.unfinished(table, snapshots.get(table).copied(), stale.get(table).copied());
+            if let Some(progress) = unfinished {
+                progress
+            } else if self.lists("tables_unfilled", table) {
+                Progress::because(State::Stale, UNFILLED)
+            } else if defects.names.iter().any(|name| subject.is_named(name)) {
+                Progress::because(State::Stale, INCOMPLETE)
+            } else {
+                settled.clone()
+            }
         };
         subjects.iter().map(decide).collect()
     }
 
     /// Returns true if one of the sink's facts is a list that has this table.
     pub(super) fn lists(&self, name: &str, table: &str) -> bool {
-        fact(&self.sink, name).is_some_and(|list| list.split(", ").any(|own| own == table))
+        self.sink.task_fact(name).is_some_and(|list| list.split(", ").any(|own| own == table))
     }
 
     /// Returns the progress of a table whose current rows have not all reached the target.
-    fn unfinished(&self, table: &str, snapshot: &Value, stale: &Value) -> Option<Progress> {
+    fn unfinished(
+        &self,
+        table: &str,
+        snapshot: Option<&TableSnapshot>,
+        stale: Option<&StaleTable>,
+    ) -> Option<Progress> {
         let Some(captured) = &self.position.captured.tables else {
             return Some(Progress::because(
                 State::Waiting,
@@ -184,13 +187,15 @@ impl Replication {
 
         let pending = self.unconfirmed.tables.get(table);
         let rows_unconfirmed = pending.filter(|it| it.rows > 0).map(|it| it.rows.to_string());
-        let state = snapshot["state"].as_str().unwrap_or_default();
-        let is_read = fact(&self.source, "snapshot_table") == Some(table);
-        let is_queued = *read == ReadState::Snapshot || matches!(state, "reading" | "waiting");
-        if is_queued && (is_read || state == "reading") && is_running(&self.source) {
-            let number = |name| fact(&self.source, name).filter(|_| is_read);
+        let state = snapshot.map(|it| it.state.clone()).unwrap_or_default();
+        let is_read = self.source.task_fact("snapshot_table") == Some(table);
+        let is_queued = *read == ReadState::Snapshot || state.is_open();
+
+        if is_queued && (is_read || state == SnapshotState::Reading) && is_running(&self.source) {
+            let number = |name| if is_read { self.source.task_fact(name) } else { None };
+            let reported_rows = snapshot.and_then(|it| it.rows.as_deref());
             return Some(Progress {
-                rows_read: number("snapshot_rows").or(snapshot["rows"].as_str()).map(str::to_owned),
+                rows_read: number("snapshot_rows").or(reported_rows).map(str::to_owned),
                 rows_estimate: number("snapshot_rows_estimate").map(str::to_owned),
                 rows_unconfirmed,
                 ..self.copying(true)
@@ -202,11 +207,11 @@ impl Replication {
             return Some(Progress { rows_unconfirmed, ..waiting });
         }
 
-        let reason = stale["reason"].as_str().or(snapshot["reason"].as_str());
-        if stale.is_object()
+        let reason = stale.map(|it| it.reason.as_str()).or_else(|| snapshot?.reason.as_deref());
+        if stale.is_some()
             || *read == ReadState::Stale
-            || matches!(state, "stale" | "failed")
-            || state == "cancelled" && reason.is_some()
+            || matches!(state, SnapshotState::Stale | SnapshotState::Failed)
+            || state == SnapshotState::Cancelled && reason.is_some()
         {
             let reason = reason.unwrap_or("it changed without row events");
             return Some(Progress::because(State::Stale, format!("The source reports: {reason}.")));
@@ -227,19 +232,19 @@ impl Replication {
         if self.position.confirmed.is_none() {
             return Progress::because(State::Waiting, "The target has not confirmed any record.");
         }
-        if fact(&self.sink, "history_incomplete").is_some() {
+        if self.sink.task_fact("history_incomplete").is_some() {
             let reason = "Retention had deleted changes before the sink started.";
             return Progress::because(State::Stale, reason);
         }
 
         // The offset outlives a change of the target, until the sink reads that target's checkpoint.
         // A task that has failed or is restarted reports no facts, and so none of its defects.
-        let is_connected = fact(&self.sink, "rows_written").is_some();
+        let is_connected = self.sink.task_fact("rows_written").is_some();
         let doubts = [
             (!is_connected, "The sink is not connected to its target."),
             (self.position.has_skipped, "The sink's position was moved past some records."),
             (has_unnamed_defects, "The sink reports incomplete tables without naming all."),
-            (fact(&self.sink, "rows_waiting").is_some(), "Some rows violate a unique index."),
+            (self.sink.task_fact("rows_waiting").is_some(), "Some rows violate a unique index."),
             (self.reroutes, "A transform of the sink can drop or reroute records."),
         ];
         let doubt = doubts.into_iter().find_map(|(applies, doubt)| applies.then_some(doubt));
@@ -266,17 +271,17 @@ impl Replication {
 #[cfg(test)]
 mod tests {
     use highwater_cdc::baseline::SourceTables;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::super::backlog::PendingCopy;
     use super::*;
 
-    fn connector(state: &str, facts: Value) -> ConnectorSummary {
-        let status = json!({ "tasks": [{ "state": state, "highwater": { "facts": facts } }] });
-        ConnectorSummary { status, ..ConnectorSummary::default() }
+    fn connector(state: &str, facts: Value) -> DetailedStatus {
+        let task = json!({ "state": state, "highwater": { "facts": facts } });
+        DetailedStatus::of(&json!({ "tasks": [task] }))
     }
 
-    fn sink_with(fact: &str, value: &str) -> ConnectorSummary {
+    fn sink_with(fact: &str, value: &str) -> DetailedStatus {
         connector("RUNNING", json!({ "rows_written": "0", fact: value }))
     }
 
@@ -321,8 +326,7 @@ mod tests {
         assert_eq!(states(|it| it.unconfirmed.doubt = Some("")), [Unknown, Unknown]);
         assert_eq!(states(|it| it.position.has_skipped = true), [Unknown, Unknown]);
         assert_eq!(states(|it| it.sink = connector("RUNNING", json!({}))), [Unknown, Unknown]);
-        let failed =
-            ConnectorSummary { last_written_ms: Some(1), ..connector("FAILED", json!({})) };
+        let failed = connector("FAILED", json!({}));
         assert_eq!(states(|it| it.sink = failed), [Unknown, Unknown]);
         assert_eq!(states(|it| it.source = connector("PAUSED", json!({}))), [Copied, Copied]);
         assert_eq!(states(|it| it.began_at_end = true), [State::ChangesOnly, State::ChangesOnly]);
