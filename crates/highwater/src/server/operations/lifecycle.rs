@@ -13,12 +13,13 @@ use axum::{Json, Router};
 use highwater_access::{Operation, Resource, sees_row_data};
 use highwater_api::lifecycle::{DeleteRequest, FileRequest, PipelinePlan};
 use highwater_control::error::{CommandError, Exit, within};
+use highwater_control::internal::ConnectorState;
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
 use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::internal::{export_for_team, store_cutover_state, with_log_inspector};
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
-use highwater_reports::internal::FileTerms;
+use highwater_reports::internal::{ConnectorPart, FileTerms};
 use highwater_worker::ConnectorSummary;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -172,7 +173,9 @@ pub(super) async fn supervise_recoveries(caller: &Caller) -> std::convert::Infal
     let has_work = || {
         let connectors = worker.summaries();
         let exists = |name: &String| connectors.iter().any(|it| it.name == *name);
-        let has_failed = |it: &ConnectorSummary| telling(&it.status)["state"] == "FAILED";
+        let has_failed = |it: &ConnectorSummary| {
+            ConnectorPart::of(telling(&it.status)).is(ConnectorState::Failed)
+        };
         connectors.iter().any(has_failed)
             || worker
                 .pipeline_records()

@@ -8,13 +8,15 @@ use async_trait::async_trait;
 use highwater_access::{Operation, Resource};
 use highwater_api::build;
 use highwater_api::events::PipelineEvent;
+use highwater_api::overview::ConnectorKind;
 use highwater_connector::Problem;
 use highwater_control::cluster::change_failure;
 use highwater_control::error::{CommandError, not_done};
 use highwater_control::kind::Settings;
 use highwater_control::operator::Operator;
-use highwater_control::text::plain;
+use highwater_control::text::or_dash;
 use highwater_pipeline::lifecycle::{Context, Platform, StoredConnector};
+use highwater_reports::internal::DetailedStatus;
 use highwater_worker::internal::{note_recovery, recent_events};
 use highwater_worker::{ConnectorSummary, ResolvedSettings, Worker};
 use serde_json::Value;
@@ -62,14 +64,16 @@ pub(super) fn stored_connector(
 ) -> Option<StoredConnector> {
     let settings = worker.stored_settings(&summary.name)?;
     let ConnectorSummary { name, status, class, dead_letter_topic, mut topics, .. } = summary;
+    let status = DetailedStatus::of(&status);
     topics.auxiliary.extend(dead_letter_topic);
+
     Some(build!(StoredConnector {
         name,
-        is_source: status["type"] == "source",
+        is_source: status.kind == Some(ConnectorKind::Source),
         class: class.unwrap_or_default(),
         config: settings.stored,
         shown: settings.shown,
-        state: plain(&status["connector"]["state"]),
+        state: or_dash(&status.connector.state),
         routing: topics.routing,
         active_topics: topics.active,
         auxiliary_topics: topics.auxiliary,

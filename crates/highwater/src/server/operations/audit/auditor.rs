@@ -14,6 +14,7 @@ use highwater_pipeline::audit::{
     AuditServer as _, Hindrance, Ledger, Schedule, Side, is_worth_storing,
 };
 use highwater_pipeline::internal::audited_extra_rows;
+use highwater_reports::internal::DetailedStatus;
 use highwater_reports::{AUDIT_OVERVIEW, audit_overview};
 use highwater_worker::internal::note_extra_rows;
 use jiff::Timestamp;
@@ -35,7 +36,7 @@ struct Circumstances {
     /// The settings of the source and of the sink.
     settings: [Settings; 2],
     /// The times since which their tasks have had their states.
-    tasks_since: [Value; 2],
+    tasks_since: [Option<String>; 2],
 }
 
 pub(super) struct Auditor {
@@ -142,8 +143,8 @@ impl Auditor {
 
         let worker = &self.operations.worker;
         let since = |name: &str| {
-            let status = worker.summary(name).map(|summary| summary.status).unwrap_or_default();
-            status["tasks"][0]["highwater"]["since"].clone()
+            let status = DetailedStatus::of(&worker.summary(name)?.status);
+            status.tasks.first()?.details.since.clone()
         };
         let source = source.unwrap_or_default();
         let circumstances = Circumstances {
@@ -235,7 +236,7 @@ impl Auditor {
 fn is_suspended(view: &SinkView<'_>) -> bool {
     let names = view.source.into_iter().chain([view.sink]);
     names.filter_map(|name| view.worker.summary(name)).any(|summary| {
-        let state = &summary.status["connector"]["state"];
-        [ConnectorState::Paused, ConnectorState::Stopped].iter().any(|it| state == it.as_str())
+        let status = DetailedStatus::of(&summary.status);
+        status.connector.state.as_ref().is_some_and(ConnectorState::is_inactive)
     })
 }

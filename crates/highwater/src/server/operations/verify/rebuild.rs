@@ -16,6 +16,7 @@ use highwater_control::server::Server;
 use highwater_control::server::watch::Watch;
 use highwater_control::text::safe;
 use highwater_pipeline::repair::internal::check_rebuild;
+use highwater_reports::internal::ConnectorPart;
 
 use super::{
     Caller, LocalApi, Operations, PLAN_TIME_LIMIT, inputs, pipeline_of, refusal, with_view,
@@ -83,7 +84,9 @@ async fn restart(api: &dyn Server, sink: &str) -> Result<(), CommandError> {
     }
 
     // Until the new task reports, the status has the error that the rebuild is about to end.
-    let watch = Watch::before_change(api, sink, false, |_, part| !part["id"].is_null()).await;
+    let watch =
+        Watch::before_change(api, sink, false, |_, part| ConnectorPart::of(part).id.is_some())
+            .await;
     client.restart(sink).await?;
     watch.settled().await.map(drop)
 }
