@@ -10,9 +10,10 @@ use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header}
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator;
-use highwater_control::server::{Server, refusal};
+use highwater_control::server::{Server, decode, refusal};
 use highwater_net::http::{Client, HttpError};
 use highwater_net::tls::ClientTls;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -47,6 +48,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 /// each probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
+
+/// Decodes a response. One without a body has no members.
+pub(crate) fn decode_or_default<T: DeserializeOwned + Default>(
+    answer: &Value,
+) -> Result<T, CommandError> {
+    Ok(decode::<Option<T>>(answer)?.unwrap_or_default())
+}
 
 /// A connection, with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}

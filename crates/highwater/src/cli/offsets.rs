@@ -2,11 +2,13 @@
 
 use axum::http::Method;
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::text::or_dash;
 use serde_json::{Map, Value, json};
 
-use super::api::{Api, segment};
+use super::api::{Api, decode_or_default, segment};
 use super::args::{Cli, OffsetsCommand};
 use super::connector;
+use super::connector::answers::{OffsetChangeAnswer, OffsetEntry, OffsetList};
 use super::offset_moves::{self, Move};
 use super::oracle::actions;
 use crate::output::{self, Output, Report};
@@ -53,31 +55,37 @@ async fn show(api: &Api, output: Output, name: &str) -> Result<(), CommandError>
         return Ok(());
     }
 
-    let offsets = output::items(&answer["offsets"]);
-    if offsets.is_empty() {
+    let OffsetList { offsets } = decode_or_default(&answer)?;
+    if offsets.body.is_empty() {
         output::line(&format!(
             "connector {name} has no stored offset, so it starts like a new connector"
         ))?;
     }
 
-    for entry in offsets {
-        let mut facts = vec![("partition", output::plain(&entry["partition"]))];
-        for (key, value) in entry["offset"].as_object().into_iter().flatten() {
-            facts.push((key, output::plain(value)));
-        }
-        let change = &entry["highwater"];
-        let means = change["means"].as_array().into_iter().flatten();
-        for (nth, sentence) in means.enumerate() {
-            facts.push((if nth == 0 { "means" } else { "" }, output::plain(sentence)));
-        }
-        if !change["last_change"].is_null() {
-            facts.push(("last change", output::plain(&change["last_change"])));
-            let reason = output::plain(&change["reason"]);
-            facts.extend((!reason.is_empty()).then_some(("reason", reason)));
-        }
-        output::line(&output::facts(&facts))?;
+    for entry in &offsets.body {
+        output::line(&entry_text(entry))?;
     }
     Ok(())
+}
+
+fn entry_text(OffsetEntry { partition, offset, notes }: &OffsetEntry) -> String {
+    let mut facts = vec![("partition", output::plain(partition))];
+    for (key, value) in offset.as_object().into_iter().flatten() {
+        facts.push((key, output::plain(value)));
+    }
+
+    for (nth, sentence) in notes.means.iter().enumerate() {
+        facts.push((if nth == 0 { "means" } else { "" }, sentence.clone()));
+    }
+
+    if let Some(time) = &notes.last_change {
+        facts.push(("last change", time.clone()));
+        let reason = or_dash(&notes.reason);
+        if !reason.is_empty() {
+            facts.push(("reason", reason));
+        }
+    }
+    output::facts(&facts)
 }
 
 async fn change(
@@ -91,9 +99,11 @@ async fn change(
     // Once the offset is deleted, nothing reads what the source still retains, so report it.
     let removed = method == Method::DELETE;
     let answer = api.call(method, &path, body).await?;
-    let mut text = output::plain(&answer["message"]);
+
+    let OffsetChangeAnswer { message } = decode_or_default(&answer)?;
+    let mut text = or_dash(&message);
     if removed {
-        text.push_str(&connector::kept(&connector::hold(api, name).await?));
+        text.push_str(&connector::kept(&connector::hold(api, name).await?.body));
     }
     Ok(Report::new(answer, text))
 }
@@ -104,11 +114,9 @@ pub(super) fn query(allow_skip: bool, reason: &str) -> String {
 
 /// Returns a connector's stored offsets, each as `{partition, offset}`.
 pub(super) async fn stored(api: &Api, name: &str) -> Result<Vec<Value>, CommandError> {
-    let mut answer = api.get(&format!("/connectors/{}/offsets", segment(name))).await?;
-    match answer["offsets"].take() {
-        Value::Array(entries) => Ok(entries),
-        _ => Ok(Vec::new()),
-    }
+    let answer = api.get(&format!("/connectors/{}/offsets", segment(name))).await?;
+    let OffsetList { offsets } = decode_or_default(&answer)?;
+    Ok(output::items(&offsets.json).to_vec())
 }
 
 /// Returns the one stored offset whose source partition has all the fields in `partition`. If none

@@ -10,11 +10,13 @@ use highwater_control::server::configs::{check, patched, reconfigure};
 use highwater_control::server::findings::prerequisites;
 use highwater_control::server::status::failure;
 use highwater_control::server::watch::Watch;
+use highwater_control::text::or_dash;
 use highwater_worker::Declaration;
 use serde_json::{Value, json};
 
+use super::answers::ConnectorInfo;
 use super::outcome::{report, running};
-use crate::cli::api::{Api, segment};
+use crate::cli::api::{Api, decode_or_default, segment};
 use crate::cli::args::Wait;
 use crate::cli::doctor;
 use crate::output::{self, Report, shell_word};
@@ -27,9 +29,12 @@ pub(crate) async fn create(api: &Api, file: &Path) -> Result<Report, CommandErro
         "CONNECTOR_EXISTS" => error.remedy(format!("to replace its configuration: {update}")),
         _ => error,
     })?;
-    let name = output::plain(&created["name"]);
+
+    let info: ConnectorInfo = decode_or_default(&created)?;
+    let name = or_dash(&info.name);
     // Only for its warnings: the server has accepted the configuration.
-    drop(check(api, &name, &created["config"], false).await);
+    drop(check(api, &name, &info.config, false).await);
+
     let watch = Watch::new(api, &name);
     let status = match watch.settled().await? {
         Some(status) => status,

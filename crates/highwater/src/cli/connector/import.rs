@@ -3,17 +3,21 @@
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
+use highwater_api::Received;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::configs::{check, patched};
 use highwater_control::server::findings::prerequisites;
 use highwater_control::server::status::failure;
 use highwater_control::server::watch::resume;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::answers::OffsetList;
 #[cfg(feature = "oracle")]
 use super::import_oracle;
 use super::outcome::running;
-use crate::cli::api::{Api, segment};
+use super::read_status;
+use crate::cli::api::{Api, decode_or_default, segment};
 use crate::cli::args::Import;
 #[cfg(not(feature = "oracle"))]
 use crate::cli::omitted::oracle as import_oracle;
@@ -25,6 +29,56 @@ const ORACLE_CLASS: &str = "io.debezium.connector.oracle.OracleConnector";
 /// Maximum wait for Kafka Connect to stop a connector.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The settings that decide how a connector of Kafka Connect is imported.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ImportedSettings {
+    #[serde(rename = "connector.class")]
+    class: String,
+    #[serde(rename = "plugin.name")]
+    plugin: Option<String>,
+    #[serde(rename = "slot.name")]
+    slot: Option<String>,
+    /// A Boolean, or its text.
+    #[serde(rename = "slot.drop.on.stop")]
+    drop_slot_on_stop: Value,
+    #[serde(rename = "key.converter")]
+    key_converter: Option<String>,
+    #[serde(rename = "value.converter")]
+    value_converter: Option<String>,
+}
+
+impl ImportedSettings {
+    fn is_postgres(&self) -> bool {
+        self.class.ends_with(".PostgresConnector")
+    }
+}
+
+/// The fields of Debezium's offset that describe its snapshots. Their types vary between Debezium's
+/// connectors and releases.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct DebeziumSnapshot {
+    snapshot: Value,
+    snapshot_completed: Value,
+    last_snapshot_record: Value,
+    incremental_snapshot_collections: Value,
+}
+
+impl DebeziumSnapshot {
+    fn of(offset: &Value) -> Self {
+        Self::deserialize(offset).unwrap_or_default()
+    }
+
+    /// Returns true if the initial snapshot has begun and has not ended.
+    fn is_unfinished(&self) -> bool {
+        !self.snapshot.is_null()
+            && self.snapshot != "INCREMENTAL"
+            && self.snapshot_completed != true
+            && self.last_snapshot_record != true
+    }
+}
+
 pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, CommandError> {
     let connect = Api::foreign(&arguments.from)?;
     let path = format!("/connectors/{}", segment(&arguments.name));
@@ -33,40 +87,55 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
             .after(&format!("Kafka Connect at {}: ", connect.url))
             .remedy("check --from and the connector's name; Kafka Connect 3.5 or later is required")
     };
-    let theirs = connect.get(&format!("{path}/config")).await.map_err(of_connect)?;
-    let read_offsets = async || connect.get(&format!("{path}/offsets")).await.map_err(of_connect);
-    let mut offsets = read_offsets().await?;
-    let is_oracle = output::plain(&theirs["connector.class"]).trim() == ORACLE_CLASS;
-    let (config, mut notes) = match is_oracle {
-        true => import_oracle::translated(&theirs, &offsets, arguments)?,
-        false => (translated(&theirs, arguments)?, Vec::new()),
+    let read_offsets = async || {
+        let answer = connect.get(&format!("{path}/offsets")).await;
+        answer
+            .and_then(|answer| decode_or_default::<Received<OffsetList>>(&answer))
+            .map_err(of_connect)
     };
-    let renamed = config.get("name").filter(|_| is_oracle).map(output::plain);
+
+    let theirs = connect.get(&format!("{path}/config")).await.map_err(of_connect)?;
+    let settings: ImportedSettings = decode_or_default(&theirs).map_err(of_connect)?;
+    let stored = read_offsets().await?;
+    let offset = stored.body.offsets.body.first().map_or(&Value::Null, |entry| &entry.offset);
+
+    let is_oracle = settings.class.trim() == ORACLE_CLASS;
+    let (config, mut notes) = if is_oracle {
+        import_oracle::translated(&theirs, &stored.json, arguments)?
+    } else {
+        (translated(&theirs, &settings, arguments)?, Vec::new())
+    };
+    let renamed = if is_oracle { config.get("name").map(output::plain) } else { None };
     let name = renamed.as_ref().unwrap_or(&arguments.name);
     let config = Value::from(config);
     let own_path = format!("/connectors/{}", segment(name));
+
     check_new(api, name).await?;
-    check_resumable(&theirs, &offsets, arguments.no_offset)?;
+    check_resumable(&settings, offset, arguments.no_offset)?;
     check_config(api, name, &config, arguments.no_offset).await?;
-    notes.extend(self::notes(&theirs, &offsets, arguments.no_offset));
+    notes.extend(import_notes(&settings, offset, arguments.no_offset));
+
     if arguments.dry_run {
         let mut text = format!("connector {name} can be imported; nothing was changed");
         text.extend(notes.iter().map(|note| format!("\n  {note}")));
-        let document = json!({ "connector": name, "done": "checked", "offsets": offsets["offsets"], "notes": notes });
+        let offsets = &stored.body.offsets.json;
+        let document =
+            json!({ "connector": name, "done": "checked", "offsets": offsets, "notes": notes });
         return Ok(Report::new(document, text));
     }
 
     notes.iter().for_each(|note| output::note(note));
     let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
     let created = api.call(Method::POST, "/connectors", Some(&request)).await?;
+
     let copy = async {
-        stop(&connect, &path).await.map_err(of_connect)?;
-        offsets = read_offsets().await?;
+        stop(&connect, &arguments.name).await.map_err(of_connect)?;
+        let stored = read_offsets().await?;
         if is_oracle {
-            let (config, _) = import_oracle::translated(&theirs, &offsets, arguments)?;
+            let (config, _) = import_oracle::translated(&theirs, &stored.json, arguments)?;
             api.call(Method::PUT, &format!("{own_path}/config"), Some(&config.into())).await?;
-        } else if !arguments.no_offset && !output::items(&offsets["offsets"]).is_empty() {
-            api.call(Method::PATCH, &format!("{own_path}/offsets"), Some(&offsets)).await?;
+        } else if !arguments.no_offset && !stored.body.offsets.body.is_empty() {
+            api.call(Method::PATCH, &format!("{own_path}/offsets"), Some(&stored.json)).await?;
         }
         Ok::<_, CommandError>(())
     };
@@ -127,40 +196,50 @@ async fn check_config(
 
 /// Fails if Highwater could not resume from the Debezium connector's offset. Call it before
 /// stopping the Debezium connector.
-fn check_resumable(theirs: &Value, offsets: &Value, no_offset: bool) -> Result<(), CommandError> {
-    let offset = &offsets["offsets"][0]["offset"];
-    let is_unfinished = !offset["snapshot"].is_null()
-        && offset["snapshot"] != "INCREMENTAL"
-        && offset["snapshot_completed"] != true
-        && offset["last_snapshot_record"] != true;
+fn check_resumable(
+    settings: &ImportedSettings,
+    offset: &Value,
+    no_offset: bool,
+) -> Result<(), CommandError> {
+    if no_offset {
+        return Ok(());
+    }
+
+    let drops_slot = output::plain(&settings.drop_slot_on_stop).trim().eq_ignore_ascii_case("true");
     let wait = "wait until Kafka Connect has stored an offset after the snapshot (offset.flush.interval.ms); or add";
-    let (what, remedy) = match offset {
-        _ if no_offset => return Ok(()),
-        _ if output::plain(&theirs["slot.drop.on.stop"]).trim().eq_ignore_ascii_case("true") => (
+    let (what, remedy) = if drops_slot {
+        (
             "Debezium would drop its slot when it stops (slot.drop.on.stop), and changes would be lost",
             "add",
-        ),
-        Value::Null => ("Kafka Connect has no offset for the connector", wait),
-        _ if is_unfinished => ("Debezium's snapshot is not finished", wait),
-        _ => return Ok(()),
+        )
+    } else if offset.is_null() {
+        ("Kafka Connect has no offset for the connector", wait)
+    } else if DebeziumSnapshot::of(offset).is_unfinished() {
+        ("Debezium's snapshot is not finished", wait)
+    } else {
+        return Ok(());
     };
+
     Err(CommandError::unchanged(Exit::Refused, "OFFSET_CHANGE_REFUSED", what)
         .remedy(format!("{remedy} --no-offset to start with a new snapshot")))
 }
 
 /// Converts the Debezium connector's configuration into the configuration of the Highwater
 /// connector.
-fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, CommandError> {
+fn translated(
+    theirs: &Value,
+    settings: &ImportedSettings,
+    arguments: &Import,
+) -> Result<Map<String, Value>, CommandError> {
     let mut config = theirs.as_object().cloned().unwrap_or_default();
-    let class = output::plain(&theirs["connector.class"]);
-    if class.starts_with("io.debezium.") {
+    if settings.class.starts_with("io.debezium.") {
         config.insert("debezium.defaults".to_owned(), "true".into());
     }
 
     // Debezium's default plugin is decoderbufs.
-    let plugin = theirs["plugin.name"].as_str().unwrap_or("decoderbufs").trim();
-    if class.ends_with(".PostgresConnector") && !plugin.eq_ignore_ascii_case("pgoutput") {
-        let slot = theirs["slot.name"].as_str().unwrap_or("debezium");
+    let plugin = settings.plugin.as_deref().unwrap_or("decoderbufs").trim();
+    let slot = settings.slot.as_deref().unwrap_or("debezium");
+    if settings.is_postgres() && !plugin.eq_ignore_ascii_case("pgoutput") {
         if !arguments.no_offset {
             let what = format!(
                 "slot {slot} uses the plugin {plugin}, so it cannot be read and its offset cannot be carried over"
@@ -173,8 +252,7 @@ fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, 
         config.insert("plugin.name".to_owned(), "pgoutput".into());
     }
 
-    if arguments.no_offset && class.ends_with(".PostgresConnector") {
-        let slot = theirs["slot.name"].as_str().unwrap_or("debezium");
+    if arguments.no_offset && settings.is_postgres() {
         config.insert("slot.name".to_owned(), format!("{slot:.53}_highwater").into());
     }
 
@@ -185,45 +263,58 @@ fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, 
 
 /// Returns messages that tell the user which parts of the Debezium connector are imported and which
 /// are not.
-fn notes(theirs: &Value, offsets: &Value, no_offset: bool) -> Vec<String> {
-    let first = &offsets["offsets"][0]["offset"];
-    let unnamed: Vec<_> = ["key.converter", "value.converter"]
-        .into_iter()
-        .filter(|key| theirs[key].is_null())
-        .collect();
-    let has_snapshot = !first["incremental_snapshot_collections"].is_null();
-    [
-        Some(match first {
-            _ if no_offset => "the offset is not copied, so this is a first start, with a snapshot unless snapshot.mode prevents one".to_owned(),
-            offset => format!("the offset is copied once Kafka Connect has stopped the connector; now it is {offset}"),
-        }),
-        (no_offset && output::plain(&theirs["connector.class"]).ends_with(".PostgresConnector")).then(|| "the old slot keeps WAL until you drop it".to_owned()),
-        (!unnamed.is_empty()).then(|| {
-            format!(
-                "Kafka Connect does not reveal its worker's {}, so this server's are used; if they differ, add --set",
-                unnamed.join(" and ")
-            )
-        }),
-        has_snapshot.then(|| "an incremental snapshot is in progress and is not carried over; request it again".to_owned()),
-        Some("topics and their records are not copied; to keep them, run the server with --kafka on the same cluster".to_owned()),
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
+fn import_notes(settings: &ImportedSettings, offset: &Value, no_offset: bool) -> Vec<String> {
+    let mut notes = Vec::new();
+    if no_offset {
+        let note = "the offset is not copied, so this is a first start, with a snapshot unless snapshot.mode prevents one";
+        notes.push(note.to_owned());
+    } else {
+        notes.push(format!(
+            "the offset is copied once Kafka Connect has stopped the connector; now it is {offset}"
+        ));
+    }
+
+    if no_offset && settings.is_postgres() {
+        notes.push("the old slot keeps WAL until you drop it".to_owned());
+    }
+
+    let converters = [
+        ("key.converter", &settings.key_converter),
+        ("value.converter", &settings.value_converter),
+    ];
+    let unset: Vec<_> =
+        converters.iter().filter(|(_, class)| class.is_none()).map(|(key, _)| *key).collect();
+    if !unset.is_empty() {
+        notes.push(format!(
+            "Kafka Connect does not reveal its worker's {}, so this server's are used; if they differ, add --set",
+            unset.join(" and ")
+        ));
+    }
+
+    if !DebeziumSnapshot::of(offset).incremental_snapshot_collections.is_null() {
+        let note =
+            "an incremental snapshot is in progress and is not carried over; request it again";
+        notes.push(note.to_owned());
+    }
+
+    let note = "topics and their records are not copied; to keep them, run the server with --kafka on the same cluster";
+    notes.push(note.to_owned());
+    notes
 }
 
 /// Stops the connector in Kafka Connect and waits until its task has ended, so that its stored
 /// offset no longer changes.
-async fn stop(connect: &Api, path: &str) -> Result<(), CommandError> {
-    connect.call(Method::PUT, &format!("{path}/stop"), None).await?;
+async fn stop(connect: &Api, name: &str) -> Result<(), CommandError> {
+    connect.call(Method::PUT, &format!("/connectors/{}/stop", segment(name)), None).await?;
+
     let deadline = Instant::now() + STOP_TIMEOUT;
     while Instant::now() < deadline {
-        let status = connect.get(&format!("{path}/status")).await?;
-        if status["connector"]["state"] == "STOPPED" && output::items(&status["tasks"]).is_empty() {
+        if read_status(connect, name).await?.has_stopped() {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+
     let what = format!("the connector did not stop within {} s", STOP_TIMEOUT.as_secs());
     Err(CommandError::new(Exit::Failed, "SERVER_SILENT", what)
         .kept("the connector's offset; Kafka Connect accepted the request and may still stop the connector"))

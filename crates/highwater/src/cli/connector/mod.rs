@@ -1,5 +1,6 @@
 //! The `highwater connector` commands.
 
+pub(crate) mod answers;
 pub(crate) mod configs;
 mod import;
 #[cfg(feature = "oracle")]
@@ -11,15 +12,19 @@ pub(crate) mod status;
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
+use highwater_api::Received;
+use highwater_api::internal::ConnectorState;
 use highwater_control::error::CommandError;
 use highwater_control::server::watch::{Watch, resume};
+use highwater_control::text::or_dash;
+use highwater_reports::internal::{ConnectorPart, DetailedStatus, SourceHold};
 use serde_json::{Value, json};
 
+use self::answers::{ForgottenSlots, ReleaseAnswer};
 use self::outcome::report;
-use super::api::{Api, segment};
+use super::api::{Api, decode_or_default, segment};
 use super::args::{Cli, ConnectorCommand, Wait};
-use crate::output::{self, Report, shell_word};
-use status::{held, is_sink};
+use crate::output::{Report, shell_word};
 
 pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report, CommandError> {
     let api = Api::of(cli)?;
@@ -84,9 +89,12 @@ async fn restart(
             if only_failed { "restarting what has failed" } else { "restarting" }.to_owned(),
         ),
     };
+
     let is_restarted = |_: &Value, part: &Value| {
-        let is_selected = task.map_or(!part["id"].is_null(), |id| part["id"] == id);
-        is_selected && (part["state"] == "FAILED" || part["state"] == "RUNNING" && !only_failed)
+        let part = ConnectorPart::of(part);
+        let is_selected = if task.is_some() { part.id == task } else { part.id.is_some() };
+        is_selected
+            && (part.is(ConnectorState::Failed) || part.is(ConnectorState::Running) && !only_failed)
     };
     let watch = Watch::before_change(api, name, wait.wait, is_restarted).await;
     api.call(Method::POST, &format!("/connectors/{}/{verb}", segment(name)), None).await?;
@@ -99,36 +107,37 @@ async fn restart(
 async fn stop(api: &Api, name: &str) -> Result<Report, CommandError> {
     api.call(Method::PUT, &format!("/connectors/{}/stop", segment(name)), None).await?;
     let hold = hold(api, name).await?;
-    let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
-    let done = stopped(name, &status);
-    let document = json!({ "connector": name, "done": done, "hold": hold });
-    let text = format!("connector {name}: {done}{}", kept(&hold));
+    let done = stopped(name, &read_status(api, name).await?);
+
+    let document = json!({ "connector": name, "done": done, "hold": hold.json });
+    let text = format!("connector {name}: {done}{}", kept(&hold.body));
     Ok(Report::new(document, text))
 }
 
 /// Describes the result of a stop request. The server waits only a limited time, so a connector
 /// that drains slowly may still be stopping.
-fn stopped(name: &str, status: &Value) -> String {
-    match status["connector"]["state"].as_str() {
-        Some("STOPPED") => "stopped".to_owned(),
-        _ => format!(
-            "stopping, but still {}; highwater connector show {} shows when it has stopped",
-            output::plain(&status["connector"]["state"]),
-            shell_word(name)
-        ),
+fn stopped(name: &str, status: &DetailedStatus) -> String {
+    if status.connector.is(ConnectorState::Stopped) {
+        return "stopped".to_owned();
     }
+
+    format!(
+        "stopping, but still {}; highwater connector show {} shows when it has stopped",
+        or_dash(&status.connector.state),
+        shell_word(name)
+    )
 }
 
 /// Deletes a connector. Also reports the transaction log, such as WAL, that the source database
 /// still retains for it, because no status shows that after the deletion.
 async fn delete(api: &Api, name: &str) -> Result<Report, CommandError> {
-    let path = format!("/connectors/{}", segment(name));
-    let status = api.get(&format!("{path}/status")).await.unwrap_or_default();
-    api.call(Method::DELETE, &path, None).await?;
-    let hold = held(&status).unwrap_or(Value::Null);
+    let status = read_status(api, name).await.unwrap_or_default();
+    api.call(Method::DELETE, &format!("/connectors/{}", segment(name)), None).await?;
+
     let done = deleted(&status);
-    let document = json!({ "connector": name, "done": done, "hold": hold });
-    let text = match (hold["says"].as_str(), hold["by_hand"].as_str()) {
+    let hold = status.connector.details.hold.unwrap_or_default();
+    let document = json!({ "connector": name, "done": done, "hold": hold.json });
+    let text = match (hold.body.says, hold.body.by_hand) {
         (Some(says), Some(by_hand)) => format!(
             "connector {name}: deleted; its topics and its offset are kept, and so is this: {says}; {by_hand}"
         ),
@@ -139,8 +148,8 @@ async fn delete(api: &Api, name: &str) -> Result<Report, CommandError> {
 
 /// Returns the message that tells the user what remains after a connector is deleted, such as its
 /// topics and offsets.
-fn deleted(status: &Value) -> &'static str {
-    if is_sink(status) {
+fn deleted(status: &DetailedStatus) -> &'static str {
+    if status.is_sink() {
         "deleted; the topics that it read, the offsets of its group and what it wrote stay"
     } else {
         "deleted; its topics and its offset stay, and so does anything that its source keeps for \
@@ -150,9 +159,11 @@ fn deleted(status: &Value) -> &'static str {
 
 async fn release(api: &Api, name: &str) -> Result<Report, CommandError> {
     let path = format!("/connectors/{}?release=true", segment(name));
-    let answer = api.call(Method::DELETE, &path, None).await?;
-    let released = answer["released"].as_str().unwrap_or("the source retained nothing else for it");
-    let document = json!({ "connector": name, "done": "deleted", "released": answer["released"] });
+    let ReleaseAnswer { released } =
+        decode_or_default(&api.call(Method::DELETE, &path, None).await?)?;
+
+    let document = json!({ "connector": name, "done": "deleted", "released": released });
+    let released = released.as_deref().unwrap_or("the source retained nothing else for it");
     let text =
         format!("connector {name}: deleted with its offset, {released}; its topics are kept");
     Ok(Report::new(document, text))
@@ -161,13 +172,20 @@ async fn release(api: &Api, name: &str) -> Result<Report, CommandError> {
 async fn forget_slot(api: &Api, name: &str) -> Result<Report, CommandError> {
     let path = format!("/connectors/{}/orders/forget-slot", segment(name));
     let answer = api.call(Method::POST, &path, Some(&json!({}))).await?;
-    let slots: Vec<_> =
-        answer["forgotten"].as_array().into_iter().flatten().map(output::plain).collect();
-    let text = match slots.is_empty() {
-        true => format!("connector {name}: no slot that it left behind is reported"),
-        false => format!("connector {name}: slot {} is no longer reported", slots.join(", ")),
+    let ForgottenSlots { forgotten: slots } = decode_or_default(&answer)?;
+
+    let text = if slots.is_empty() {
+        format!("connector {name}: no slot that it left behind is reported")
+    } else {
+        format!("connector {name}: slot {} is no longer reported", slots.join(", "))
     };
     Ok(Report::new(json!({ "connector": name, "forgotten": slots }), text))
+}
+
+/// Reads the status of a connector and its tasks.
+pub(crate) async fn read_status(api: &Api, name: &str) -> Result<DetailedStatus, CommandError> {
+    let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
+    Ok(DetailedStatus::of(&status))
 }
 
 /// Maximum wait for a stopped connector's status to show how much transaction log the source
@@ -177,23 +195,22 @@ const HOLD_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Waits until a stopped connector's status shows the transaction log, such as WAL, that the source
 /// database retains for it. Returns that part of the status.
 ///
-/// Returns JSON null for a sink, if the database retains nothing, or on a timeout.
-pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CommandError> {
+/// Returns an empty hold for a sink, if the database retains nothing, or on a timeout.
+pub(crate) async fn hold(api: &Api, name: &str) -> Result<Received<SourceHold>, CommandError> {
     let until = Instant::now() + HOLD_REPORT_TIMEOUT;
     loop {
-        let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
-        match held(&status) {
-            Some(hold) => return Ok(hold),
-            None if is_sink(&status) || Instant::now() >= until => return Ok(Value::Null),
-            None => tokio::time::sleep(Duration::from_millis(100)).await,
+        let status = read_status(api, name).await?;
+        if status.connector.details.hold.is_some() || status.is_sink() || Instant::now() >= until {
+            return Ok(status.connector.details.hold.unwrap_or_default());
         }
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
 /// Returns a message suffix that describes the transaction log that the source database retains for
 /// a connector. The suffix includes the remedy, if `hold` has one.
-pub(crate) fn kept(hold: &Value) -> String {
-    match (hold["says"].as_str(), hold["do"].as_str()) {
+pub(crate) fn kept(hold: &SourceHold) -> String {
+    match (&hold.says, &hold.remedy) {
         (Some(says), Some(remedy)) => format!("; {says}\n  do    {remedy}"),
         (Some(says), None) => format!("; {says}"),
         _ => String::new(),
@@ -206,15 +223,18 @@ mod tests {
 
     #[test]
     fn draining_connector_is_not_reported_as_stopped() {
-        let said = |state: &str| stopped("a", &json!({ "connector": { "state": state } }));
+        let said = |state: &str| {
+            stopped("a", &DetailedStatus::of(&json!({ "connector": { "state": state } })))
+        };
         assert_eq!(said("STOPPED"), "stopped");
         assert!(said("RUNNING").starts_with("stopping, but still RUNNING"), "{}", said("RUNNING"));
     }
 
     #[test]
     fn deleting_a_sink_does_not_mention_a_source() {
-        assert!(deleted(&json!({ "type": "source" })).contains("replication slot"));
-        let said = deleted(&json!({ "type": "sink" }));
+        let of_kind = |kind: &str| deleted(&DetailedStatus::of(&json!({ "type": kind })));
+        assert!(of_kind("source").contains("replication slot"));
+        let said = of_kind("sink");
         assert!(said.contains("offsets of its group") && !said.contains("source"), "{said}");
     }
 }

@@ -3,10 +3,12 @@
 use highwater_control::error::CommandError;
 use highwater_control::server::status::{doing, failure, warnings};
 use highwater_control::server::watch::Watch;
+use highwater_control::text::or_dash;
+use highwater_reports::internal::DetailedStatus;
 use serde_json::{Value, json};
 
 use crate::cli::args::Wait;
-use crate::output::{self, Report};
+use crate::output::Report;
 
 /// Waits for the tasks after a connector change, and builds the command's report. Without
 /// `--wait`, a task failure is printed and the command still succeeds.
@@ -36,8 +38,9 @@ pub(crate) async fn report(
 /// Builds a command's success report, with the connector's state, current activity and warnings.
 /// `done` names the completed action.
 pub(crate) fn running(name: &str, mut document: Value, done: &str, status: &Value) -> Report {
-    let state = output::plain(&status["connector"]["state"]);
+    let state = or_dash(&DetailedStatus::of(status).connector.state);
     let mut text = format!("connector {name}: {done}, {state}: {}", doing(status));
+
     let warnings = warnings(status);
     text.extend(warnings.iter().map(|warning| format!("\nwarning  {warning}")));
     if !warnings.is_empty() {

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::outcome::report;
 use crate::cli::api::{Api, segment};
 use crate::cli::args::Wait;
-use crate::output::{self, Report, shell_word};
+use crate::output::{Report, shell_word};
 
 pub(super) async fn run(
     api: &Api,
@@ -22,12 +22,12 @@ pub(super) async fn run(
 ) -> Result<Report, CommandError> {
     // An ID that was copied from the server's log still has its marks.
     let row = show_row_data(row);
-    let path = format!("/connectors/{}", segment(name));
-    let status = api.get(&format!("{path}/status")).await?;
-    let config = api.get(&format!("{path}/config")).await?;
+    let status = super::read_status(api, name).await?;
+    let config = api.get(&format!("/connectors/{}/config", segment(name))).await?;
     let stored = config[SKIP_ROWS].as_str().unwrap_or_default();
+
     let is_stopped_at = |row: &str| {
-        let errors = output::items(&status["tasks"]).iter().filter_map(|it| it["trace"].as_str());
+        let errors = status.tasks.iter().filter_map(|task| task.trace.as_deref());
         errors.flat_map(actions).any(|it| matches!(it, Action::Skip { row: own, .. } if own == row))
     };
     if stored == ROW_DATA_HIDDEN || is_stopped_at(ROW_DATA_HIDDEN) {

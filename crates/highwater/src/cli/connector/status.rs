@@ -1,11 +1,15 @@
-//! `highwater connector list` and `show`, and helpers that read a connector's status.
+//! `highwater connector list` and `show`.
 
+use highwater_api::internal::ConnectorState;
 use highwater_control::error::CommandError;
-use highwater_control::server::status::{doing, part, said, task_fact, tasks, telling, warnings};
-use highwater_control::text::printable;
+use highwater_control::server::status::{doing, part, said, tasks, telling, warnings};
+use highwater_control::text::{or_dash, printable};
+use highwater_reports::internal::{ConnectorPart, DetailedStatus};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::cli::api::{Api, segment};
+use super::answers::{ConnectorInfo, OffsetEntry, OffsetList};
+use crate::cli::api::{Api, decode_or_default, segment};
 use crate::output::{self, Report};
 
 /// Maximum number of offsets shown for one connector.
@@ -13,6 +17,12 @@ const OFFSETS: usize = 10;
 
 /// One output line: a label and its value.
 type Fact = (String, String);
+
+/// An entry in the list of connectors.
+#[derive(Default, Deserialize)]
+struct ExpandedConnector {
+    status: Value,
+}
 
 fn fact(label: &str, text: String) -> Fact {
     (label.to_owned(), text)
@@ -28,17 +38,20 @@ pub(crate) async fn list(api: &Api) -> Result<Report, CommandError> {
 }
 
 fn row(name: &str, entry: &Value) -> Vec<String> {
-    let status = &entry["status"];
+    let json = ExpandedConnector::deserialize(entry).unwrap_or_default().status;
+    let status = DetailedStatus::of(&json);
+
+    let mut activity = doing(&json);
+    if let Some(warning) = hold_warning(&status, &ConnectorPart::of(telling(&json))) {
+        activity = format!("{activity}; {warning}");
+    }
+
     vec![
         name.to_owned(),
-        output::plain(&status["type"]),
-        output::plain(&status["connector"]["state"]),
-        running(status),
-        [Some(doing(status)), pressing(status)]
-            .into_iter()
-            .flatten()
-            .collect::<Vec<_>>()
-            .join("; "),
+        or_dash(&status.kind),
+        or_dash(&status.connector.state),
+        task_summary(&status),
+        activity,
     ]
 }
 
@@ -46,59 +59,62 @@ pub(crate) async fn show(api: &Api, name: &str) -> Result<Report, CommandError> 
     let path = format!("/connectors/{}", segment(name));
     let info = api.get(&path).await?;
     let status = api.get(&format!("{path}/status")).await?;
-    let offsets = api.get(&format!("{path}/offsets")).await?;
-    let document = json!({ "info": info, "status": status, "offsets": offsets["offsets"] });
+    let OffsetList { offsets } = decode_or_default(&api.get(&format!("{path}/offsets")).await?)?;
+
     let mut facts = vec![fact("name", name.to_owned())];
-    facts.extend(standing(&status));
-    facts.extend(positions(name, &offsets["offsets"]));
-    facts.extend(holding(&status));
+    facts.extend(state_lines(&status));
+    facts.extend(offset_lines(name, &offsets.body));
+    facts.extend(hold_lines(&status));
     facts.retain(|(_, value)| value != "-");
-    for (key, value) in info["config"].as_object().into_iter().flatten() {
+
+    let ConnectorInfo { config, .. } = decode_or_default(&info)?;
+    for (key, value) in config.as_object().into_iter().flatten() {
         facts.push(fact("config", format!("{key} = {}", output::plain(value))));
     }
+
+    let document = json!({ "info": info, "status": status, "offsets": offsets.json });
     Ok(Report::new(document, output::facts(&facts)))
 }
 
 /// Returns the lines that describe the state of a connector and its tasks. Several tasks are listed
 /// separately; a single task is shown as the connector itself.
-fn standing(status: &Value) -> Vec<Fact> {
-    let connector = &status["connector"];
-    let all = tasks(status);
-    let own = all.len() < 2;
+fn state_lines(json: &Value) -> Vec<Fact> {
+    let status = DetailedStatus::of(json);
+    let lists_tasks = status.tasks.len() > 1;
+    let worst_part = ConnectorPart::of(part(json));
+    let shown = if lists_tasks { &status.connector } else { &worst_part };
+
     let mut facts = vec![
-        fact("state", output::plain(&connector["state"])),
-        fact(if own { "task" } else { "tasks" }, running(status)),
+        fact("state", or_dash(&status.connector.state)),
+        fact(if lists_tasks { "tasks" } else { "task" }, task_summary(&status)),
     ];
-    let stands = if own { part(status) } else { connector };
-    if own || connector["state"] == "FAILED" {
-        facts.push(fact("doing", doing(status)));
-        facts.push(fact("since", output::plain(&stands["highwater"]["since"])));
-        facts.extend(error(stands));
+    if !lists_tasks || status.connector.is(ConnectorState::Failed) {
+        facts.push(fact("doing", doing(json)));
+        facts.push(fact("since", or_dash(&shown.details.since)));
+        facts.extend(error_lines(shown));
     }
 
-    facts.push(fact("worker", output::plain(&stands["worker_id"])));
-    if !own {
-        facts.extend(all.iter().flat_map(task));
+    facts.push(fact("worker", or_dash(&shown.worker_id)));
+    if lists_tasks {
+        facts.extend(tasks(json).iter().flat_map(task_lines));
     }
 
-    let skipped =
-        all.iter().filter_map(|task| task_fact(task, "skipped_rows")?.parse::<u64>().ok());
-    let skipped = skipped.reduce(u64::saturating_add);
-    facts.extend(skipped.map(|rows| {
+    let skipped = status.task_facts("skipped_rows").filter_map(|rows| rows.parse::<u64>().ok());
+    if let Some(rows) = skipped.reduce(u64::saturating_add) {
         let noun = if rows == 1 { "row" } else { "rows" };
-        fact("skipped", format!("{rows} {noun} since the connector was created"))
-    }));
-    let stale = all.iter().flat_map(|task| output::items(&task["highwater"]["stale_tables"]));
-    facts.extend(
-        stale_summary(stale.map(|it| output::plain(&it["table"])))
-            .map(|tables| fact("stale", tables)),
-    );
-    let pending = &status["connector"]["highwater"]["dead_letters"];
-    facts.extend(
-        dead_letter_summary(&output::plain(&status["name"]), pending.as_str())
-            .map(|text| fact("dead letters", text)),
-    );
-    facts.extend(warnings(status).into_iter().map(|line| fact("warning", line.to_owned())));
+        facts.push(fact("skipped", format!("{rows} {noun} since the connector was created")));
+    }
+
+    if let Some(tables) = stale_summary(status.stale_tables().map(|stale| stale.table.clone())) {
+        facts.push(fact("stale", tables));
+    }
+
+    let pending = status.connector.details.dead_letters.as_deref();
+    if let Some(text) = dead_letter_summary(&or_dash(&status.name), pending) {
+        facts.push(fact("dead letters", text));
+    }
+
+    facts.extend(warnings(json).into_iter().map(|line| fact("warning", line.to_owned())));
     facts
 }
 
@@ -121,78 +137,84 @@ pub(crate) fn stale_summary(tables: impl Iterator<Item = String>) -> Option<Stri
 }
 
 /// Returns the lines for one of several tasks: its state, worker, activity and error.
-fn task(task: &Value) -> Vec<Fact> {
-    let part = |key: &str| output::plain(&task[key]);
-    let since = task["highwater"]["since"].as_str().map(|since| format!(" since {since}"));
-    let state = part("state");
-    let worker = part("worker_id");
-    let since = since.unwrap_or_default();
-    let says = said(task).unwrap_or_else(|| "-".to_owned());
-    let stands = format!("{state} on {worker}{since}: {says}");
-    [fact(&format!("task {}", part("id")), stands)].into_iter().chain(error(task)).collect()
+fn task_lines(json: &Value) -> Vec<Fact> {
+    let task = ConnectorPart::of(json);
+    let state = or_dash(&task.state);
+    let worker = or_dash(&task.worker_id);
+    let since =
+        task.details.since.as_ref().map(|since| format!(" since {since}")).unwrap_or_default();
+    let activity = or_dash(&said(json));
+
+    let label = format!("task {}", or_dash(&task.id));
+    let mut facts = vec![fact(&label, format!("{state} on {worker}{since}: {activity}"))];
+    facts.extend(error_lines(&task));
+    facts
 }
 
 /// Returns the output lines for the error of a connector or task: the error code, what data is
 /// safe, and the remedy. The caller prints the error message itself.
-fn error(part: &Value) -> Vec<Fact> {
-    let error = part["highwater"]["error"].as_object();
-    let given = |key: &str| Some(fact(key, output::plain(error?.get(key)?)));
-    let remedy =
-        part["highwater"]["error"]["do"].as_str().into_iter().flat_map(output::remedy_lines);
-    let remedy = remedy.map(|(label, text)| fact(label, text));
-    ["code", "kept"].into_iter().filter_map(given).chain(remedy).collect()
+fn error_lines(part: &ConnectorPart) -> Vec<Fact> {
+    let Some(error) = &part.details.error else { return Vec::new() };
+    let error = &error.body;
+
+    let mut facts = vec![fact("code", or_dash(&error.code)), fact("kept", or_dash(&error.kept))];
+    if let Some(remedy) = &error.remedy {
+        facts.extend(output::remedy_lines(remedy).map(|(label, text)| fact(label, text)));
+    }
+    facts
 }
 
 /// Returns the lines for the stored offsets. If there are several, each is shown with its
 /// partition.
-fn positions(name: &str, offsets: &Value) -> Vec<Fact> {
-    let all = output::items(offsets);
-    let position = |entry: &Value| {
-        let offset = output::plain(&entry["offset"]);
-        let whole = format!("{}: {offset}", output::plain(&entry["partition"]));
-        fact("offset", if all.len() == 1 { offset } else { whole })
+fn offset_lines(name: &str, entries: &[OffsetEntry]) -> Vec<Fact> {
+    let line = |entry: &OffsetEntry| {
+        let offset = output::plain(&entry.offset);
+        let whole = format!("{}: {offset}", output::plain(&entry.partition));
+        fact("offset", if entries.len() == 1 { offset } else { whole })
     };
-    let more = all.len().saturating_sub(OFFSETS);
-    let more = (more > 0)
-        .then(|| format!("{more} more: highwater offsets show {}", output::shell_word(name)));
-    all.iter().take(OFFSETS).map(position).chain(more.map(|more| fact("offset", more))).collect()
+    let mut facts: Vec<_> = entries.iter().take(OFFSETS).map(line).collect();
+
+    let more = entries.len().saturating_sub(OFFSETS);
+    if more > 0 {
+        let command = format!("highwater offsets show {}", output::shell_word(name));
+        facts.push(fact("offset", format!("{more} more: {command}")));
+    }
+    facts
 }
 
 /// Returns the output lines that describe the transaction log, such as WAL, that the source
 /// database retains for the connector. Includes a remedy if the operator should act.
-fn holding(status: &Value) -> Vec<Fact> {
-    let hold = held(status).unwrap_or(Value::Null);
-    let remedy = pressing(status).map(|_| fact("do", output::plain(&hold["do"])));
-    [fact("held", output::plain(&hold["says"]))].into_iter().chain(remedy).collect()
-}
+fn hold_lines(json: &Value) -> Vec<Fact> {
+    let status = DetailedStatus::of(json);
+    let Some(hold) = &status.connector.details.hold else { return Vec::new() };
 
-pub(crate) fn is_sink(status: &Value) -> bool {
-    status["type"] == "sink"
-}
-
-/// Returns the part of a connector's status that describes the transaction log, such as WAL, that
-/// the source database retains. Returns `None` if the database has not been queried yet.
-pub(crate) fn held(status: &Value) -> Option<Value> {
-    status["connector"]["highwater"].get("hold").cloned()
+    let mut facts = vec![fact("held", or_dash(&hold.body.says))];
+    if hold_warning(&status, &ConnectorPart::of(telling(json))).is_some() {
+        facts.push(fact("do", or_dash(&hold.body.remedy)));
+    }
+    facts
 }
 
 /// Returns the state of the only task, or how many of several tasks are running.
-fn running(status: &Value) -> String {
-    let all = tasks(status);
-    let running = all.iter().filter(|task| task["state"] == "RUNNING").count();
-    match all.len() {
-        0 | 1 => output::plain(&telling(status)["state"]),
-        tasks => format!("{running} of {tasks} RUNNING"),
+fn task_summary(status: &DetailedStatus) -> String {
+    match status.tasks.as_slice() {
+        [] => "-".to_owned(),
+        [task] => or_dash(&task.state),
+        all => {
+            let running = all.iter().filter(|task| task.is(ConnectorState::Running)).count();
+            format!("{running} of {} RUNNING", all.len())
+        }
     }
 }
 
 /// Returns a warning about the transaction log that the source database retains for the connector.
 /// There is a warning only if the task is not running or the retained log is too large.
-fn pressing(status: &Value) -> Option<String> {
-    let hold = held(status)?;
-    let reads = telling(status)["state"] == "RUNNING";
-    let says = hold["says"].as_str().filter(|_| !reads || hold["pressing"] == true)?;
-    Some(says.to_owned())
+fn hold_warning(status: &DetailedStatus, worst_task: &ConnectorPart) -> Option<String> {
+    let hold = &status.connector.details.hold.as_ref()?.body;
+    if worst_task.is(ConnectorState::Running) && !hold.pressing {
+        return None;
+    }
+    hold.says.clone()
 }
 
 #[cfg(test)]
@@ -225,7 +247,7 @@ mod tests {
     fn failed_task_is_reported_in_preference_to_running_ones() {
         let task = |id, state, says: &str| task_of(id, state, json!({ "activity": says }));
         let two = |second| json!({ "tasks": [task(0, "RUNNING", "reads"), second] });
-        let shown = |status: Value| (running(&status), doing(&status));
+        let shown = |status: Value| (task_summary(&DetailedStatus::of(&status)), doing(&status));
         let pair = |tasks: &str, doing: &str| (tasks.to_owned(), doing.to_owned());
         let fails = shown(two(task(1, "FAILED", "fails")));
         assert_eq!(fails, pair("1 of 2 RUNNING", "task 1: fails"));
@@ -250,7 +272,7 @@ mod tests {
             "kept = all",
             "do = mend it",
         ];
-        assert_eq!(lines(standing(&status)), expected);
+        assert_eq!(lines(state_lines(&status)), expected);
     }
 
     #[test]
@@ -269,13 +291,13 @@ mod tests {
             "do = mend it",
             "worker = w7:1",
         ];
-        assert_eq!(lines(standing(&status)), expected);
+        assert_eq!(lines(state_lines(&status)), expected);
     }
 
     #[test]
     fn each_warning_and_the_skipped_rows_have_a_line() {
         let facts = json!({ "facts": { "warnings": "One.\nTwo.", "skipped_rows": "3" } });
-        let shown = lines(standing(&json!({ "tasks": [task_of(0, "RUNNING", facts)] })));
+        let shown = lines(state_lines(&json!({ "tasks": [task_of(0, "RUNNING", facts)] })));
         let expected = [
             "skipped = 3 rows since the connector was created",
             "warning = One.",
@@ -291,7 +313,7 @@ mod tests {
         {
             let status = json!({ "connector": connector, "tasks": tasks });
             assert_eq!(doing(&status), "a row is odd");
-            let shown = lines(standing(&status));
+            let shown = lines(state_lines(&status));
             for line in ["code = X_1", "kept = all", "do = mend it"] {
                 assert!(shown.iter().any(|shown| shown == line), "{line} of {shown:?}");
             }
@@ -300,9 +322,12 @@ mod tests {
 
     #[test]
     fn multiple_offsets_are_shown_with_their_partitions() {
-        let entry =
-            |partition: usize| json!({ "partition": { "p": partition }, "offset": { "o": 5 } });
-        let shown = |number| lines(positions("a", &(0..number).map(entry).collect()));
+        let entry = |partition: usize| OffsetEntry {
+            partition: json!({ "p": partition }),
+            offset: json!({ "o": 5 }),
+            ..OffsetEntry::default()
+        };
+        let shown = |number| lines(offset_lines("a", &Vec::from_iter((0..number).map(entry))));
         assert_eq!(shown(1), [r#"offset = {"o":5}"#]);
         assert_eq!(shown(2), [r#"offset = {"p":0}: {"o":5}"#, r#"offset = {"p":1}: {"o":5}"#]);
         assert_eq!(shown(12).last().unwrap(), "offset = 2 more: highwater offsets show a");
