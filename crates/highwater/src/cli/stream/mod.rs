@@ -1,5 +1,6 @@
 //! The `highwater stream` commands.
 
+mod answers;
 pub(crate) mod checkpoint;
 mod plan;
 pub(crate) mod tail;
@@ -12,7 +13,10 @@ use highwater_control::server::{decode, stream_path};
 use highwater_control::text::or_dash;
 use serde_json::{Map, Value, json};
 
-use super::api::{Api, segment};
+use self::answers::{
+    CollectionItem, StreamCollection, StreamDefinition, StreamEnvelope, StreamInput,
+};
+use super::api::{Api, decode_or_default, segment};
 use super::args::{Cli, StreamAttributes, StreamCommand};
 use super::connector::configs::read;
 use crate::output::{self, Report};
@@ -39,53 +43,67 @@ pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), Comman
     Ok(report?.print(cli.output)?)
 }
 
-async fn list(api: &Api) -> Result<Report, CommandError> {
-    let answer = api.get("/services/v2/stream").await?;
-    let items = answer["response"]["items"].clone();
-    let rows: Vec<Vec<String>> = items.as_array().into_iter().flatten().map(row).collect();
-    let empty = "no data streams; create one with `highwater stream create NAME --trail TRAIL`";
-    let headings = ["NAME", "READS", "QUALITY OF SERVICE", "STATUS"];
-    Ok(Report::new(items, output::table(&headings, &rows, empty)))
+/// Calls a route of `/services/v2/stream`.
+async fn call(
+    api: &Api,
+    method: Method,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<StreamEnvelope, CommandError> {
+    decode_or_default(&api.call(method, path, body).await?)
 }
 
-fn row(item: &Value) -> Vec<String> {
-    let details = &item["details"];
+async fn list(api: &Api) -> Result<Report, CommandError> {
+    let answer = call(api, Method::GET, "/services/v2/stream", None).await?;
+    let StreamCollection { items } = decode_or_default(&answer.response)?;
+
+    let rows: Vec<Vec<String>> = items.body.into_iter().map(row).collect();
+    let empty = "no data streams; create one with `highwater stream create NAME --trail TRAIL`";
+    let headings = ["NAME", "READS", "QUALITY OF SERVICE", "STATUS"];
+    Ok(Report::new(items.json, output::table(&headings, &rows, empty)))
+}
+
+fn row(item: CollectionItem) -> Vec<String> {
+    let details = item.details.unwrap_or_default();
     vec![
-        output::plain(&item["name"]),
-        reads(&details["source"]),
-        output::plain(&details["qualityOfService"]),
-        output::plain(&item["status"]),
+        or_dash(&item.name),
+        reads(&details.source),
+        or_dash(&details.quality_of_service),
+        or_dash(&item.status),
     ]
 }
 
 /// Describes a stream's source: a trail, a topic or a partition.
-fn reads(source: &Value) -> String {
-    match (&source["trail"], &source["topic"], &source["partition"]) {
-        (Value::String(trail), ..) => format!("trail {trail}"),
-        (_, Value::String(topic), Value::Null) => format!("topic {topic}"),
-        (_, Value::String(topic), partition) => format!("topic {topic} partition {partition}"),
+fn reads(source: &StreamInput) -> String {
+    match (&source.trail, &source.topic, source.partition) {
+        (Some(trail), ..) => format!("trail {trail}"),
+        (_, Some(topic), None) => format!("topic {topic}"),
+        (_, Some(topic), Some(partition)) => format!("topic {topic} partition {partition}"),
         _ => "-".to_owned(),
     }
 }
 
 async fn show(api: &Api, name: &str) -> Result<Report, CommandError> {
-    let resource = api.get(&stream_path(name)).await?["response"].clone();
+    let resource = call(api, Method::GET, &stream_path(name), None).await?.response;
     let status = api.get(&format!("/highwater/v1/streams/{}", segment(name))).await?;
     let document = json!({ "resource": resource, "status": status });
+
+    let definition: StreamDefinition = decode_or_default(&resource)?;
     let status: StreamStatus = decode(&status)?;
     let mut facts = vec![
         ("name", name.to_owned()),
-        ("reads", reads(&resource["source"])),
+        ("reads", reads(&definition.source)),
         ("doing", status.activity),
         ("holds", held(&status.trail.unwrap_or_default())),
-        ("quality of service", output::plain(&resource["qualityOfService"])),
-        ("rules", output::plain(&resource["rules"])),
-        ("masks", output::plain(&resource["masks"])),
-        ("requires grants", output::plain(&resource["requireGrants"])),
-        ("description", output::plain(&resource["description"])),
+        ("quality of service", or_dash(&definition.quality_of_service)),
+        ("rules", output::plain(&definition.rules)),
+        ("masks", output::plain(&definition.masks)),
+        ("requires grants", or_dash(&definition.require_grants)),
+        ("description", or_dash(&definition.description)),
     ];
     facts.retain(|(_, value)| value != "-");
     facts.extend(status.warnings.into_iter().flatten().map(|warning| ("warning", warning)));
+
     for session in status.sessions.into_iter().flatten() {
         let text = format!(
             "{} since {}: {} records sent, {} behind",
@@ -113,10 +131,12 @@ async fn create(api: &Api, given: &StreamAttributes) -> Result<Report, CommandEr
         return Err(CommandError::usage("the stream has no source")
             .remedy("add --trail TRAIL, or --topic TOPIC --partition N"));
     }
-    let answer = api.call(Method::POST, &stream_path(name), Some(&body)).await?;
-    let source = reads(&answer["response"]["source"]);
+
+    let answer = call(api, Method::POST, &stream_path(name), Some(&body)).await?;
+    let definition: StreamDefinition = decode_or_default(&answer.response)?;
+    let source = reads(&definition.source);
     let done = format!("created, reads {source}; follow it with `highwater stream tail {name}`");
-    Ok(stored(name, &done, &answer, Vec::new()))
+    Ok(stored(name, &done, answer, Vec::new()))
 }
 
 async fn patch(
@@ -126,10 +146,12 @@ async fn patch(
 ) -> Result<Report, CommandError> {
     let mut body = attributes(given)?;
     let replaces_list = LISTS.iter().any(|list| body.contains_key(*list));
-    let current = match unset.is_empty() && !replaces_list {
-        true => Value::Null,
-        false => api.get(&stream_path(&given.name)).await?["response"].take(),
+    let current = if unset.is_empty() && !replaces_list {
+        Value::Null
+    } else {
+        call(api, Method::GET, &stream_path(&given.name), None).await?.response
     };
+
     for path in unset {
         if current.pointer(&format!("/{}", path.replace('.', "/"))).is_none() {
             let set = current.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
@@ -144,16 +166,18 @@ async fn patch(
             .remedy("add --set PATH=VALUE or --unset PATH"));
     }
 
-    if given.trail.is_some() || given.topic.is_some() {
-        // A merge patch would keep the members of the previous source.
+    // A merge patch would keep the members of the previous source.
+    if (given.trail.is_some() || given.topic.is_some())
+        && let Some(Value::Object(source)) = body.get_mut("source")
+    {
         for member in ["trail", "topic", "partition"] {
-            body["source"]
-                .as_object_mut()
-                .map(|source| source.entry(member).or_insert(Value::Null));
+            source.entry(member).or_insert(Value::Null);
         }
     }
-    let answer = api.call(Method::PATCH, &stream_path(&given.name), Some(&body.into())).await?;
-    Ok(stored(&given.name, "changed", &answer, dropped(&current, &answer["response"])))
+
+    let answer = call(api, Method::PATCH, &stream_path(&given.name), Some(&body.into())).await?;
+    let warnings = dropped(&current, &answer.response);
+    Ok(stored(&given.name, "changed", answer, warnings))
 }
 
 /// Returns a warning for each list of which a patch has removed items.
@@ -172,12 +196,13 @@ fn dropped(before: &Value, after: &Value) -> Vec<String> {
 }
 
 /// Reports a stream that was created or changed, with the server's warnings.
-fn stored(name: &str, done: &str, answer: &Value, own_warnings: Vec<String>) -> Report {
+fn stored(name: &str, done: &str, answer: StreamEnvelope, mut warnings: Vec<String>) -> Report {
+    warnings.extend(answer.messages.into_iter().map(|message| message.title));
+
     let mut text = format!("stream {name}: {done}");
-    let messages = output::items(&answer["messages"]).iter().map(|it| it["title"].clone());
-    let warnings: Vec<Value> = own_warnings.into_iter().map(Value::from).chain(messages).collect();
-    text.extend(warnings.iter().map(|warning| format!("\nwarning  {}", output::plain(warning))));
-    let mut document = answer["response"].clone();
+    text.extend(warnings.iter().map(|warning| format!("\nwarning  {warning}")));
+
+    let mut document = answer.response;
     if !warnings.is_empty() {
         document["warnings"] = json!(warnings);
     }
@@ -213,8 +238,7 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CommandErr
     match (&given.trail, &given.topic, given.partition) {
         (Some(trail), ..) => drop(attributes.insert("source".to_owned(), json!({"trail": trail}))),
         (None, Some(topic), partition) => {
-            let mut source = json!({"topic": topic});
-            source["partition"] = json!(partition);
+            let source = json!({"topic": topic, "partition": partition});
             attributes.insert("source".to_owned(), source);
         }
         (None, None, _) => {}

@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use highwater_control::text::printable;
+use highwater_control::text::{or_dash, printable};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
 /// A record formatter that remembers the key columns of the tables described so far.
@@ -40,7 +41,11 @@ impl Lines {
             }
             kind => {
                 let parts = [text("op_ts").unwrap_or("-"), kind, text("qual_table").unwrap_or("-")];
-                format!("{}  {}", parts.join("  "), self.change(record))
+                format!(
+                    "{}  {}",
+                    parts.join("  "),
+                    self.change(text("qual_table").unwrap_or_default(), record)
+                )
             }
         };
         Some(printable(line.trim_end().as_bytes()))
@@ -64,12 +69,13 @@ impl Lines {
     }
 
     /// Formats a row's key and changed values.
-    fn change(&self, record: &Value) -> String {
+    fn change(&self, table: &str, record: &Value) -> String {
         let image = |name: &str| record.get(name).and_then(Value::as_object);
         let before = image("before");
         let after = image("after");
-        let keys = self.keys.get(record["qual_table"].as_str().unwrap_or_default());
+        let keys = self.keys.get(table);
         let is_key = |name: &str| keys.is_some_and(|keys| keys.iter().any(|key| key == name));
+
         let mut words = Vec::new();
         match (before, after) {
             (Some(before), Some(after)) => {
@@ -92,22 +98,46 @@ impl Lines {
     }
 }
 
+/// The `STREAM_METADATA` record, with which a connection begins.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StreamMetadata {
+    source: MetadataSource,
+    begin: MetadataBegin,
+}
+
+#[derive(Default, Deserialize)]
+struct MetadataSource {
+    #[serde(rename = "file")]
+    topic: Option<String>,
+    partition: Option<i32>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct MetadataBegin {
+    requested: Option<String>,
+    offset: Option<String>,
+    history: Option<String>,
+    hidden_values: bool,
+}
+
 fn metadata(record: &Value) -> String {
-    let source = &record["source"];
-    let begin = &record["begin"];
-    let partition = source.get("partition").map(|p| format!(" partition {p}")).unwrap_or_default();
-    let warning = match begin["history"] == "incomplete" {
-        _ if begin["hidden_values"] == true => {
-            "; this history may hold values that its source hides today, so use --begin snapshot"
-        }
-        true => "; older records were deleted, so use --begin snapshot to get every row",
-        false => "",
+    let StreamMetadata { source, begin } = StreamMetadata::deserialize(record).unwrap_or_default();
+    let partition = source.partition.map(|p| format!(" partition {p}")).unwrap_or_default();
+    let warning = if begin.hidden_values {
+        "; this history may hold values that its source hides today, so use --begin snapshot"
+    } else if begin.history.as_deref() == Some("incomplete") {
+        "; older records were deleted, so use --begin snapshot to get every row"
+    } else {
+        ""
     };
+
     format!(
         "-- topic {}{partition} from offset {} ({}){warning}",
-        plain(source.get("file")),
-        plain(begin.get("offset")),
-        plain(begin.get("requested")),
+        or_dash(&source.topic),
+        or_dash(&begin.offset),
+        or_dash(&begin.requested),
     )
 }
 
