@@ -3,11 +3,14 @@
 
 use axum::http::Method;
 use highwater_control::error::CommandError;
+use highwater_control::text::or_dash;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::cli::api::{Api, segment};
 use crate::cli::args::oracle::{Resnapshot, ToScn};
-use crate::output::{self, Report, items, plain};
+use crate::output::{self, Report};
 
 /// An operator action to send to a connector.
 struct ActionRequest<'a> {
@@ -16,6 +19,51 @@ struct ActionRequest<'a> {
     arguments: Value,
     /// Whether to resume the connector afterwards.
     resume: bool,
+}
+
+/// The part of every action's answer that the worker adds.
+#[derive(Default, Deserialize)]
+struct ActionAnswer {
+    /// Whether the action has left the connector stopped.
+    stopped: bool,
+}
+
+/// The answer of an action that moves the offset.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ScnMove {
+    from_scn: Option<String>,
+    to_scn: Option<String>,
+    /// The released transactions that the new offset no longer lists.
+    forgotten: Vec<String>,
+    /// The new offset's meaning, in sentences.
+    means: Vec<String>,
+}
+
+/// The answer of an action that writes a signal.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SignalAnswer {
+    signal: SentSignal,
+    topic: Option<String>,
+    /// The topic in which the task acknowledges the signal.
+    answered_in: Option<String>,
+    moved: Option<ScnMove>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SentSignal {
+    id: Option<String>,
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    data: SentSignalData,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SentSignalData {
+    tables: Vec<String>,
 }
 
 pub(crate) async fn set_scn(
@@ -29,15 +77,15 @@ pub(crate) async fn set_scn(
         "scn": to.scn, "reason": reason, "allow_skip": allow_skip,
         "deliver_again": to.deliver_again, "forget_released": to.forget_released,
     });
-    ActionRequest { connector, name: "set-scn", arguments, resume }.give(api, moved).await
+    ActionRequest { connector, name: "set-scn", arguments, resume }.send(api, move_lines).await
 }
 
 pub(crate) async fn resnapshot(api: &Api, asked: &Resnapshot) -> Result<Report, CommandError> {
     let Resnapshot { name, tables, all, reason, allow_skip, resume } = asked;
     let arguments =
         json!({ "tables": tables, "all": all, "reason": reason, "allow_skip": allow_skip });
-    let order = ActionRequest { connector: name, name: "resnapshot", arguments, resume: *resume };
-    order.give(api, signalled).await
+    let action = ActionRequest { connector: name, name: "resnapshot", arguments, resume: *resume };
+    action.send(api, signal_lines).await
 }
 
 pub(crate) async fn signal(
@@ -48,20 +96,27 @@ pub(crate) async fn signal(
     predicate: Option<&str>,
 ) -> Result<Report, CommandError> {
     let arguments = json!({ "type": kind, "tables": tables, "predicate": predicate });
-    ActionRequest { connector, name: "signal", arguments, resume: false }.give(api, signalled).await
+    ActionRequest { connector, name: "signal", arguments, resume: false }
+        .send(api, signal_lines)
+        .await
 }
 
 type Facts = Vec<(&'static str, String)>;
 
 impl ActionRequest<'_> {
-    async fn give(&self, api: &Api, told: fn(&Value) -> Facts) -> Result<Report, CommandError> {
+    async fn send<T: DeserializeOwned + Default>(
+        &self,
+        api: &Api,
+        describe: fn(T) -> Facts,
+    ) -> Result<Report, CommandError> {
         let Self { connector, name, arguments, resume } = self;
         let path = format!("/connectors/{}", segment(connector));
         let mut answer =
             api.call(Method::POST, &format!("{path}/orders/{name}"), Some(arguments)).await?;
-        let by_hand =
-            format!("highwater connector resume {}", crate::output::shell_word(connector));
-        let mut facts = told(&answer);
+        // The action is complete, so an unexpected answer must not prevent the resume.
+        let mut facts = describe(T::deserialize(&answer).unwrap_or_default());
+
+        let by_hand = format!("highwater connector resume {}", output::shell_word(connector));
         if *resume {
             let resumed = api.call(Method::PUT, &format!("{path}/resume"), None).await;
             resumed.map_err(|failure| {
@@ -71,35 +126,37 @@ impl ActionRequest<'_> {
             })?;
             answer["stopped"] = false.into();
             facts.push(("connector", "resuming".to_owned()));
-        } else if answer["stopped"] == true {
+        } else if ActionAnswer::deserialize(&answer).unwrap_or_default().stopped {
             facts.push(("connector", format!("stopped; resume it with {by_hand}")));
         }
         Ok(Report::new(answer, output::facts(&facts)))
     }
 }
 
-fn moved(answer: &Value) -> Facts {
-    let from = plain(&answer["from_scn"]);
-    let to = plain(&answer["to_scn"]);
+fn move_lines(moved: ScnMove) -> Facts {
+    let from = or_dash(&moved.from_scn);
+    let to = or_dash(&moved.to_scn);
     let mut facts = vec![("moved", format!("from SCN {from} to SCN {to}"))];
-    facts.extend(items(&answer["forgotten"]).iter().map(|xid| ("forgotten", plain(xid))));
-    let means = items(&answer["means"]).iter().enumerate();
-    facts.extend(means.map(|(nth, it)| (if nth == 0 { "means" } else { "" }, plain(it))));
+    facts.extend(moved.forgotten.into_iter().map(|xid| ("forgotten", xid)));
+
+    for (nth, sentence) in moved.means.into_iter().enumerate() {
+        facts.push((if nth == 0 { "means" } else { "" }, sentence));
+    }
     facts
 }
 
-fn signalled(answer: &Value) -> Facts {
-    let signal = &answer["signal"];
-    let ops = plain(&answer["answered_in"]);
-    let kind = plain(&signal["type"]);
-    let id = plain(&signal["id"]);
-    let topic = plain(&answer["topic"]);
+fn signal_lines(answer: SignalAnswer) -> Facts {
+    let kind = or_dash(&answer.signal.kind);
+    let id = or_dash(&answer.signal.id);
+    let topic = or_dash(&answer.topic);
     let mut facts = vec![("signal", format!("{kind}, written to {topic} with id {id}"))];
-    facts.extend(items(&signal["data"]["tables"]).iter().map(|table| ("table", plain(table))));
+    facts.extend(answer.signal.data.tables.into_iter().map(|table| ("table", table)));
+
+    let ops = or_dash(&answer.answered_in);
     facts.push((
         "answer",
         format!("a signal-ack event, once the task is running: highwater topic read {ops}"),
     ));
-    facts.extend(answer.get("moved").into_iter().flat_map(moved));
+    facts.extend(answer.moved.into_iter().flat_map(move_lines));
     facts
 }

@@ -1,10 +1,61 @@
 //! Reports of an Oracle source: `highwater oracle transactions`, `journal inspect` and `redo-profile`.
 
 use highwater_control::error::{CommandError, Exit};
-use serde_json::Value;
+use highwater_control::text::or_dash;
+use highwater_reports::internal::{ConnectorPart, ReportedError};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
 
-use crate::cli::api::{Api, segment};
-use crate::output::{self, Output, items, plain};
+use crate::cli::api::{Api, decode_or_default, segment};
+use crate::cli::connector::read_status;
+use crate::output::{self, Output, plain};
+
+/// The report `transactions`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TransactionsReport {
+    resume_scn: Option<String>,
+    /// The number of transactions, including those that are not listed.
+    total: Option<u64>,
+    transactions: Vec<Value>,
+    errors: Vec<ReportedError>,
+}
+
+/// The report `journal`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct JournalReport {
+    topic: Option<String>,
+    records: Option<u64>,
+    bytes: Option<u64>,
+    transactions: Vec<Value>,
+    missing: Vec<MissingTransaction>,
+    /// The number of chunks that a start would remove, by reason.
+    stale_chunks: Map<String, Value>,
+    /// The error with which a start would fail.
+    damage: Option<ReportedError>,
+}
+
+/// A transaction that the stored offset expects in the journal, but that is not there.
+#[derive(Deserialize)]
+struct MissingTransaction {
+    xid: String,
+    first_scn: String,
+}
+
+/// The report `redo-profile`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RedoProfileReport {
+    hours: Vec<Value>,
+    /// The sampled logs.
+    logs: Vec<Value>,
+    /// Whether the sample was read to its end.
+    complete: bool,
+    rows: Option<u64>,
+    uncaptured_percent: Option<u64>,
+    tables: Vec<Value>,
+}
 
 /// Prints an Oracle source's transactions report, and adds the transaction buffer's statistics from
 /// the task's status.
@@ -13,18 +64,22 @@ pub(crate) async fn transactions(
     output: Output,
     name: &str,
 ) -> Result<(), CommandError> {
-    let path = format!("/connectors/{}", segment(name));
-    let mut report = api.get(&format!("{path}/reports/transactions")).await?;
-    let status = api.get(&format!("{path}/status")).await?;
-    report["buffer"] = status["tasks"][0]["highwater"]["facts"].clone();
-    output::result(output, &report, &transactions_text(&report))?;
-    failure(&report["errors"][0], "nothing was changed; the rest of the report was printed")
+    let mut document =
+        api.get(&format!("/connectors/{}/reports/transactions", segment(name))).await?;
+    let report: TransactionsReport = decode_or_default(&document)?;
+    let task = read_status(api, name).await?.tasks.into_iter().next().unwrap_or_default();
+    document["buffer"] = json!(task.details.facts);
+
+    output::result(output, &document, &transactions_text(&report, &task))?;
+    failure(report.errors.first(), "nothing was changed; the rest of the report was printed")
 }
 
 pub(crate) async fn journal(api: &Api, output: Output, name: &str) -> Result<(), CommandError> {
-    let report = api.get(&format!("/connectors/{}/reports/journal", segment(name))).await?;
-    output::result(output, &report, &journal_text(&report))?;
-    failure(&report["damage"], "nothing was changed")
+    let document = api.get(&format!("/connectors/{}/reports/journal", segment(name))).await?;
+    let report: JournalReport = decode_or_default(&document)?;
+
+    output::result(output, &document, &journal_text(&report))?;
+    failure(report.damage.as_ref(), "nothing was changed")
 }
 
 pub(crate) async fn redo_profile(
@@ -32,95 +87,100 @@ pub(crate) async fn redo_profile(
     output: Output,
     name: &str,
 ) -> Result<(), CommandError> {
-    let report = api.get(&format!("/connectors/{}/reports/redo-profile", segment(name))).await?;
-    Ok(output::result(output, &report, &profile_text(&report))?)
+    let document = api.get(&format!("/connectors/{}/reports/redo-profile", segment(name))).await?;
+    let report: RedoProfileReport = decode_or_default(&document)?;
+    Ok(output::result(output, &document, &profile_text(&report))?)
 }
 
-fn profile_text(report: &Value) -> String {
-    let rows = plain(&report["rows"]);
-    let logs = items(&report["logs"]).len();
-    let cut = if report["complete"] == true { "" } else { ", ended by the time limit" };
+fn profile_text(report: &RedoProfileReport) -> String {
+    let rows = or_dash(&report.rows);
+    let logs = report.logs.len();
+    let ending = if report.complete { "" } else { ", ended by the time limit" };
     let facts = [
-        ("sample", format!("{rows} rows of {logs} archived logs{cut}")),
-        ("percent not captured", plain(&report["uncaptured_percent"])),
+        ("sample", format!("{rows} rows of {logs} archived logs{ending}")),
+        ("percent not captured", or_dash(&report.uncaptured_percent)),
     ];
+
     let members =
         ["table", "captured", "rows", "inserts", "updates", "deletes", "truncates", "pattern"];
-    let hours = table(&["hour", "thread", "logs", "bytes"], &report["hours"]);
-    output::facts(&facts) + &hours + &table(&members, &report["tables"])
+    let hours = table(&["hour", "thread", "logs", "bytes"], &report.hours);
+    output::facts(&facts) + &hours + &table(&members, &report.tables)
 }
 
 /// Converts an error embedded in a report into a command error. Returns `Ok` if there is none.
-fn failure(error: &Value, kept: &str) -> Result<(), CommandError> {
-    let Some(code) = error["code"].as_str() else { return Ok(()) };
-    Err(CommandError::new(Exit::Failed, code, plain(&error["what"]))
+fn failure(error: Option<&ReportedError>, kept: &str) -> Result<(), CommandError> {
+    let Some(ReportedError { code: Some(code), what, remedy, .. }) = error else { return Ok(()) };
+    Err(CommandError::new(Exit::Failed, code.as_str(), or_dash(what))
         .kept(kept)
-        .remedy(plain(&error["do"])))
+        .remedy(or_dash(remedy)))
 }
 
-fn transactions_text(report: &Value) -> String {
-    let total = plain(&report["total"]);
-    let listed = items(&report["transactions"]).len();
+fn transactions_text(report: &TransactionsReport, task: &ConnectorPart) -> String {
+    let total = or_dash(&report.total);
+    let listed = report.transactions.len();
     let facts = [
-        ("resume SCN", plain(&report["resume_scn"])),
-        ("buffer", buffer(&report["buffer"])),
+        ("resume SCN", or_dash(&report.resume_scn)),
+        ("buffer", buffer_text(task)),
         ("transactions", format!("{listed} of {total} listed, oldest first")),
     ];
+
     let members = ["xid", "first_scn", "open", "kept", "journaled_changes", "user"];
-    output::facts(&facts) + &table(&members, &report["transactions"])
+    output::facts(&facts) + &table(&members, &report.transactions)
 }
 
-fn buffer(facts: &Value) -> String {
-    if facts["open_transactions"].is_null() {
+fn buffer_text(task: &ConnectorPart) -> String {
+    let Some(open) = task.fact("open_transactions") else {
         return "no task is reading redo".to_owned();
-    }
-    let [open, memory, disk] =
-        ["open_transactions", "buffered_bytes", "spilled_bytes"].map(|it| plain(&facts[it]));
+    };
+
+    let memory = or_dash(&task.fact("buffered_bytes"));
+    let disk = or_dash(&task.fact("spilled_bytes"));
     format!(
         "{open} transactions with captured changes, {memory} bytes in memory and {disk} on disk"
     )
 }
 
-fn journal_text(report: &Value) -> String {
-    let records = plain(&report["records"]);
-    let bytes = plain(&report["bytes"]);
+fn journal_text(report: &JournalReport) -> String {
+    let records = or_dash(&report.records);
+    let bytes = or_dash(&report.bytes);
     let mut facts = vec![
-        ("topic", format!("{}: {records} records, {bytes} bytes", plain(&report["topic"]))),
-        ("next start", start(report)),
+        ("topic", format!("{}: {records} records, {bytes} bytes", or_dash(&report.topic))),
+        ("next start", next_start_text(report)),
     ];
-    facts.extend(items(&report["missing"]).iter().map(|it| ("missing", missing(it))));
+    facts.extend(report.missing.iter().map(|it| ("missing", missing_text(it))));
+
     let members = ["xid", "first_scn", "last_scn", "chunks", "changes", "user"];
-    output::facts(&facts) + &table(&members, &report["transactions"])
+    output::facts(&facts) + &table(&members, &report.transactions)
 }
 
 /// Describes what the connector would do with its transaction journal at its next start.
-fn start(report: &Value) -> String {
-    if let Some(code) = report["damage"]["code"].as_str() {
+fn next_start_text(report: &JournalReport) -> String {
+    if let Some(ReportedError { code: Some(code), .. }) = &report.damage {
         return format!("would stop with {code}");
     }
-    let stale = report["stale_chunks"].as_object().into_iter().flatten();
+
+    let stale = report.stale_chunks.iter();
     let stale: Vec<_> =
         stale.map(|(why, count)| format!("{count} {}", why.replace('_', " "))).collect();
-    let restored = items(&report["transactions"]).len();
+    let restored = report.transactions.len();
     format!("would restore {restored} transactions, and remove these chunks: {}", stale.join(", "))
 }
 
-fn missing(transaction: &Value) -> String {
-    let xid = plain(&transaction["xid"]);
-    let first = plain(&transaction["first_scn"]);
+fn missing_text(MissingTransaction { xid, first_scn }: &MissingTransaction) -> String {
     format!(
-        "{xid}, first changed at SCN {first}: unless it has just ended, its commit stops the task (CDC-4002)"
+        "{xid}, first changed at SCN {first_scn}: unless it has just ended, its commit stops the task (CDC-4002)"
     )
 }
 
-/// Formats a JSON array of objects as a text table, with one column for each field in `members`.
-/// The table starts with a blank line. An empty array gives an empty string.
-fn table(members: &[&str], list: &Value) -> String {
+/// Formats JSON objects as a text table, with one column for each field in `members`.
+/// The table starts with a blank line. An empty list gives an empty string.
+fn table(members: &[&str], list: &[Value]) -> String {
     let row = |item: &Value| members.iter().map(|member| plain(&item[member])).collect();
-    let rows: Vec<Vec<String>> = items(list).iter().map(row).collect();
+    let rows: Vec<Vec<String>> = list.iter().map(row).collect();
     if rows.is_empty() {
         return String::new();
     }
+
     let headings: Vec<_> =
         members.iter().map(|member| member.replace('_', " ").to_uppercase()).collect();
     format!(
