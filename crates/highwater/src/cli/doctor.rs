@@ -1,12 +1,13 @@
 //! `highwater doctor`: queries the server, or runs local checks if the server is unreachable.
 
+use highwater_api::health::DoctorReport;
 use highwater_broker::BrokerError;
 use highwater_connector::{Finding, Severity};
 use highwater_control::error::{CommandError, Exit};
 use highwater_log::{Occupancy, RealFileSystem};
 use serde_json::Value;
 
-use super::api::{Api, UNREACHABLE};
+use super::api::{Api, UNREACHABLE, decode_or_default};
 use super::args::{Cli, DoctorFlags};
 use crate::host::{OpenFiles, checks};
 use crate::output::{self, Output};
@@ -24,15 +25,14 @@ pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), CommandErr
 }
 
 /// Prints a report. Returns an error if the report contains errors.
-pub(crate) fn print(output: Output, report: &Value) -> Result<(), CommandError> {
-    output::result(output, report, &text(report))?;
-    let errors = report["errors"].as_u64().unwrap_or(0);
-    if errors == 0 {
-        return Ok(());
-    }
-    let what = match errors {
+pub(crate) fn print(output: Output, document: &Value) -> Result<(), CommandError> {
+    let report: DoctorReport = decode_or_default(document)?;
+    output::result(output, document, &text(&report))?;
+
+    let what = match report.errors {
+        0 => return Ok(()),
         1 => "the checks found 1 error".to_owned(),
-        _ => format!("the checks found {errors} errors"),
+        errors => format!("the checks found {errors} errors"),
     };
     Err(CommandError::new(Exit::Failed, "DOCTOR_FOUND_ERRORS", what)
         .kept("everything: highwater doctor changes nothing")
@@ -133,19 +133,14 @@ fn unreachable(url: &str, settings: &Settings, in_use: bool) -> Finding {
 }
 
 /// Formats the report as text.
-fn text(report: &Value) -> String {
-    let findings = output::items(&report["findings"]);
+fn text(report: &DoctorReport) -> String {
+    let DoctorReport { errors, warnings, notes, findings, .. } = report;
+    if findings.is_empty() {
+        return "no problems found".to_owned();
+    }
+
     let mut parts: Vec<String> = findings.iter().map(paragraph).collect();
-    let count = |name: &str| output::plain(&report[name]);
-    parts.push(match findings {
-        [] => "no problems found".to_owned(),
-        _ => format!(
-            "errors {}, warnings {}, notes {}",
-            count("errors"),
-            count("warnings"),
-            count("notes")
-        ),
-    });
+    parts.push(format!("errors {errors}, warnings {warnings}, notes {notes}"));
     parts.join("\n\n")
 }
 
@@ -204,11 +199,12 @@ mod tests {
     #[test]
     fn the_text_has_a_paragraph_for_each_finding() {
         let finding = Finding::new(Severity::Warning, "X_1", "w", "r", "d").about("connector shop");
+        let shown = |findings| text(&decode_or_default(&report(findings)).unwrap());
         assert_eq!(
-            text(&report(vec![finding])),
+            shown(vec![finding]),
             "warning X_1: connector shop\n  what  w\n  why   r\n  do    d\n\n\
              errors 0, warnings 1, notes 0"
         );
-        assert_eq!(text(&report(Vec::new())), "no problems found");
+        assert_eq!(shown(Vec::new()), "no problems found");
     }
 }

@@ -8,15 +8,18 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
+use highwater_api::internal::ConnectorState;
 use highwater_connector::Problem;
 use highwater_control::error::{CommandError, Exit, listed};
+use highwater_reports::internal::DetailedStatus;
 use highwater_servicenow::snapshot::{Request, Snapshots};
 use serde_json::{Value, json};
 
 use super::api::{Api, segment};
 use super::args::SnapshotArguments;
+use super::connector::read_status;
 use super::offsets;
-use crate::output::{items, plain, shell_word};
+use crate::output::shell_word;
 
 /// Maximum wait for the connector's tasks to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -78,8 +81,9 @@ impl<'a> Source<'a> {
         reason: &str,
         plan: impl FnOnce(Snapshots) -> Result<Vec<Value>, Problem>,
     ) -> Result<(), CommandError> {
-        let before = plain(&self.api.get(&self.path("status")).await?["connector"]["state"]);
+        let before = read_status(self.api, self.name).await?.connector;
         self.api.call(Method::PUT, &self.path("stop"), None).await?;
+
         let edited = async {
             self.await_stop().await?;
             let entries = plan(self.snapshots().await?).map_err(usage)?;
@@ -90,22 +94,21 @@ impl<'a> Source<'a> {
             Ok(())
         };
         let edited = edited.await;
-        if before != "STOPPED" {
-            let action = if before == "PAUSED" { "pause" } else { "resume" };
+
+        if !before.is(ConnectorState::Stopped) {
+            let action = if before.is(ConnectorState::Paused) { "pause" } else { "resume" };
             self.api.call(Method::PUT, &self.path(action), None).await.map_err(|error| {
                 error
                     .kept("the stored offsets; the connector is stopped")
                     .remedy(format!("highwater connector {action} {}", shell_word(self.name)))
             })?;
-            self.await_state(|status| status["connector"]["state"] != "STOPPED").await?;
+            self.await_state(|status| !status.connector.is(ConnectorState::Stopped)).await?;
         }
         edited
     }
 
     async fn await_stop(&self) -> Result<(), CommandError> {
-        let is_stopped =
-            |it: &Value| it["connector"]["state"] == "STOPPED" && items(&it["tasks"]).is_empty();
-        if self.await_state(is_stopped).await? {
+        if self.await_state(DetailedStatus::has_stopped).await? {
             return Ok(());
         }
         let what = format!("connector {} did not stop in time", self.name);
@@ -114,9 +117,12 @@ impl<'a> Source<'a> {
     }
 
     /// Waits until the status satisfies `is_wanted`. Returns false on a timeout.
-    async fn await_state(&self, is_wanted: impl Fn(&Value) -> bool) -> Result<bool, CommandError> {
+    async fn await_state(
+        &self,
+        is_wanted: impl Fn(&DetailedStatus) -> bool,
+    ) -> Result<bool, CommandError> {
         let began = Instant::now();
-        while !is_wanted(&self.api.get(&self.path("status")).await?) {
+        while !is_wanted(&read_status(self.api, self.name).await?) {
             if began.elapsed() > STOP_TIMEOUT {
                 return Ok(false);
             }

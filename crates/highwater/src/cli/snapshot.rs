@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
+use highwater_api::internal::ConnectorState;
 use highwater_api::snapshots::{
     SnapshotAccepted, SnapshotProgress, SnapshotRequest, SnapshotState, TableSnapshot,
 };
@@ -10,12 +11,14 @@ use highwater_api::{Received, build};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{decode, fetch};
 use highwater_control::text::or_dash;
+use highwater_reports::internal::DetailedStatus;
 use serde_json::{Value, json};
 
 use super::api::{Api, segment};
 use super::args::{Cli, SnapshotArguments};
+use super::connector::read_status;
 use super::servicenow_snapshot::Source;
-use crate::output::{self, Output, items, plain, shell_word};
+use crate::output::{self, Output, items, shell_word};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -213,6 +216,16 @@ impl Request {
     }
 }
 
+/// Returns the states of a connector and of its tasks. Without tasks, the second state is `None`.
+fn part_states(status: DetailedStatus) -> Vec<Option<ConnectorState>> {
+    let mut states = vec![status.connector.state];
+    if status.tasks.is_empty() {
+        states.push(None);
+    }
+    states.extend(status.tasks.into_iter().map(|task| task.state));
+    states
+}
+
 async fn wait(
     api: &Api,
     name: &str,
@@ -224,7 +237,7 @@ async fn wait(
     let mut last_healthy = Instant::now();
     loop {
         // The status is read first, so that a snapshot which ends just before a stop counts as done.
-        let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
+        let status = read_status(api, name).await?;
         let report = report(api, name, servicenow, &[]).await?;
         let state = request.state(&report.body);
         if let RequestState::Ended(tables) = state {
@@ -236,11 +249,10 @@ async fn wait(
             return failure(name, &ended.tables, &request.flags).map_or(Ok(()), Err);
         }
 
-        let parts = [&status["connector"], &status["tasks"][0]].into_iter();
-        let states: Vec<_> =
-            parts.chain(items(&status["tasks"])).map(|it| plain(&it["state"])).collect();
-        let is_final = |state: &String| matches!(state.as_str(), "PAUSED" | "STOPPED" | "FAILED");
-        let idle = states.iter().find(|state| *state != "RUNNING");
+        let states = part_states(status);
+        let is_final =
+            |state: &ConnectorState| state.is_inactive() || *state == ConnectorState::Failed;
+        let idle = states.iter().find(|state| **state != Some(ConnectorState::Running));
         if idle.is_none() && state == RequestState::Running {
             last_healthy = Instant::now();
         } else if let RequestState::Unreported(table) = &state
@@ -248,12 +260,12 @@ async fn wait(
             && last_healthy.elapsed() > REPORT_GRACE
         {
             return Err(dropped(name, table, &request));
-        } else if states.iter().any(is_final) || last_healthy.elapsed() > GRACE {
+        } else if states.iter().flatten().any(is_final) || last_healthy.elapsed() > GRACE {
             let what = format!(
                 "connector {name} is not running: it is {}",
-                idle.map_or("restarting", String::as_str)
+                idle.map_or_else(|| "restarting".to_owned(), or_dash)
             );
-            let is_halted = idle.is_some_and(|state| state == "PAUSED" || state == "STOPPED");
+            let is_halted = matches!(idle, Some(Some(state)) if state.is_inactive());
             let command = if is_halted { "resume" } else { "show" };
             return Err(incomplete(what)
                 .kept("the request, which continues when the connector runs")

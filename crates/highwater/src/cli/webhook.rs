@@ -8,10 +8,10 @@ use highwater_control::text::{or_dash, safe};
 use highwater_pipeline::capture::{test_failure, test_webhook};
 use serde_json::json;
 
-use super::api::{Api, segment};
+use super::api::Api;
 use super::args::Cli;
 use super::args::delivery::{WebhookCommand, WebhookName};
-
+use super::connector::read_status;
 use crate::output::{self, items};
 
 pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), CommandError> {
@@ -23,14 +23,15 @@ pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), Comma
             test_failure(&attempt).map_or(Ok(()), Err)
         }
         WebhookCommand::Attempts(WebhookName { connector }) => {
-            let status = api.get(&format!("/connectors/{}/status", segment(connector))).await?;
+            let status = read_status(&api, connector).await?;
             let mut attempts = Vec::new();
-            for task in items(&status["tasks"]) {
-                let path = own_path(connector, &format!("/tasks/{}/attempts", task["id"]));
+            for id in status.tasks.iter().filter_map(|task| task.id) {
+                let path = own_path(connector, &format!("/tasks/{id}/attempts"));
                 let answer: Received<Attempts> = fetch(&api, &path).await?;
                 let sent = items(&answer.json["attempts"]).iter().cloned();
                 attempts.extend(answer.body.attempts.into_iter().zip(sent));
             }
+
             attempts.sort_by(|(one, _), (other, _)| other.at.cmp(&one.at));
             let (attempts, sent): (Vec<_>, Vec<_>) = attempts.into_iter().unzip();
             Ok(output::result(cli.output, &json!({ "attempts": sent }), &table(&attempts))?)

@@ -5,12 +5,14 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use highwater_api::internal::ConnectorState;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::remedy::RETRY;
-use highwater_control::server::status::{RESTARTING, failure, telling, warnings};
+use highwater_control::server::status::{failure, telling, warnings};
 use highwater_control::server::watch::Watch;
 use highwater_pipeline::capture::CheckedCapture;
 use highwater_pipeline::lifecycle::recovery::wait_for_automatic;
+use highwater_reports::internal::{ConnectorPart, DetailedStatus};
 
 use crate::cli::api::{Api, segment};
 use crate::cli::args::capture::CaptureArguments;
@@ -72,9 +74,10 @@ pub(crate) async fn supervise(
             Err(error) if error.exit == Exit::NotFound => return error,
             status => status.unwrap_or_default(),
         };
+
         let mut notes: HashSet<String> = warnings(&status).into_iter().map(str::to_owned).collect();
         match failure(name, &status, RETRY) {
-            Some(error) if telling(&status)["state"] != RESTARTING => {
+            Some(error) if !ConnectorPart::of(telling(&status)).is(ConnectorState::Restarting) => {
                 if !Box::pin(wait_for_automatic(api, name, &error)).await {
                     return error;
                 }
@@ -82,7 +85,9 @@ pub(crate) async fn supervise(
             error => notes.extend(error.map(|error| error.what)),
         }
 
-        if let Some(state @ ("PAUSED" | "STOPPED")) = status["connector"]["state"].as_str() {
+        if let Some(state) = DetailedStatus::of(&status).connector.state
+            && state.is_inactive()
+        {
             notes.insert(format!("connector {name} is {state}, so no changes arrive"));
         }
 

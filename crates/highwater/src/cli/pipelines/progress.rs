@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
+use highwater_api::internal::ConnectorState;
 use highwater_control::connector::Connectors;
 use highwater_control::error::CommandError;
 use highwater_control::server::Server as _;
@@ -14,10 +15,10 @@ use highwater_pipeline::replicate::{
 };
 use highwater_pipeline::source::report_new_warnings;
 use highwater_pipeline::waiting::POLL_INTERVAL;
-use serde_json::Value;
+use serde::Deserialize;
 
 use super::follow::supervise;
-use crate::cli::api::Api;
+use crate::cli::api::{Api, decode_or_default};
 use crate::output::{self, Output};
 
 /// Without a terminal, progress is printed at most this often, and only if it has changed.
@@ -25,6 +26,21 @@ const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The same interval for text without `--verbose`.
 const BRIEF_LINE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The fields of [`progress_of`] that the text shows. `None` means unknown.
+#[derive(Default, Deserialize)]
+struct ReplicationProgress {
+    source_state: Option<ConnectorState>,
+    snapshot_table: Option<String>,
+    snapshot_rows: Option<String>,
+    snapshot_rows_estimate: Option<String>,
+    /// The tables that are not finished, including the current one.
+    snapshot_tables_left: Option<u64>,
+    seconds_left: Option<f64>,
+    rows_written: Option<String>,
+    lag_records: Option<String>,
+    lag_seconds: Option<f64>,
+}
 
 /// Prints the pipeline's progress until the future `reaching` completes or a connector fails.
 ///
@@ -100,11 +116,12 @@ async fn follow(
             output::line(&finished.join("\n"))?;
         }
 
+        let current: ReplicationProgress = decode_or_default(&state)?;
         let line = match format {
             Output::Json => state.to_string(),
-            Output::Text => sentence(&state),
+            Output::Text => sentence(&current),
         };
-        let is_first_estimate = !had_estimate && !state["seconds_left"].is_null();
+        let is_first_estimate = !had_estimate && current.seconds_left.is_some();
         had_estimate |= is_first_estimate;
         if is_live {
             progress.say(&output::cut(line, 70));
@@ -120,31 +137,45 @@ fn lists_tables(api: &Api, format: Output) -> bool {
     format == Output::Text && api.operator().is_verbose()
 }
 
-fn sentence(state: &Value) -> String {
-    let count = |key: &str| state[key].as_str().map(grouped);
-    let snapshot = state["snapshot_table"].as_str().map(|table| {
-        let rows = count("snapshot_rows").unwrap_or_else(|| "0".to_owned());
-        let total = count("snapshot_rows_estimate").map(|total| format!(" of about {total}"));
-        let table = printable(table.as_bytes());
-        format!("snapshot of {table}: {rows}{} rows read", total.unwrap_or_default())
-    });
-    let left = state["seconds_left"].as_f64().map(|seconds| units::duration(seconds.max(1.0)));
-    let others = state["snapshot_tables_left"].as_u64().filter(|tables| *tables > 1);
-    let seconds = state["lag_seconds"].as_f64().filter(|it| *it >= 1.0).map(units::duration);
-    let lag = count("lag_records").map(|records| format!("{records} records"));
-    let lag: Vec<_> = lag.into_iter().chain(seconds).collect();
-    let phase = match state["source_state"].as_str() {
-        Some("RUNNING") | None => snapshot.unwrap_or_else(|| "streaming".to_owned()),
-        Some(other) => format!("the source connector is {other}"),
-    };
-    let parts = [
-        left.map(|left| format!("about {left} left")),
-        Some(phase),
-        others.map(|tables| format!("{} more tables", tables - 1)),
-        count("rows_written").map(|rows| format!("{rows} rows written")),
-        Some(format!("lag {}", if lag.is_empty() { "unknown".to_owned() } else { lag.join(", ") })),
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+fn sentence(progress: &ReplicationProgress) -> String {
+    let mut parts = Vec::new();
+    if let Some(seconds) = progress.seconds_left {
+        parts.push(format!("about {} left", units::duration(seconds.max(1.0))));
+    }
+
+    parts.push(phase(progress));
+    if let Some(tables @ 2..) = progress.snapshot_tables_left {
+        parts.push(format!("{} more tables", tables - 1));
+    }
+    if let Some(rows) = progress.rows_written.as_deref().map(grouped) {
+        parts.push(format!("{rows} rows written"));
+    }
+
+    let records = progress.lag_records.as_deref().map(|it| format!("{} records", grouped(it)));
+    let seconds = progress.lag_seconds.filter(|it| *it >= 1.0).map(units::duration);
+    let lag: Vec<_> = records.into_iter().chain(seconds).collect();
+    parts.push(format!(
+        "lag {}",
+        if lag.is_empty() { "unknown".to_owned() } else { lag.join(", ") }
+    ));
+    parts.join("; ")
+}
+
+/// Describes the source's current work.
+fn phase(progress: &ReplicationProgress) -> String {
+    if let Some(state) = &progress.source_state
+        && *state != ConnectorState::Running
+    {
+        return format!("the source connector is {state}");
+    }
+
+    let Some(table) = &progress.snapshot_table else { return "streaming".to_owned() };
+    let table = printable(table.as_bytes());
+    let rows = grouped(progress.snapshot_rows.as_deref().unwrap_or("0"));
+    match progress.snapshot_rows_estimate.as_deref().map(grouped) {
+        Some(total) => format!("snapshot of {table}: {rows} of about {total} rows read"),
+        None => format!("snapshot of {table}: {rows} rows read"),
+    }
 }
 
 #[cfg(test)]
@@ -155,7 +186,10 @@ mod tests {
 
     #[test]
     fn only_a_running_source_is_said_to_stream() {
-        let line = |state| sentence(&json!({ "source_state": state, "lag_records": "0" }));
+        let line = |state: &str| {
+            let progress = json!({ "source_state": state, "lag_records": "0" });
+            sentence(&decode_or_default(&progress).unwrap())
+        };
         assert_eq!(line("RUNNING"), "streaming; lag 0 records");
         assert_eq!(line("RESTARTING"), "the source connector is RESTARTING; lag 0 records");
     }
