@@ -2,7 +2,7 @@
 //! stored values. No I/O.
 
 use highwater_control::text::items;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::rule_form::{MaskForm, RuleForm, TestForm, groups, set};
@@ -11,6 +11,16 @@ use crate::edit::with_unix_newlines;
 use crate::visit::text;
 
 const TYPED_VALUES: &str = "/encoding/json/typedValues";
+
+/// The attributes of a stored stream that have one field each.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct StreamAttributes {
+    description: String,
+    quality_of_service: Option<String>,
+    cloud_events_format: bool,
+    require_grants: bool,
+}
 
 /// The fields of a stream's form, as they were typed.
 #[derive(Serialize)]
@@ -34,21 +44,22 @@ pub(super) struct StreamForm {
 impl StreamForm {
     /// Returns the form of a stored stream, or an empty one for null.
     pub(super) fn of(stored: &Value) -> Self {
-        let description = stored["description"].as_str().unwrap_or_default();
+        let attributes = StreamAttributes::deserialize(stored).unwrap_or_default();
         let or_blank = |list: &Value| match items(list) {
             [] => vec![Value::Null],
             all => all.to_vec(),
         };
+
         Self {
             name: String::new(),
             topic: String::new(),
             partition: String::new(),
-            description: description.to_owned(),
-            shown_description: description.to_owned(),
-            quality: stored["qualityOfService"].as_str().unwrap_or("exactlyOnce").to_owned(),
+            description: attributes.description.clone(),
+            shown_description: attributes.description,
+            quality: attributes.quality_of_service.unwrap_or_else(|| "exactlyOnce".to_owned()),
             typed_values: has_typed_values(stored),
-            cloud_events: stored["cloudEventsFormat"] == true,
-            require_grants: stored["requireGrants"] == true,
+            cloud_events: attributes.cloud_events_format,
+            require_grants: attributes.require_grants,
             rules: or_blank(&stored["rules"]).iter().map(RuleForm::of).collect(),
             masks: or_blank(&stored["masks"]).iter().map(MaskForm::of).collect(),
             focus: if stored.is_null() { "name" } else { "" }.to_owned(),
@@ -118,11 +129,8 @@ impl StreamForm {
         }
 
         if self.description != self.shown_description {
-            set(
-                &mut config,
-                "description",
-                json!(Some(&self.description).filter(|it| !it.is_empty())),
-            );
+            let description = Some(&self.description).filter(|it| !it.is_empty());
+            set(&mut config, "description", json!(description));
         }
 
         config["qualityOfService"] = self.quality.as_str().into();

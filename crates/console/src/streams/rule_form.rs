@@ -1,10 +1,13 @@
 //! Converts between a stream's rules and masks and their form fields. No I/O.
+//!
+//! A rule is edited as JSON, because the order of its members and the text of its numbers must
+//! survive an edit.
 
 use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use highwater_control::text::{items, plain};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::values::Kind::{Name, Operand};
@@ -209,6 +212,19 @@ fn decoded(original: &str) -> Value {
     if rule["filter"].is_object() { rule } else { Value::Null }
 }
 
+/// A mask in a stream's configuration. The server validates the values that were entered.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ConfiguredMask {
+    table: Value,
+    column: Value,
+    keep_last: Value,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    remove: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    optional: bool,
+}
+
 /// The fields of one mask.
 #[derive(Default, Serialize)]
 pub(super) struct MaskForm {
@@ -220,15 +236,15 @@ pub(super) struct MaskForm {
 }
 
 impl MaskForm {
+    /// Returns the fields of a stored mask, or empty ones for null.
     pub(super) fn of(mask: &Value) -> Self {
-        let [table, column, keep_last] =
-            ["table", "column", "keepLast"].map(|it| Name.write(&mask[it]));
+        let mask = ConfiguredMask::deserialize(mask).unwrap_or_default();
         Self {
-            table,
-            column,
-            keep_last,
-            remove: mask["remove"] == true,
-            optional: mask["optional"] == true,
+            table: Name.write(&mask.table),
+            column: Name.write(&mask.column),
+            keep_last: Name.write(&mask.keep_last),
+            remove: mask.remove,
+            optional: mask.optional,
         }
     }
 
@@ -257,18 +273,14 @@ impl MaskForm {
             _ => Err(SEVERAL_NAMES.to_owned()),
         };
 
-        let mut mask = json!({
-            "table": one(if table.is_empty() { "*" } else { table })?,
-            "column": one(column)?,
-            "keepLast": Operand.parse(if keep_last.is_empty() { "0" } else { keep_last })?,
-        });
-        if self.remove {
-            mask["remove"] = true.into();
-        }
-        if self.optional {
-            mask["optional"] = true.into();
-        }
-        Ok(Some(mask))
+        let mask = ConfiguredMask {
+            table: one(if table.is_empty() { "*" } else { table })?,
+            column: one(column)?,
+            keep_last: Operand.parse(if keep_last.is_empty() { "0" } else { keep_last })?,
+            remove: self.remove,
+            optional: self.optional,
+        };
+        Ok(Some(json!(mask)))
     }
 }
 
@@ -294,6 +306,13 @@ mod tests {
         let mut form = RuleForm::of(&Value::Null);
         form.tests = ["a", "b"].map(|value| TestForm::of("x", "ne", &value.into())).into();
         assert!(form.rule().unwrap_err().contains("twice"));
+    }
+
+    #[test]
+    fn an_unedited_mask_is_unchanged() {
+        let stored = r#"{"table":"s.t","column":"c","keepLast":2,"remove":true,"optional":true}"#;
+        let form = MaskForm::of(&serde_json::from_str(stored).unwrap());
+        assert_eq!(form.mask().unwrap().unwrap().to_string(), stored);
     }
 
     #[test]
