@@ -53,7 +53,11 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 pub(crate) fn decode_or_default<T: DeserializeOwned + Default>(
     answer: &Value,
 ) -> Result<T, CommandError> {
-    Ok(decode::<Option<T>>(answer)?.unwrap_or_default())
+    // Decoding a `Value` would respell the numbers in members that are passed on, such as 0.0000001
+    // in a stream's rules. Decoding its text does not, so `decode` only supplies the error.
+    let decoded: Option<T> =
+        serde_json::from_str(&answer.to_string()).or_else(|_| decode(answer))?;
+    Ok(decoded.unwrap_or_default())
 }
 
 /// A connection, with or without TLS.
@@ -433,6 +437,13 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
+
+    #[test]
+    fn decoding_keeps_the_spelling_of_numbers() {
+        let sent = "[0.0000001,1.50,7]";
+        let decoded: Vec<Value> = decode_or_default(&sent.parse::<Value>().unwrap()).unwrap();
+        assert_eq!(Value::from(decoded).to_string(), sent);
+    }
 
     #[test]
     fn an_address_without_its_scheme_is_a_usage_error() {
