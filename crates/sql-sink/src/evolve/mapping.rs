@@ -74,6 +74,9 @@ pub(crate) struct TableMapping {
     /// this table lacks then count as dropped.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) drops_inherited: bool,
+    /// Whether the table is empty, and still has to follow a migration from before its first record.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_prepared: bool,
     /// The names of target columns that may be mapped to a new source column without first checking
     /// them for existing values.
     ///
@@ -211,7 +214,8 @@ impl TableMapping {
         }
     }
 
-    /// Returns true if the target column `name` is left over from a table that this one replaced.
+    /// Returns true if the target column `name` is left over from a table that this one replaced, or
+    /// from before the first record.
     pub(crate) fn is_surplus(&self, name: &str) -> bool {
         let is_inherited = |column: &MappedColumn| {
             column.name == name && column.id().is_some_and(|id| id.starts_with('~'))

@@ -4,7 +4,8 @@
 //! `mapping` links the ids of a source table and its columns to a target table. `plan` compares a
 //! mapping with the source table's new description and the target's catalog, and returns one step
 //! at a time. `step` builds the statements of each step. `scope` builds the SQL condition that
-//! selects one partition's rows. `held` lists the drops that wait for consent.
+//! selects one partition's rows. `held` lists the drops that wait for consent. `prepared` finds
+//! the changes that precede a table's first record.
 //!
 //! MySQL commits each DDL statement at once, so the sink can crash after a step but before it
 //! stores the updated mapping. Every step is therefore either detectable in the catalog or harmless
@@ -14,6 +15,7 @@
 mod held;
 mod mapping;
 mod plan;
+mod prepared;
 mod row_migration;
 mod scope;
 mod step;
@@ -23,6 +25,7 @@ mod tests;
 pub(crate) use held::HeldDrop;
 pub(crate) use mapping::{MappedPartition, TableMapping, set_aside};
 pub(crate) use plan::EvolutionPlanner;
+pub(crate) use prepared::{FirstDescription, PreparedColumn, PreparedTable, source_oid};
 pub(crate) use row_migration::RowMigration;
 pub(crate) use scope::Scopes;
 pub(crate) use step::EvolutionStep;

@@ -1,5 +1,7 @@
 //! Tests the schema change planner against a simulated target table.
 
+mod prepared;
+
 use std::sync::Arc;
 
 use highwater_connector::Limit;

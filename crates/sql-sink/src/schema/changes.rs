@@ -8,6 +8,7 @@ use super::model::{
     DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind, Omission, Reason,
 };
 use super::wanted::plain;
+use crate::evolve::PreparedTable;
 use crate::record::TableName;
 use crate::sql::SinkDialect as _;
 use crate::types::Engine;
@@ -38,6 +39,9 @@ pub(super) struct Created {
     /// The columns that an adopted table had. They replace its `Mapping` until the first record.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) adopted_columns: Vec<String>,
+    /// The source table from which a copy was created before the pipeline started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) prepared: Option<PreparedTable>,
 }
 
 /// The expression of a generated column, as the source's catalog prints it and as the target's

@@ -21,7 +21,7 @@ use super::runner::DdlRunner;
 use super::script::Script;
 use super::store::SchemaCopyState;
 use super::wanted::TableTranslator;
-use super::{CopyLevel, partitions, read_only, shared_engine, target_catalog};
+use super::{CopyLevel, partitions, prepared, read_only, shared_engine, target_catalog};
 use crate::error::{Result, code, stop};
 use crate::privileges::ROLE_MAP;
 use crate::record::{TableName, target_table};
@@ -268,6 +268,10 @@ impl Copier {
 
         for created in &mut script.tables {
             created.target = sink_names.get(&created.source).cloned().unwrap_or_default();
+            if let Some(table) = source.catalog.table(&created.source) {
+                created.prepared = prepared::record_of(target.engine, table);
+            }
+
             // The target has yet to show how it spells each expression.
             for expression in created.generated.values_mut() {
                 expression.target.clear();
@@ -295,7 +299,11 @@ impl Copier {
         let mut target = Target::connect(&self.settings).await?;
         let mut runner = DdlRunner::new(&mut target, &self.settings);
         runner.lock(true).await?;
-        let script = self.script().await?;
+        let mut script = self.script().await?;
+        if !script.tables.is_empty() && shared_engine(&self.settings) == Some(Engine::Postgres) {
+            let mut source = self.source_session().await?;
+            prepared::add_numbers(&mut source, &mut script.tables).await?;
+        }
         self.store_pipeline(&mut runner).await?;
 
         // The records are queued, and sent together.
@@ -509,6 +517,9 @@ impl Copier {
         let source = self
             .source(&managed.iter().map(|table| table.source.clone()).collect::<Vec<_>>())
             .await?;
+        // The sink's status reports the tables that are kept.
+        Box::pin(prepared::remove_abandoned(runner, &source.catalog, &managed)).await?;
+
         let has_column_rules = self.selection.has_column_rules;
         let links = self.links() || is_cutover;
         let scope = ReconcileScope {

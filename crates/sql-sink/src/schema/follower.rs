@@ -14,6 +14,7 @@ use super::changes::{Created, CreatedEffect};
 use super::foreign::DefinitionConverter;
 use super::links::KeyLinks;
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
+use super::prepared::remove_abandoned;
 use super::reader::CatalogSession;
 use super::reconcile::{ReconcileScope, needs_loosening, reconcile};
 use super::runner::DdlRunner;
@@ -96,6 +97,8 @@ pub(crate) struct Follower {
     warning: Option<String>,
     /// The warning about the parts of the source's catalog that the last check could not read.
     unread: Option<String>,
+    /// The warnings about prepared tables that have lost their source, and could not be dropped.
+    abandoned: Vec<String>,
     /// The keys of tables that may be created next. A source connector reads all tables at once.
     keys: BTreeMap<TableName, Vec<String>>,
     /// The result of [`KeyLinks::textual_times`] for the tables that may be created next.
@@ -121,6 +124,7 @@ impl Default for Follower {
             failures: 0,
             warning: None,
             unread: None,
+            abandoned: Vec::new(),
             keys: BTreeMap::new(),
             textual_times: BTreeMap::new(),
             narrowing: String::new(),
@@ -138,7 +142,8 @@ impl Follower {
     /// Returns a warning for the connector's status if the source's definitions currently cannot be
     /// applied to the target.
     pub(crate) fn warning(&self) -> Option<String> {
-        self.warning.clone()
+        let lines: Vec<_> = self.warning.iter().chain(&self.abandoned).cloned().collect();
+        if lines.is_empty() { None } else { Some(lines.join("\n")) }
     }
 
     /// Reads the source's catalog and applies changed definitions to the target. Returns true if
@@ -525,11 +530,14 @@ impl Follower {
         prepared.retain(|name| !self.departed.contains(&name.to_string()));
         managed.retain(|table| !self.departed.contains(&table.source.to_string()));
         if managed.is_empty() && prepared.is_empty() {
+            self.abandoned.clear();
             return Ok(());
         }
 
         let names: Vec<_> = managed.iter().map(|it| &it.source).chain(&prepared).cloned().collect();
         let source = read_source(&self.keeper, settings, self.trail.as_ref(), &names).await?;
+        self.abandoned = Box::pin(remove_abandoned(runner, &source, &managed)).await?;
+
         // Only a full copy has the defaults and sequences for which a grant is needed.
         let is_full = settings.schema_copy.level == CopyLevel::Full;
         let is_affected = is_full && !source.unread.is_empty() || source.has_unread_constraints;

@@ -13,6 +13,7 @@
 //! - `links` gives compatible types to the columns that foreign keys connect.
 //! - `behaviour` replaces the collations and column clauses that another engine lacks.
 //! - `runner` runs them, and `store` records what Highwater has created.
+//! - `prepared` records the tables that precede the first copy, and removes abandoned ones.
 //! - `obstacles` finds what to remove when the target rejects a record or a migration.
 //! - `partitions` follows those of a PostgreSQL table, and `labels` the removals from an enum.
 //! - `definitions` compares every kind of object, and follows drops and replacements.
@@ -33,6 +34,7 @@ mod model;
 mod objects;
 mod obstacles;
 pub(crate) mod partitions;
+mod prepared;
 mod prerequisites;
 mod reader;
 mod reconcile;
@@ -72,6 +74,11 @@ fn shared_engine(settings: &Settings) -> Option<Engine> {
     let source = settings.schema_copy.source.as_ref()?;
     let is_same = std::mem::discriminant(source) == std::mem::discriminant(&settings.address);
     if is_same { Some(settings.engine()) } else { None }
+}
+
+/// Returns true if the sink's tables may have been created from the source's catalog.
+pub(crate) fn may_prepare_tables(settings: &Settings) -> bool {
+    settings.schema_copy.level != CopyLevel::None && shared_engine(settings).is_some()
 }
 
 /// Returns a `DefinitionCatalog` for the target that has the sink's default schema and no tables yet.

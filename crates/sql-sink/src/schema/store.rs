@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::changes::Created;
 use super::definitions::DefinitionLedger;
 use crate::error::Result;
-use crate::evolve::TableMapping;
+use crate::evolve::{PreparedTable, TableMapping};
 use crate::record::{TableName, source_table};
 use crate::sql::{Marker, created_row, literal};
 use crate::target::Target;
@@ -189,7 +189,7 @@ impl CreationStore<'_> {
         let Some(created) = self.created(root).await? else { return Ok(()) };
         let source = table.clone();
         let target = table.clone();
-        self.set_created(recorded, &Created { source, target, ..created }).await
+        self.set_created(recorded, &Created { source, target, prepared: None, ..created }).await
     }
 
     /// Tells the running sink that the types which it has cached are about to change.
@@ -255,8 +255,49 @@ impl CreationStore<'_> {
     /// Returns the record of the indexes and other objects that Highwater created for `table`.
     /// Returns `None` if the user created the table.
     pub(super) async fn created(&mut self, table: &TableName) -> Result<Option<Created>> {
-        let rows = self.rows(&format!("= {}", created_row(table))).await?;
-        Ok(rows.values().find_map(|json| serde_json::from_str(json).ok()))
+        let json = self.target.own_row(&created_row(table)).await?;
+        Ok(json.and_then(|json| serde_json::from_str(&json).ok()))
+    }
+
+    /// Returns the source table from which `table` was created before the pipeline started.
+    pub(crate) async fn prepared(&mut self, table: &TableName) -> Result<Option<PreparedTable>> {
+        Ok(self.created(table).await?.and_then(|created| created.prepared))
+    }
+
+    /// Finds the table that was prepared for the PostgreSQL table `oid`, unless it has been renamed.
+    pub(crate) async fn prepared_for(
+        &mut self,
+        oid: u32,
+    ) -> Result<Option<(TableName, PreparedTable)>> {
+        let condition = format!("LIKE '+_%' AND source_name LIKE '%\"oid\":{oid},%'");
+        for (row, json) in self.rows(&condition).await? {
+            if let Ok(Created { target, prepared: Some(prepared), .. }) =
+                serde_json::from_str(&json)
+                && prepared.oid == Some(oid)
+                && row == format!("+{target}")
+            {
+                return Ok(Some((target, prepared)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Records the defaults of renamed columns under their new names too. A default that differs from
+    /// the source's would otherwise count as the user's own, and stay.
+    pub(crate) async fn carry_defaults(
+        &mut self,
+        table: &TableName,
+        renames: &[[&str; 2]],
+    ) -> Result<()> {
+        let Some(mut created) = self.created(table).await? else { return Ok(()) };
+
+        let applied = created.defaults.clone();
+        for [old, new] in renames {
+            if let Some(default) = applied.get(*old) {
+                created.defaults.insert((*new).to_owned(), default.clone());
+            }
+        }
+        self.set_created(table, &created).await
     }
 
     pub(crate) async fn manages(&mut self, table: &TableName) -> Result<bool> {

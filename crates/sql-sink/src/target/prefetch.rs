@@ -13,12 +13,12 @@ use super::checkpoint::TABLES;
 use super::{Rows, Target, copy_state, mappings};
 use crate::error::{Result, SinkError, code};
 use crate::record::TableName;
-use crate::sql::{Statement, Table, literal};
+use crate::sql::{Statement, Table, created_row, literal};
 
 /// The things to read ahead.
 #[derive(Default)]
 pub(crate) struct PrefetchRequest {
-    /// The tables whose definitions and reservations are needed.
+    /// The tables whose definitions, reservations and records of creation are needed.
     pub(crate) tables: BTreeSet<TableName>,
     /// The tables whose `CopyState`s are needed.
     pub(crate) states: BTreeSet<TableName>,
@@ -67,9 +67,10 @@ impl Target {
 
     async fn read_rows(&mut self, wanted: &PrefetchRequest) -> Result<HashMap<String, Rows>> {
         let tables = wanted.tables.iter().map(|table| literal(&table.to_string()));
+        let creations = wanted.tables.iter().map(created_row);
         let states = wanted.states.iter().map(|table| copy_state::row_name(&table.to_string()));
         let parts = wanted.mappings.iter().flat_map(|id| mappings::first_parts(id));
-        let names: Vec<_> = tables.chain(states).chain(parts).collect();
+        let names: Vec<_> = tables.chain(creations).chain(states).chain(parts).collect();
         if names.is_empty() {
             return Ok(HashMap::new());
         }
@@ -161,6 +162,12 @@ impl Target {
         }
         let columns = "connector, source_name, source_table";
         self.query(&format!("SELECT {columns} FROM {TABLES} WHERE target_table = {name}")).await
+    }
+
+    /// Returns the `source_name` of this connector's row whose name is the SQL literal `name`.
+    pub(crate) async fn own_row(&mut self, name: &str) -> Result<Option<String>> {
+        let rows = self.named_rows(name).await?;
+        Ok(self.own_text(&rows).cloned())
     }
 
     pub(super) fn prefetched_rows(&self, name: &str) -> Option<&Rows> {

@@ -55,7 +55,8 @@ pub(super) async fn follow_columns(
             return Ok(Placement::Nowhere);
         }
 
-        let is_ddl = *action == Action::Alter;
+        // A prepared table has no values that a narrower type could lose.
+        let is_ddl = *action == Action::Alter || mapping.is_prepared;
         let planner = EvolutionPlanner {
             settings: &settings,
             collation,
@@ -168,6 +169,7 @@ fn mapped(request: PlacementRequest<'_>, mut mapping: TableMapping, is_passive: 
         // Partitions have revisions of their own, and only per-table topics need them.
         mapping.revision = if identity.is_trail { 0 } else { identity.revision };
         mapping.generation.clone_from(&identity.generation);
+        mapping.is_prepared = false;
         mapping.has_own_rows |= identity.partition.is_none() && action.row().is_some();
     }
 

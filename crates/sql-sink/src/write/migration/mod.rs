@@ -5,9 +5,10 @@
 //! second run makes the changes.
 //!
 //! `binding` starts the lookup, and creates missing tables. `placement` finds a table by its id.
-//! `partitions` and `departure` do so for partitions that join or leave a table. `copies` renames
-//! tables, `drops` removes them, and `columns`, `steps` and `defaults` alter them. All of these keep
-//! their results in the mappings, and run their statements through the [`SchemaEditor`].
+//! `partitions` and `departure` do so for partitions that join or leave a table, and `prepared` for a
+//! table that has changed before its first record. `copies` renames tables, `drops` removes them,
+//! and `columns`, `steps` and `defaults` alter them. All of these keep their results in the
+//! mappings, and run their statements through the [`SchemaEditor`].
 
 mod binding;
 mod columns;
@@ -18,6 +19,7 @@ mod drops;
 mod editor;
 mod partitions;
 mod placement;
+mod prepared;
 mod steps;
 
 use std::sync::Arc;

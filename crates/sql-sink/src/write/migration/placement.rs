@@ -7,6 +7,7 @@ use super::columns::follow_columns;
 use super::copies::{claim_name, is_named_by_rule, link_existing_table, move_copy, must_vacate};
 use super::drops::drop_copy;
 use super::partitions::place_partition;
+use super::prepared::link_prepared_table;
 use super::{
     BindMode, Placement, PlacementRequest, SchemaEditor, follows_tables, under_stored_name,
 };
@@ -86,6 +87,9 @@ pub(super) async fn place_table(
     let id = &identity.table_id;
 
     let mut stored = tables.mappings.read(session, id).await?;
+    if stored.is_none() {
+        stored = Box::pin(link_prepared_table(session, &mut tables.mappings, request)).await?;
+    }
     if let Some(before) = &identity.before
         && stored.as_ref().is_none_or(|own| own.columns.is_empty() && !own.is_dropped)
     {
@@ -186,7 +190,7 @@ fn table_step(
     }
 
     let follows_rule = mapping.is_renamed || is_named_by_rule(settings, shape);
-    if follows_tables(settings, identity) && (has_moved || follows_rule) {
+    if follows_tables(settings, identity) && (has_moved || follows_rule || mapping.is_prepared) {
         return TableStep::Rename(mapping);
     }
 
@@ -291,6 +295,16 @@ mod tests {
 
         let [_, step] = steps(&settings(&[]), &formatted, mapping("1", "orders"));
         assert!(matches!(step, TableStep::Claim { previous: Some(_) }), "{step:?}");
+    }
+
+    #[test]
+    fn a_prepared_table_gets_the_name_of_its_first_record() {
+        let renamed = shape("sales", identity("1"));
+        let origin = renamed.source.clone();
+        let prepared = TableMapping { origin, is_prepared: true, ..mapping("1", "orders") };
+
+        let steps = steps(&settings(&[]), &renamed, prepared);
+        assert!(matches!(steps, [TableStep::Wait, TableStep::Rename(_)]), "{steps:?}");
     }
 
     #[test]

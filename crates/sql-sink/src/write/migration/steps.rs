@@ -70,7 +70,9 @@ impl StepRunner<'_> {
             }
             // A view may be the reason why the old table's copy was kept.
             EvolutionStep::Drop { name }
-                if mapping.is_surplus(name) && error.retry == Retry::Never =>
+                if mapping.is_surplus(name)
+                    && !mapping.is_prepared
+                    && error.retry == Retry::Never =>
             {
                 tracing::warn!(
                     "table {} keeps columns of the source table that had its name before, because {}; \
