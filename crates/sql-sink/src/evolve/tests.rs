@@ -344,8 +344,12 @@ proptest! {
         ),
         crashes in prop::collection::vec(any::<bool>(), 40),
     ) {
-        let (mut model, mut crashes) = (Model::new(engine, "follow", TABLE), crashes.into_iter());
-        let (mut ids, mut dropped, mut next_id) = (vec![2, 3], Vec::new(), 4);
+        let mut model = Model::new(engine, "follow", TABLE);
+        let mut crashes = crashes.into_iter();
+        let mut ids = vec![2, 3];
+        let mut dropped = Vec::new();
+        let mut next_id = 4;
+
         for (names, keeps, added) in versions {
             let mut keeps = keeps.into_iter();
             dropped.extend(ids.extract_if(.., |_| keeps.next() == Some(false)).map(|id| id.to_string()));

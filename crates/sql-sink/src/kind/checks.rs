@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::name_pattern;
+use highwater_control::connector::Connector;
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::reads_only;
@@ -12,6 +13,7 @@ use highwater_control::remedy;
 use highwater_control::remedy::{OVERWRITE, Remedy};
 use highwater_control::selection::{Narrowing, name_filter, selected};
 use highwater_verify::{Cause, Database, Engine, Listed, TableName};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::config::sink_place;
@@ -68,22 +70,40 @@ pub(super) struct CheckedTarget {
     pub(super) earlier_copy: Differences,
 }
 
+/// The settings that name a source connector's database and trail. Other connectors lack them.
+#[derive(Deserialize)]
+struct Capture<'a> {
+    #[serde(rename = "topic.prefix")]
+    trail: &'a str,
+    #[serde(rename = "database.hostname")]
+    host: &'a str,
+    #[serde(rename = "database.port")]
+    port: Option<&'a str>,
+    #[serde(rename = "database.dbname")]
+    database: Option<&'a str>,
+    #[serde(rename = "database.include.list")]
+    patterns: Option<&'a str>,
+}
+
+impl Capture<'_> {
+    fn reads(&self, [host, port, database]: &[String; 3]) -> bool {
+        let mut patterns = self.patterns.unwrap_or_default().split(',');
+        self.host == host.as_str()
+            && self.port.is_none_or(|own| own == port.as_str())
+            && (self.database == Some(database.as_str())
+                || patterns.any(|pattern| pattern == name_pattern(database)))
+    }
+}
+
 /// Rejects a target database that this server already replicates to the source database, because
 /// changes would loop.
 pub(super) fn no_cycle(
-    connectors: &Value,
+    connectors: &[Connector],
     source: &Endpoint,
     target: &Endpoint,
 ) -> Result<(), CommandError> {
-    let connectors = connectors.as_object().into_iter().flatten();
-    let configs: Vec<&Value> = connectors.map(|(_, it)| &it["info"]["config"]).collect();
-    let captures = |config: &Value, [host, port, database]: &[String; 3]| {
-        let databases = config["database.include.list"].as_str().unwrap_or_default();
-        config["database.hostname"] == *host
-            && config["database.port"].as_str().is_none_or(|it| it == port)
-            && (config["database.dbname"] == *database
-                || databases.split(',').any(|it| it == name_pattern(database)))
-    };
+    let captures: Vec<_> =
+        connectors.iter().filter_map(|it| Capture::deserialize(&it.config).ok()).collect();
 
     // Follows the pipelines from the target, breadth first, to every database that its changes
     // reach.
@@ -91,15 +111,13 @@ pub(super) fn no_cycle(
     let mut next = 0;
     while let Some(place) = reached.get(next).cloned() {
         next += 1;
-        let trails = configs
-            .iter()
-            .filter(|it| captures(it, &place))
-            .filter_map(|it| it["topic.prefix"].as_str());
-        for sink in trails.flat_map(|trail| configs.iter().filter(move |it| reads_only(it, trail)))
-        {
-            match sink_place(sink) {
+        let trails = captures.iter().filter(|it| it.reads(&place)).map(|it| it.trail);
+        let sinks = trails
+            .flat_map(|trail| connectors.iter().filter(move |it| reads_only(&it.config, trail)));
+        for sink in sinks {
+            match sink_place(&sink.config) {
                 Some(place) if place == source.place() => {
-                    let name = sink["name"].as_str().unwrap_or_default();
+                    let name = &sink.name;
                     let what = format!(
                         "connector {name} already writes the target's changes into the source, so changes would circulate forever"
                     );

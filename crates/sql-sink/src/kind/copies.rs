@@ -11,14 +11,14 @@ use highwater_control::connector::{Connectors, has_snapshot_rows};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::{
-    SnapshotCause, kept_rows_error, reads_only, request_automatic_snapshots,
+    Client, SnapshotCause, kept_rows_error, reads_only, request_automatic_snapshots,
 };
 use highwater_control::kind::{TargetCheck, TargetState, incomplete};
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::internal::with_present_names;
 use highwater_control::selection::{Narrowing, selected};
+use highwater_control::server::Server;
 use highwater_control::server::tables::described_tables;
-use highwater_control::server::{Server, path};
 use highwater_control::text::{plain, printable, shell_word};
 use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
@@ -562,11 +562,11 @@ async fn own_rows(
 
 /// Returns the error for rows that a unique index of the target keeps rejecting.
 async fn rows_waiting(api: &dyn Server, sink: &str) -> Result<CommandError, CommandError> {
-    let status = api.get(&path(sink, "/status")).await?;
-    let facts = &status["tasks"][0]["highwater"]["facts"];
-    let cause = match facts["table_waiting"].as_str() {
+    let status = Client::new(api).status(sink).await?;
+    let fact = |name: &str| status.tasks.first()?.fact(name);
+    let cause = match fact("table_waiting") {
         Some(table) => format!("rows of table {table} violate a unique index"),
-        None => plain(&facts["warnings"]),
+        None => fact("warnings").unwrap_or("-").to_owned(),
     };
     let what = format!("the target lacks rows of the source: {cause}");
     let remedy =

@@ -497,11 +497,9 @@ impl Target for SqlTarget {
 
     async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> Result<(), CommandError> {
         let sink = self.config(draft)?;
-        let mut connectors = api.get("/connectors?expand=info").await?;
-        if let Some((all, forward)) =
-            connectors.as_object_mut().zip(draft.options.reverses.as_ref())
-        {
-            all.remove(forward);
+        let mut connectors = Client::new(api).connectors().await?;
+        if let Some(forward) = &draft.options.reverses {
+            connectors.retain(|connector| connector.name != *forward);
         }
 
         if let Some(source) = &draft.source {

@@ -234,7 +234,8 @@ proptest! {
         extra in select(&SETTINGS[..]),
         records in prop::collection::vec(log_record(), 1..6),
     ) {
-        let (settings, mut decoder) = (settings(extra), ChangeDecoder::default());
+        let settings = settings(extra);
+        let mut decoder = ChangeDecoder::default();
         for record in records.into_iter().filter_map(converted) {
             let hw = hw_header(&record.original.headers);
             match decoder.decode((&settings, &Log), &record, hw.as_ref()).now_or_never().unwrap() {
