@@ -64,7 +64,7 @@ pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, R
     match call.api {
         ApiKey::Produce => match asked.authorize()? {
             Authorization::Go(request, refused) => {
-                produce::begin(node, call, request, refused).await
+                produce::begin(auth, call, request, refused).await
             }
             Authorization::No(answer) => call.ready(&answer),
         },

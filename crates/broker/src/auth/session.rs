@@ -32,7 +32,31 @@ impl Session {
         Self { principal, peer, origin, ends: None }
     }
 
+    /// Returns true if the client has logged in with the password that exists only in this process.
+    /// A listener without logins can give any client the server's principal.
+    pub(crate) fn is_in_process(&self) -> bool {
+        self.principal == Principal::Server && self.origin == Origin::Login
+    }
+
     pub(crate) fn is_over(&self) -> bool {
         self.ends.is_some_and(|ends| ends <= Instant::now())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_servers_own_login_is_in_process() {
+        let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+        for (principal, origin, expected) in [
+            (Principal::Server, Origin::Login, true),
+            (Principal::Server, Origin::Unlocked, false),
+            (Principal::Anonymous, Origin::Unlocked, false),
+            (Principal::User("highwater".into()), Origin::Login, false),
+        ] {
+            assert_eq!(Session::new(principal, peer, origin).is_in_process(), expected);
+        }
     }
 }

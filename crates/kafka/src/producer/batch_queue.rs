@@ -95,7 +95,8 @@ pub(super) struct Run {
 struct Filling {
     builder: BatchBuilder,
     runs: Vec<Run>,
-    /// Timestamp of the batch's records, in milliseconds since the Unix epoch.
+    /// Timestamp of the batch's records, in milliseconds since the Unix epoch. The embedded log
+    /// relies on all records having the same one (rule L3).
     time: i64,
     began: Instant,
 }

@@ -44,6 +44,13 @@ impl AppendOptions {
     }
 }
 
+/// The program that built the batches of an append.
+#[derive(Clone, Copy)]
+enum BuiltBy {
+    AnyClient,
+    ThisProcess,
+}
+
 /// The result of an append: the offsets and the timestamp assigned to the records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Appended {
@@ -70,11 +77,31 @@ impl Partition {
     /// # Errors
     /// See [`LogError`]. Nothing is written on error.
     pub fn append(&self, batches: Bytes, options: AppendOptions) -> Result<Appended, LogError> {
+        self.append_built(batches, options, BuiltBy::AnyClient)
+    }
+
+    /// Like [`Partition::append`], for batches that the producer of this process has built. See
+    /// [`Batch::validate_own`] for the work that this saves.
+    ///
+    /// # Errors
+    /// See [`LogError`]. Nothing is written on error.
+    pub fn append_own(&self, batches: Bytes, options: AppendOptions) -> Result<Appended, LogError> {
+        self.append_built(batches, options, BuiltBy::ThisProcess)
+    }
+
+    fn append_built(
+        &self,
+        batches: Bytes,
+        options: AppendOptions,
+        built_by: BuiltBy,
+    ) -> Result<Appended, LogError> {
         let bytes = batches.len() as u64;
         let appended = if self.is_control() {
-            self.spend(Purpose::Control, || self.check_and_write(batches.clone(), options))
+            self.spend(Purpose::Control, || {
+                self.check_and_write(batches.clone(), options, built_by)
+            })
         } else {
-            self.check_and_write(batches, options)
+            self.check_and_write(batches, options, built_by)
         };
         self.report_space(&appended, bytes);
         appended
@@ -97,11 +124,12 @@ impl Partition {
         &self,
         batches: Bytes,
         options: AppendOptions,
+        built_by: BuiltBy,
     ) -> Result<Appended, LogError> {
         let config = self.config();
 
         // Validation decompresses the batches, so it runs before the writer is locked.
-        let checked = check(batches, &config, options)?;
+        let checked = check(batches, &config, options, built_by)?;
 
         let mut writer = self.writer.lock();
         self.check_usable()?;
@@ -344,11 +372,12 @@ fn check(
     sent: Bytes,
     config: &TopicConfig,
     options: AppendOptions,
+    built_by: BuiltBy,
 ) -> Result<Vec<ValidatedBatch>, LogError> {
     let mut walk = batches(sent);
     let mut checked = Vec::new();
     for batch in walk.by_ref() {
-        checked.push(check_batch(batch.map_err(classify)?, config, options)?);
+        checked.push(check_batch(batch.map_err(classify)?, config, options, built_by)?);
     }
     if !walk.rest().is_empty() {
         return Err(LogError::CorruptBatch { reason: "the last batch is truncated".to_owned() });
@@ -367,9 +396,15 @@ fn check_batch(
     batch: Batch,
     config: &TopicConfig,
     options: AppendOptions,
+    built_by: BuiltBy,
 ) -> Result<ValidatedBatch, LogError> {
     check_header(&batch, config, options.origin)?;
-    let valid = batch.validate(DECOMPRESSED_MAX).map_err(classify)?;
+    let valid = match built_by {
+        BuiltBy::AnyClient => batch.validate(DECOMPRESSED_MAX),
+        BuiltBy::ThisProcess => batch.validate_own(DECOMPRESSED_MAX),
+    };
+    let valid = valid.map_err(classify)?;
+
     check_records(&batch, &valid, config, options.now_ms)?;
     stamp_time(batch.header, as_stored(batch, config)?, &valid, config, options.now_ms)
 }

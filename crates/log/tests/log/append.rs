@@ -52,6 +52,30 @@ fn log_assigns_offsets_and_leader_epoch() {
 }
 
 #[test]
+fn only_an_own_append_relies_on_the_header() {
+    let miscounted = with_header(&batch_of(Compression::Zstd, &[NOW; 3]), |header| {
+        header.record_count = 2;
+        header.last_offset_delta = 1;
+    });
+    assert!(matches!(refused(&[], miscounted.clone()), LogError::InvalidRecord { .. }));
+
+    let bench = Bench::new();
+    let appended = bench.topic(&[]).append_own(miscounted, AppendOptions::client(NOW));
+    assert_eq!(appended.unwrap().last_offset, 1);
+}
+
+#[test]
+fn an_own_append_needs_keys_in_a_compacted_topic() {
+    let mut keyless = BatchBuilder::new(Compression::Zstd);
+    keyless.push(NOW, None, Some(b"value"), &[]);
+
+    let bench = Bench::new();
+    let partition = bench.topic(&[("cleanup.policy", "compact")]);
+    let appended = partition.append_own(keyless.build().unwrap(), AppendOptions::client(NOW));
+    assert!(matches!(appended, Err(LogError::InvalidRecord { .. })));
+}
+
+#[test]
 fn one_append_accepts_several_batches() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);

@@ -5,11 +5,16 @@ use std::io::{self, Read, Write};
 use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
+use zstd::zstd_safe::CParameter;
 
 use super::{BatchError, snappy};
 
 /// The largest size that a zstd frame may declare for it to be allocated before decompression.
 const TRUSTED_SIZE: usize = 1 << 20;
+
+/// The match table of zstd's level 1 has 2^12 entries instead of up to 2^15, so that it fits into
+/// the processor's first-level cache. Change records mostly repeat the record before them.
+const FAST_HASH_LOG: u32 = 12;
 
 /// The compression codec of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -52,7 +57,7 @@ impl Compression {
             Self::Snappy => snappy::compress(bytes),
             Self::Lz4 => lz4(bytes),
             // Level 3 is Kafka's default.
-            Self::Zstd => zstd::bulk::compress(bytes, level.unwrap_or(3)),
+            Self::Zstd => zstd_frame(level.unwrap_or(3), bytes),
         };
         compressed.map_err(|error| self.failed(&error))
     }
@@ -89,9 +94,22 @@ fn read_bounded(reader: impl Read, limit: usize) -> io::Result<Option<Vec<u8>>> 
 /// Decompresses a zstd frame that declares a small size, which avoids the copies of a stream.
 /// Returns `None` for any other input, valid or not.
 fn unzstd_in_one_step(bytes: &[u8], limit: usize) -> Option<Vec<u8>> {
-    let declared = zstd::zstd_safe::get_frame_content_size(bytes).ok()??;
-    let size = usize::try_from(declared).ok().filter(|size| *size <= limit.min(TRUSTED_SIZE))?;
+    let size = small_zstd_size(bytes, limit)?;
     zstd::bulk::decompress(bytes, size).ok().filter(|body| body.len() == size)
+}
+
+/// Returns the decompressed size that a zstd frame declares, if it is small and within `limit`.
+pub(super) fn small_zstd_size(frame: &[u8], limit: usize) -> Option<usize> {
+    let declared = zstd::zstd_safe::get_frame_content_size(frame).ok()??;
+    usize::try_from(declared).ok().filter(|size| *size <= limit.min(TRUSTED_SIZE))
+}
+
+fn zstd_frame(level: i32, bytes: &[u8]) -> io::Result<Vec<u8>> {
+    let mut compressor = zstd::bulk::Compressor::new(level)?;
+    if level == 1 {
+        compressor.set_parameter(CParameter::HashLog(FAST_HASH_LOG))?;
+    }
+    compressor.compress(bytes)
 }
 
 fn gzip(level: Option<i32>, bytes: &[u8]) -> io::Result<Vec<u8>> {
@@ -138,6 +156,18 @@ mod tests {
         let frames = [[1; 100], [2; 100]].map(|part| Compression::Zstd.compress(&part).unwrap());
         let body = Compression::Zstd.decompress(&frames.concat(), 1000);
         assert_eq!(body, Ok([[1; 100], [2; 100]].concat()));
+    }
+
+    #[test]
+    fn the_fast_zstd_level_finds_repeats_and_declares_its_size() {
+        let rows: Vec<_> = (0..5000).map(|id| format!(r#"{{"id":{id},"state":"paid"}}"#)).collect();
+        let body = rows.concat().into_bytes();
+
+        let frame = Compression::Zstd.compress_at(Some(1), &body).unwrap();
+
+        assert!(frame.len() < body.len() / 4);
+        assert_eq!(small_zstd_size(&frame, usize::MAX), Some(body.len()));
+        assert_eq!(Compression::Zstd.decompress(&frame, body.len()), Ok(body));
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Validation of a batch before a log accepts it (rule L3).
 
+use super::compression::small_zstd_size;
 use super::walk::Walk;
-use super::{Batch, BatchError};
+use super::{Batch, BatchError, Compression, HEADER_SIZE};
 
 /// A summary of a validated batch's records, for comparison with its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +26,38 @@ impl Batch {
     /// # Errors
     /// Any [`BatchError`]. The batch must then be rejected.
     pub fn validate(&self, limit: usize) -> Result<Validated, BatchError> {
+        let count = self.verified_count()?;
+        self.greatest(count, limit)
+    }
+
+    /// Validates a batch that this process has built with a [`BatchBuilder`](super::BatchBuilder),
+    /// and whose records all have one timestamp. The header of such a batch describes its records,
+    /// so the usual zstd batch is not decompressed. Never use it for a batch from another program.
+    ///
+    /// # Errors
+    /// Any [`BatchError`]. The batch must then be rejected.
+    pub fn validate_own(&self, limit: usize) -> Result<Validated, BatchError> {
+        let count = self.verified_count()?;
+        let timestamp = self.header.max_timestamp;
+        let body = self.bytes.get(HEADER_SIZE..).unwrap_or_default();
+
+        // A batch that decompresses beyond the limit would stop every reader.
+        let is_small = self.header.compression() == Ok(Compression::Zstd)
+            && small_zstd_size(body, limit).is_some();
+        if !is_small || self.header.base_timestamp != timestamp {
+            return self.greatest(count, limit);
+        }
+
+        Ok(Validated {
+            count,
+            max_timestamp: timestamp,
+            min_timestamp: timestamp,
+            max_timestamp_offset_delta: 0,
+        })
+    }
+
+    /// Verifies the CRC and the header's record count, and returns that count.
+    fn verified_count(&self) -> Result<i32, BatchError> {
         self.verify_crc()?;
         let count = self.header.record_count;
         if count < 1 {
@@ -42,7 +75,7 @@ impl Batch {
                 reason: "the last offset delta does not match the count",
             });
         }
-        self.greatest(count, limit)
+        Ok(count)
     }
 
     fn greatest(&self, count: i32, limit: usize) -> Result<Validated, BatchError> {

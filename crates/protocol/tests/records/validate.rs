@@ -45,6 +45,27 @@ fn a_good_batch_passes() {
 }
 
 #[test]
+fn an_own_batch_has_the_summary_of_its_records() {
+    for codec in Compression::ALL {
+        for times in [&[7, 7, 7][..], &[7], &[-1, -1], &[5, 9, 2]] {
+            let own = batch(&timed(codec, times));
+            assert_eq!(own.validate_own(LIMIT), own.validate(LIMIT), "{codec:?} {times:?}");
+        }
+    }
+}
+
+#[test]
+fn an_own_batch_must_have_its_crc_and_respect_the_limit() {
+    let own = timed(Compression::Zstd, &[7, 7, 7]);
+    let limit = 3 * RECORD_SIZE - 1;
+    assert_eq!(batch(&own).validate_own(limit), Err(BatchError::TooLarge { limit }));
+
+    let mut damaged = own.to_vec();
+    *damaged.last_mut().unwrap() ^= 1;
+    assert!(matches!(batch(&damaged.into()).validate_own(LIMIT), Err(BatchError::Crc { .. })));
+}
+
+#[test]
 fn wrong_crc_is_rejected() {
     let mut bytes = timed(Compression::None, &[1]).to_vec();
     bytes[40] ^= 1;

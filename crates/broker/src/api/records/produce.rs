@@ -18,6 +18,7 @@ use crate::api::call::{Call, Reply, RequestError};
 use crate::api::error_counts::ErrorCounts;
 use crate::api::topics::internal_topic::check_not_internal;
 use crate::api_error::ApiError;
+use crate::auth::authorizer::Authorizer;
 use crate::node::Node;
 
 /// The `acks` setting of a Produce request.
@@ -39,6 +40,8 @@ struct ProduceContext<'a> {
     transactional_id: Option<&'a str>,
     /// The error with which adding the partitions to the producer's transaction failed.
     not_added: Option<ErrorCode>,
+    /// Whether the client is one of the server's own components.
+    is_in_process: bool,
 }
 
 /// The result of the append to one partition.
@@ -51,19 +54,21 @@ struct PartitionAppend {
 type TopicAppends = Vec<(String, Vec<PartitionAppend>)>;
 
 pub(crate) async fn begin(
-    node: &Arc<Node>,
+    auth: &Authorizer,
     call: Call,
     request: ProduceRequest,
     refused: crate::auth::filter::DeniedParts<ProduceResponse>,
 ) -> Result<Reply, RequestError> {
     let acks = acks(request.acks);
     let deadline = Instant::now() + request_timeout(request.timeout_ms);
-    let node = Arc::clone(node);
+    let node = Arc::clone(&auth.node);
     let version = call.version;
+    let is_in_process = auth.session.is_in_process();
 
     let not_added = verification::add_partitions(&node, version, &request).await.err();
     let mut entries =
-        blocking(move || append(&node, version, acks.is_some(), not_added, request)).await;
+        blocking(move || append(&node, version, acks.is_some(), not_added, is_in_process, request))
+            .await;
 
     let response = |entries| {
         let mut response = response(entries);
@@ -99,12 +104,18 @@ fn append(
     version: i16,
     acks_are_valid: bool,
     not_added: Option<ErrorCode>,
+    is_in_process: bool,
     request: ProduceRequest,
 ) -> TopicAppends {
     let refusal = refusal(&request);
     let id = request.transactional_id;
-    let sender =
-        ProduceContext { version, acks_are_valid, transactional_id: id.as_deref(), not_added };
+    let sender = ProduceContext {
+        version,
+        acks_are_valid,
+        transactional_id: id.as_deref(),
+        not_added,
+        is_in_process,
+    };
 
     let of_partition = |topic: &str, data: PartitionProduceData| PartitionAppend {
         index: data.index,
@@ -155,7 +166,13 @@ fn append_one(
     let options = verification::options(node, claim, &partition, &batches)?;
 
     let in_order = verification::check_first_sequence(version, &partition, &batches);
-    let appended = in_order.and_then(|()| partition.append(batches, options));
+    let appended = in_order.and_then(|()| {
+        if sender.is_in_process {
+            partition.append_own(batches, options)
+        } else {
+            partition.append(batches, options)
+        }
+    });
     let appended = appended.map_err(|error| refused(&partition, error))?;
     Ok((partition, appended))
 }
