@@ -114,7 +114,12 @@ impl FetchPositions {
         let Some(place) = self.held.get_mut(partition) else { return };
         self.records += fetched.records.len();
         self.bytes += fetched.records.iter().map(size).sum::<usize>();
-        place.waiting.extend(fetched.records);
+        if place.waiting.is_empty() {
+            // The queue takes over the vector's memory, so no record is moved.
+            place.waiting = fetched.records.into();
+        } else {
+            place.waiting.extend(fetched.records);
+        }
         (place.next_fetch, place.unproven) = (fetched.next_offset, false);
         self.last = Some(partition.clone());
     }

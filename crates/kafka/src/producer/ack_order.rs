@@ -117,7 +117,12 @@ impl AckOrder {
         let first = self.first;
         self.first += self.reportable as u64;
         let reported = self.sent.drain(..std::mem::take(&mut self.reportable));
-        (first..).zip(reported).filter_map(|(sequence, sent)| acknowledge(sequence, sent)).collect()
+
+        let mut acknowledgements = Vec::with_capacity(reported.len());
+        for (sequence, sent) in (first..).zip(reported) {
+            acknowledgements.extend(acknowledge(sequence, sent));
+        }
+        acknowledgements
     }
 
     /// Returns true if [`Self::report`] would return an acknowledgement.

@@ -206,16 +206,16 @@ fn take(
         return Ok(0);
     }
 
-    let all = batch.records(DECOMPRESSED_MAX)?;
+    let mut all = batch.records(DECOMPRESSED_MAX)?;
     let size = all.body_size();
     // The header's count is not checked yet, so the body's size limits it.
     let count = usize::try_from(header.record_count).unwrap_or(0);
     records.reserve(count.min(size / size_of::<ReadRecord>()));
 
-    for record in all {
-        let record = record?;
+    while let Some(next) = all.next_with(named_header) {
+        let (record, headers) = next?;
         if record.offset >= offset {
-            records.push(opened(record, header));
+            records.push(opened(record, headers, header));
         }
     }
     Ok(size)
@@ -226,17 +226,18 @@ fn marker(batch: &Batch) -> Result<Option<Marker>, BatchError> {
     Ok(record.and_then(|record| record.key).and_then(|key| Marker::parse(&key)))
 }
 
-fn opened(record: Record, header: &BatchHeader) -> ReadRecord {
-    let header_of = |(name, value): (Bytes, Option<Bytes>)| {
-        (String::from_utf8_lossy(&name).into_owned(), value.unwrap_or_default())
-    };
+fn named_header(name: &[u8], value: Option<Bytes>) -> (String, Bytes) {
+    (String::from_utf8_lossy(name).into_owned(), value.unwrap_or_default())
+}
+
+fn opened(record: Record, headers: Vec<(String, Bytes)>, batch: &BatchHeader) -> ReadRecord {
     ReadRecord {
         offset: record.offset,
         timestamp: record.timestamp,
-        leader_epoch: header.partition_leader_epoch,
+        leader_epoch: batch.partition_leader_epoch,
         key: record.key,
         value: record.value,
-        headers: record.headers.into_iter().map(header_of).collect(),
+        headers,
     }
 }
 

@@ -36,6 +36,17 @@ impl Records {
     pub fn body_size(&self) -> usize {
         self.body.len()
     }
+
+    /// Returns the next record, and separately its headers as `header` converts them. This saves a
+    /// reader with its own header type an allocation per record.
+    #[inline]
+    pub fn next_with<H>(
+        &mut self,
+        header: impl Fn(&[u8], Option<Bytes>) -> H,
+    ) -> Option<Result<(Record, Vec<H>), BatchError>> {
+        let view = self.walk.next(&self.body)?;
+        Some(view.map(|view| open(&self.body, view, header)))
+    }
 }
 
 impl Iterator for Records {
@@ -43,21 +54,32 @@ impl Iterator for Records {
 
     fn next(&mut self) -> Option<Self::Item> {
         let view = self.walk.next(&self.body)?;
-        Some(view.map(|view| open(&self.body, view)))
+        Some(view.map(|view| {
+            let header = |name: &[u8], value| (self.body.slice_ref(name), value);
+            let (record, headers) = open(&self.body, view, header);
+            Record { headers, ..record }
+        }))
     }
 }
 
-/// Converts a view into `body` to a record that shares its memory.
-fn open(body: &Bytes, view: RecordView<'_>) -> Record {
+/// Converts a view into `body` to a record that shares its memory, and to a list of its headers.
+#[inline]
+fn open<H>(
+    body: &Bytes,
+    view: RecordView<'_>,
+    header: impl Fn(&[u8], Option<Bytes>) -> H,
+) -> (Record, Vec<H>) {
     let slice = |bytes: &[u8]| body.slice_ref(bytes);
     // `collect` would reserve room for at least four, and most records have one.
     let mut headers = Vec::with_capacity(view.headers.size_hint().0);
-    headers.extend(view.headers.map(|(name, value)| (slice(name), value.map(slice))));
-    Record {
+    headers.extend(view.headers.map(|(name, value)| header(name, value.map(slice))));
+
+    let record = Record {
         offset: view.time.offset,
         timestamp: view.time.timestamp,
         key: view.key.map(slice),
         value: view.value.map(slice),
-        headers,
-    }
+        headers: Vec::new(),
+    };
+    (record, headers)
 }
