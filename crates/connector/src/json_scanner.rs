@@ -65,6 +65,16 @@ impl<'a> JsonScanner<'a> {
         Some(value)
     }
 
+    /// Reads `prefix` and then a string without escape sequences. Unlike [`Self::after`] with
+    /// [`Self::text`], it is inlined as a whole.
+    #[inline(always)]
+    pub(crate) fn text_after(&mut self, prefix: &str) -> Option<&'a str> {
+        let mut rest = Self(self.0.strip_prefix(prefix)?);
+        let text = rest.text()?;
+        *self = rest;
+        Some(text)
+    }
+
     /// Reads `null`, or else a value.
     #[inline(always)]
     pub fn nullable<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {

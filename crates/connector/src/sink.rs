@@ -52,8 +52,10 @@ impl SinkRecord {
     }
 
     /// Returns true if the key, the value and the headers are empty, as [`Self::raw`] leaves them.
+    #[inline]
     pub fn is_raw(&self) -> bool {
-        self.headers.is_empty() && [&self.key, &self.value] == [&SchemaAndValue::default(); 2]
+        let is_unset = |part: &SchemaAndValue| part.schema.is_none() && part.value.is_null();
+        self.headers.is_empty() && is_unset(&self.key) && is_unset(&self.value)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Duplicate detection for ordered sources (rules P4 to P6).
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use highwater_connector::{Generation, Hw};
@@ -83,19 +84,21 @@ impl DedupState {
         }
 
         let Some(lane) = &hw.lane else { return };
-        if self.is_duplicate(hw) {
-            return;
-        }
-
         let mark = match self.lanes.get_mut(lane) {
             Some(mark) => mark,
             None => self.lanes.entry(lane.clone()).or_default(),
         };
-        if mark.position != hw.position {
-            mark.position.clone_from(&hw.position);
-            mark.shown = 0;
+
+        match hw.position.cmp(&mark.position) {
+            Ordering::Greater => {
+                mark.position.clone_from(&hw.position);
+                mark.shown = 0;
+            }
+            Ordering::Equal if (hw.index, hw.part) > (mark.index, mark.part) => {}
+            _ => return,
         }
-        (mark.index, mark.part) = (hw.index, hw.part);
+        mark.index = hw.index;
+        mark.part = hw.part;
     }
 }
 

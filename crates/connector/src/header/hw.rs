@@ -138,22 +138,21 @@ fn put_number(out: &mut impl BufMut, name: &str, number: Option<impl itoa::Integ
 /// for any other JSON.
 #[inline]
 fn scan(mut input: JsonScanner<'_>) -> Option<Hw> {
-    let text = JsonScanner::text;
     input.after("{\"v\":", JsonScanner::number::<u8>).filter(|version| *version == VERSION)?;
     let hw = Hw {
-        generation: input.after(",\"g\":", text)?.parse().ok()?,
-        lane: input.after(",\"lane\":", text).map(str::to_owned),
-        position: input.after(",\"pos\":", text)?.to_owned(),
+        generation: input.text_after(",\"g\":")?.parse().ok()?,
+        lane: input.text_after(",\"lane\":").map(str::to_owned),
+        position: input.text_after(",\"pos\":")?.to_owned(),
         index: input.after(",\"i\":", JsonScanner::number)?,
         part: input.after(",\"part\":", JsonScanner::number).unwrap_or(0),
         commit_time_us: input.after(",\"ct\":", JsonScanner::number),
         table_version: input.after(",\"tv\":", JsonScanner::number),
-        xid: input.after(",\"xid\":", text).map(str::to_owned),
+        xid: input.text_after(",\"xid\":").map(str::to_owned),
         count: input.after(",\"n\":", JsonScanner::number),
         repeats_from_us: input.after(",\"rf\":", JsonScanner::number),
     };
     // `ValueFormat::of_header` reads this member.
-    input.after(",\"vf\":", text);
+    input.text_after(",\"vf\":");
     (input.0 == "}").then_some(hw)
 }
 

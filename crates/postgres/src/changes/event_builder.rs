@@ -11,7 +11,7 @@ mod attribution;
 mod errors;
 mod versions;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -150,7 +150,7 @@ pub(crate) struct EventBuilder {
     /// is true if the key sorts after the last key that the initial snapshot read.
     pub(super) answers: Vec<(Key, bool)>,
     skipped: Skipped,
-    relations: HashMap<u32, KnownRelation>,
+    relations: BTreeMap<u32, KnownRelation>,
     /// The table OID from the latest Relation message. Cleared when the next row change arrives.
     described: Option<u32>,
     domains: HashMap<u32, &'static str>,
@@ -178,7 +178,7 @@ impl EventBuilder {
             question: None,
             answers: Vec::new(),
             skipped,
-            relations: HashMap::new(),
+            relations: BTreeMap::new(),
             described: None,
             domains: HashMap::new(),
             labels: HashMap::new(),

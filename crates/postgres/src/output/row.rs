@@ -151,7 +151,8 @@ impl<'a> Image<'a> {
 impl Row for Image<'_> {
     type Error = RowError;
 
-    #[inline]
+    // A call would return the large `Result` through memory for every value.
+    #[inline(always)]
     fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, RowError> {
         match self.sent(index) {
             None => Ok(Cell::Absent),
