@@ -19,7 +19,7 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::hash::{BuildHasher as _, Hash, Hasher as _};
+use std::hash::{BuildHasher as _, BuildHasherDefault, Hash, Hasher, RandomState};
 
 use highwater_cdc::apply::Cell;
 
@@ -82,6 +82,26 @@ struct KeySlot<'a, T: Clone> {
     write: Option<PendingWrite<'a, T>>,
 }
 
+/// The hasher of a map whose keys are hashes already.
+#[derive(Default)]
+struct Prehashed(u64);
+
+impl Hasher for Prehashed {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.iter().fold(self.0, |hash, byte| hash.rotate_left(8) ^ u64::from(*byte));
+    }
+
+    #[inline]
+    fn write_u64(&mut self, hash: u64) {
+        self.0 = hash;
+    }
+
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 /// Collects the changes of one table, in the source's order. It copies only rows that it merges.
 #[non_exhaustive]
 pub struct Reducer<'a, T: Clone> {
@@ -89,16 +109,29 @@ pub struct Reducer<'a, T: Clone> {
     /// The keys that have changed since the last barrier.
     slots: Vec<KeySlot<'a, T>>,
     /// The index in `slots` for the hash of each key's exact cells.
-    by_hash: HashMap<u64, usize>,
+    by_hash: HashMap<u64, usize, BuildHasherDefault<Prehashed>>,
+    key_hasher: RandomState,
 }
 
 impl<T: Clone> Default for Reducer<'_, T> {
     fn default() -> Self {
-        Self { done: Vec::new(), slots: Vec::new(), by_hash: HashMap::new() }
+        Self {
+            done: Vec::new(),
+            slots: Vec::new(),
+            by_hash: HashMap::default(),
+            key_hasher: RandomState::new(),
+        }
     }
 }
 
 impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
+    /// Makes room for `count` more changes with different keys.
+    pub fn reserve(&mut self, count: usize) {
+        self.done.reserve(count);
+        self.slots.reserve(count);
+        self.by_hash.reserve(count);
+    }
+
     /// Adds an insert or update whose row is complete.
     pub fn put(&mut self, image: Image<'a, T>) {
         self.write(image, false);
@@ -157,7 +190,7 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
     /// Returns the slot of a change's key. `layout` is that of a row to be merged into the slot.
     fn slot(&mut self, image: Image<'a, T>, layout: Option<u64>) -> &mut KeySlot<'a, T> {
         // Only the exact cells are hashed, so keys that the target may consider equal collide.
-        let mut hasher = self.by_hash.hasher().build_hasher();
+        let mut hasher = self.key_hasher.build_hasher();
         image.key().take(image.exact).for_each(|cell| cell.hash(&mut hasher));
         let hash = hasher.finish();
 

@@ -62,7 +62,10 @@ fn an_own_batch_must_have_its_crc_and_respect_the_limit() {
 
     let mut damaged = own.to_vec();
     *damaged.last_mut().unwrap() ^= 1;
-    assert!(matches!(batch(&damaged.into()).validate_own(LIMIT), Err(BatchError::Crc { .. })));
+    assert!(matches!(
+        batch(&Bytes::from(damaged)).validate_own(LIMIT),
+        Err(BatchError::Crc { .. })
+    ));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Decodes a record quickly if it differs from an earlier one only in its rows, times and log
 //! positions.
 
+use std::fmt;
 use std::sync::Arc;
 
 use highwater_cdc::apply::Cell;
@@ -9,6 +10,9 @@ use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::{Hw, JsonScanner, LogRecord};
 
 use super::{DecodedEvent, Row, Shape, Text};
+
+/// The initial capacity for a string with escape sequences, in bytes.
+const UNESCAPED_BYTES: usize = 64;
 
 /// The patterns of recent records.
 #[derive(Default)]
@@ -19,6 +23,36 @@ struct KnownEnvelope {
     shape: Arc<Shape>,
     operation: Operation,
     is_trail: bool,
+}
+
+/// The buffer in which a string with escape sequences, such as a JSON document, is assembled. Short
+/// appends cost much less here than in a [`Text`], which then takes over the memory.
+struct Unescaped(String);
+
+impl Default for Unescaped {
+    fn default() -> Self {
+        Self(String::with_capacity(UNESCAPED_BYTES))
+    }
+}
+
+impl fmt::Write for Unescaped {
+    #[inline]
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.0.push_str(text);
+        Ok(())
+    }
+
+    #[inline]
+    fn write_char(&mut self, letter: char) -> fmt::Result {
+        self.0.push(letter);
+        Ok(())
+    }
+}
+
+impl From<Unescaped> for Text {
+    fn from(buffer: Unescaped) -> Self {
+        buffer.0.into()
+    }
 }
 
 impl RecentPatterns {
@@ -60,7 +94,7 @@ fn row(input: &mut JsonScanner<'_>, shape: &Shape) -> Option<Row> {
     let mut guess = 0;
     input.object(|input, name| {
         let column = shape.column_of(name, guess).ok()?;
-        let cell = Cell::read::<Text>(input)?;
+        let cell = Cell::read::<Unescaped>(input)?;
         if let Some(at) = column {
             row[at] = cell;
         }

@@ -148,8 +148,12 @@ pub(crate) fn steps<'a>(
     // The last step that wrote each key of a table, by the key's hash. A collision only adds an
     // unnecessary ordering constraint.
     let mut written = HashMap::<&TableName, HashMap<u64, usize>>::new();
-    for (binding, action) in changes {
-        let Some((verb, old, new)) = verb_and_rows(binding, action) else { continue };
+
+    // Most changes have the table of the one before, so each run of them shares its lookups.
+    let mut changes = changes
+        .filter_map(|(binding, action)| Some((binding, verb_and_rows(binding, action)?)))
+        .peekable();
+    while let Some(&(binding, _)) = changes.peek() {
         // Rows of different partitions can meet only in the key, unless another index is unique.
         let partition = if binding.table.unique_count <= 1 {
             binding.shape.partition().map(|partition| partition.id.as_str())
@@ -170,45 +174,53 @@ pub(crate) fn steps<'a>(
                 .iter()
                 .fold(0, |hash: u64, at| hash.wrapping_add(hasher.hash_one(&row[*at])))
         };
-
-        let new_key = if binding.shape.key.is_empty() { None } else { Some(hash(new)) };
-        let old_key = if std::ptr::eq(old, new) { None } else { Some(hash(old)) };
-        let keys = [new_key, old_key];
-        let after_keys = keys.iter().flatten().filter_map(|key| written.get(key)).max();
-
         let is_independent = binding.has_independent_rows();
-        let after_table = if binding.table.is_linked {
-            last_linked
-        } else if is_independent {
-            0
-        } else {
-            order.steps.last().copied().unwrap_or_default()
-        };
-        let earliest = after_keys.map_or(0, |step| step + 1).max(after_table);
 
-        let is_alone = matches!(verb, Verb::UpdateOne | Verb::DeleteOne)
-            || matches!(verb, Verb::Update { moves: true, .. }) && !is_independent;
-        let first = order.steps.partition_point(|step| *step < earliest);
-        let fits = |step: &usize| {
-            let step = &steps[*step];
-            !is_alone && step.verb == verb && present(new).eq(step.columns.iter().copied())
-        };
-        let index =
-            order.steps[first..].iter().copied().take(CANDIDATES).find(fits).unwrap_or(steps.len());
-        if index == steps.len() {
-            steps.push(BatchStep {
-                binding,
-                verb,
-                columns: present(new).collect(),
-                rows: Vec::new(),
-            });
-            order.steps.push(index);
-        }
+        while let Some((_, (verb, old, new))) =
+            changes.next_if(|next| std::ptr::eq(next.0, binding))
+        {
+            let new_key = if binding.shape.key.is_empty() { None } else { Some(hash(new)) };
+            let old_key = if std::ptr::eq(old, new) { None } else { Some(hash(old)) };
+            let keys = [new_key, old_key];
+            let after_keys = keys.iter().flatten().filter_map(|key| written.get(key)).max();
 
-        steps[index].rows.push((old, new));
-        written.extend(keys.into_iter().flatten().map(|key| (key, index)));
-        if binding.table.is_linked {
-            last_linked = index;
+            let after_table = if binding.table.is_linked {
+                last_linked
+            } else if is_independent {
+                0
+            } else {
+                order.steps.last().copied().unwrap_or_default()
+            };
+            let earliest = after_keys.map_or(0, |step| step + 1).max(after_table);
+
+            let is_alone = matches!(verb, Verb::UpdateOne | Verb::DeleteOne)
+                || matches!(verb, Verb::Update { moves: true, .. }) && !is_independent;
+            let first = order.steps.partition_point(|step| *step < earliest);
+            let fits = |step: &usize| {
+                let step = &steps[*step];
+                !is_alone && step.verb == verb && present(new).eq(step.columns.iter().copied())
+            };
+            let index = order.steps[first..]
+                .iter()
+                .copied()
+                .take(CANDIDATES)
+                .find(fits)
+                .unwrap_or(steps.len());
+            if index == steps.len() {
+                steps.push(BatchStep {
+                    binding,
+                    verb,
+                    columns: present(new).collect(),
+                    rows: Vec::new(),
+                });
+                order.steps.push(index);
+            }
+
+            steps[index].rows.push((old, new));
+            written.extend(keys.into_iter().flatten().map(|key| (key, index)));
+            if binding.table.is_linked {
+                last_linked = index;
+            }
         }
     }
     steps

@@ -122,9 +122,13 @@ pub(crate) fn net_changes<'a>(
     changes: &[(&'a Binding, &'a Action)],
     unique_values: UniqueValues,
 ) -> Option<Vec<NetChange<'a>>> {
+    // Most changes have the table of the one before, so each run of them shares its lookups.
+    let runs = || changes.chunk_by(|one, next| std::ptr::eq(one.0, next.0));
+
     let mut keys = HashMap::new();
     let mut coupling = Coupling::None;
-    for (binding, _) in changes {
+    for run in runs() {
+        let binding = run[0].0;
         keys.entry(binding.shape.id).or_insert_with(|| KeyPositions::of(binding));
         coupling = coupling.max(binding.table.reordering.coupling);
     }
@@ -135,7 +139,9 @@ pub(crate) fn net_changes<'a>(
 
     let mut tables = Vec::<(&Binding, Reducer<'_, Text>)>::new();
     let mut places = HashMap::<Option<&TableName>, usize>::new();
-    for (index, (binding, action)) in changes.iter().copied().enumerate() {
+    let mut indexes = 0..changes.len();
+    for run in runs() {
+        let binding = run[0].0;
         // An action can reach any linked table, so all of those form one sequence.
         let is_chained = coupling == Coupling::Actions && binding.table.is_linked;
         let group = if is_chained { None } else { Some(&binding.table.name) };
@@ -149,19 +155,13 @@ pub(crate) fn net_changes<'a>(
             is_chained || unique_values == UniqueValues::Move && binding.table.unique_count > 1;
         let key =
             if is_ordered { None } else { keys.get(&binding.shape.id).and_then(Option::as_ref) };
-        let known = key.zip(action.row()).filter(|(key, row)| key.is_decidable(binding, row));
-        let image = known.map(|(key, row)| {
-            let image = Image::new(index, row, &key.columns);
-            image.with_exact_cells(key.exact).with_layout(binding.shape.id)
-        });
+
         let reducer = &mut tables[place].1;
-        match (action, image) {
-            (Action::Upsert(_), Some(image)) => reducer.put(image),
-            (Action::Update { before: None, inserts: true, .. }, Some(image)) => {
-                reducer.patch(image);
-            }
-            (Action::Delete(_), Some(image)) => reducer.delete(image),
-            _ => reducer.barrier(index),
+        if key.is_some() {
+            reducer.reserve(run.len());
+        }
+        for (change, index) in run.iter().zip(&mut indexes) {
+            reduce(reducer, key, index, *change);
         }
     }
 
@@ -189,6 +189,27 @@ pub(crate) fn net_changes<'a>(
     }
 
     Some(deletes.into_iter().map(|net| resolve(changes, net)).collect())
+}
+
+/// Adds the change at position `index` of its batch. Without a `key`, it keeps its place.
+fn reduce<'a>(
+    reducer: &mut Reducer<'a, Text>,
+    key: Option<&'a KeyPositions>,
+    index: usize,
+    (binding, action): (&Binding, &'a Action),
+) {
+    let known = key.zip(action.row()).filter(|(key, row)| key.is_decidable(binding, row));
+    let image = known.map(|(key, row)| {
+        let image = Image::new(index, row, &key.columns);
+        image.with_exact_cells(key.exact).with_layout(binding.shape.id)
+    });
+
+    match (action, image) {
+        (Action::Upsert(_), Some(image)) => reducer.put(image),
+        (Action::Update { before: None, inserts: true, .. }, Some(image)) => reducer.patch(image),
+        (Action::Delete(_), Some(image)) => reducer.delete(image),
+        _ => reducer.barrier(index),
+    }
 }
 
 fn resolve<'a>(changes: &[(&'a Binding, &'a Action)], net: Net<Text>) -> NetChange<'a> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
+use memchr::memchr;
 use serde::{Deserialize, Serialize};
 
 use super::{NewColumn, Reordering, TableToCreate, ValueList, join, literal};
@@ -14,7 +15,7 @@ use crate::settings::{CopyLevel, EvolutionMode, Settings};
 use crate::sql::SinkDialect as _;
 use crate::types::{
     ColumnType, Conversions, Destination, Engine, Limit, Origin, SqlType, Unconverted, Unfit,
-    convert, declare, fit, fit_items, is_number, reads_back,
+    convert, declare, fit, fit_items, is_number, passes_unchanged, reads_back,
 };
 
 const KEY_DIGITS: &str = "a key must keep all its fractional digits, so it needs a text column";
@@ -147,6 +148,8 @@ pub(crate) struct Binding {
     /// For each column, a limit of the target type that a source value could exceed, such as the
     /// number of decimal places. `None` if there is no such limit.
     limits: Vec<Option<Limit>>,
+    /// For each column, whether the target takes any text without a NUL character as it is.
+    is_verbatim: Vec<bool>,
     /// Whether the target table has a unique index on exactly the key columns of the records.
     pub(crate) has_unique_key: bool,
     /// The stored list of partition key values that belong to the records' source partition. Each
@@ -160,6 +163,7 @@ impl Binding {
     pub(crate) fn new(engine: Engine, shape: &Arc<Shape>, table: &Arc<Table>) -> Result<Self> {
         let mut columns = Vec::new();
         let mut limits = Vec::new();
+        let mut is_verbatim = Vec::new();
         for (at, wanted) in shape.columns.iter().enumerate() {
             let found = table.column(engine, &wanted.name);
             let is_key = shape.key.contains(&at);
@@ -175,7 +179,10 @@ impl Binding {
             let other = written.filter(|it| {
                 native.is_none_or(|own| own.0 != engine.into() || own.1 != it.declared)
             });
-            limits.push(other.and_then(|column| Limit::of(engine, &column.declared)));
+            let limit = other.and_then(|column| Limit::of(engine, &column.declared));
+            let passes = written.is_some_and(|it| takes_verbatim(engine, &wanted.column_type, it));
+            limits.push(limit);
+            is_verbatim.push(passes && limit.is_none());
             columns.push(written.map(|column| (engine.quoted(&column.name), column.clone())));
         }
 
@@ -188,7 +195,17 @@ impl Binding {
         let table = Arc::clone(table);
         let name = engine.qualified(&table.name);
         let rows = table.rows(engine);
-        Ok(Self { name, rows, shape, table, columns, limits, has_unique_key, list: None })
+        Ok(Self {
+            name,
+            rows,
+            shape,
+            table,
+            columns,
+            limits,
+            is_verbatim,
+            has_unique_key,
+            list: None,
+        })
     }
 
     /// Checks that the target table can accept updates. Fails if a non-key column is an identity
@@ -304,6 +321,10 @@ impl Binding {
 
             let mut source = columns[at].column_type.kind;
             if let Cell::Text(text) = cell {
+                if self.is_verbatim[at] && memchr(0, text.as_bytes()).is_none() {
+                    continue;
+                }
+
                 let pads =
                     || target.declared.starts_with("character(") || target.declared == "bpchar";
                 if settings.rules.trims_padding && columns[at].column_type.is_padded && !pads() {
@@ -361,6 +382,15 @@ impl Binding {
         }
         Ok(conversions)
     }
+}
+
+/// Returns true if [`Binding::fit`] has nothing to trim, convert or check in a value without a NUL
+/// character, apart from the column's [`Limit`].
+fn takes_verbatim(engine: Engine, source: &ColumnType, target: &Column) -> bool {
+    engine == Engine::Postgres
+        && !source.is_padded
+        && !target.declared.ends_with("[]")
+        && passes_unchanged(source.kind, target.kind)
 }
 
 fn lacks_label(column: &Column, text: &str) -> bool {

@@ -83,6 +83,18 @@ pub(crate) fn fit(
     }
 }
 
+/// Returns true if no conversion and no check concerns a value of type `source` in a PostgreSQL
+/// column of type `target`, unless the value has a NUL character.
+pub(crate) const fn passes_unchanged(source: T, target: T) -> bool {
+    matches!(
+        (source, target),
+        (T::Integer(_), T::Integer(_))
+            | (T::Text(_), T::Text(None))
+            | (T::Uuid, T::Uuid)
+            | (T::Float64, T::Float64)
+    )
+}
+
 /// Checks the numbers and times in a PostgreSQL array against the type of its items.
 pub(crate) fn fit_items(array: &str, item: T, limit: Option<Limit>) -> Result<(), Unfit> {
     let may_round = !matches!(item, T::Text(_) | T::Binary(_) | T::Date);

@@ -185,3 +185,30 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
+    #[test]
+    fn a_value_that_passes_unchanged_needs_no_rule_and_no_check(
+        text in r"[-+0-9.eE ]{0,12}|true|NaN|0000-00-00|[^\x00]{0,12}",
+        is_described in any::<bool>(),
+    ) {
+        let kinds = [
+            T::Boolean, T::Integer(32), T::Integer(64), T::Decimal(Some((5, 2))), T::Float32,
+            T::Float64, T::Date, T::Timestamp(3), T::Text(None), T::Text(Some(2)), T::Binary(None),
+            T::Uuid, T::Json, T::Bits(4), T::Other, T::Unknown,
+        ];
+        let pairs = kinds.into_iter().flat_map(|source| kinds.map(|target| (source, target)));
+        for (source, kind) in pairs.filter(|(source, target)| passes_unchanged(*source, *target)) {
+            let engine = Engine::Postgres;
+            let column = Destination { engine, kind, declared: "", is_nullable: true, is_key: false };
+            prop_assert_eq!(convert(&Default::default(), &text, source, column), Ok(None));
+            prop_assert_eq!(reads_back(&text, (source, kind), is_described), Ok(()));
+
+            let mut fitted = Text::new(&text);
+            prop_assert_eq!(fit(&mut fitted, (source, kind), engine, false), Ok(()));
+            prop_assert_eq!(fitted.as_str(), text.as_str());
+        }
+    }
+}
