@@ -71,6 +71,7 @@ pub mod internal {
     pub use crate::direct::cells::{CellReader, InvalidCells, retain_cells};
     pub use crate::direct::fanout::{Demand, DirectSinks, Fanout, Invitation, RowFormat};
     pub use crate::direct::outcome::{DirectOutcome, DirectReport};
+    pub use crate::direct::spare::SpareConnections;
     pub use crate::encode::cells::{CellEncoder, UnsuitableRow};
     pub use crate::extra_rows::ExtraRowsFinding;
     pub use crate::filter::renames::{ListedTables, TableRenames};

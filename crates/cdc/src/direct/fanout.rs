@@ -82,6 +82,21 @@ impl DirectSinks {
         Invitation { id, columns, pending, report }
     }
 
+    /// Updates an invitation that has waited for an earlier table. The time that the sinks spent on
+    /// that table does not count as silence, and a sink that fell silent on it is not awaited again.
+    #[must_use]
+    pub fn renew(&self, mut invitation: Invitation) -> Invitation {
+        for (ticket, answered) in std::mem::take(&mut invitation.pending) {
+            if self.silent.contains(&ticket.0.sink) {
+                invitation.report.note(ticket.0.sink.clone(), SinkEnd::Silent);
+            } else {
+                ticket.restart_idle_time();
+                invitation.pending.push((ticket, answered));
+            }
+        }
+        invitation
+    }
+
     /// Stops waiting for the sinks that were silent, and returns the way to continue.
     pub fn conclude(&mut self, report: DirectReport) -> DirectOutcome {
         let outcome = report.outcome();

@@ -15,6 +15,7 @@
 pub(crate) mod cells;
 pub(crate) mod fanout;
 pub(crate) mod outcome;
+pub(crate) mod spare;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -164,6 +165,12 @@ impl Ticket {
             None => Duration::ZERO,
             Some(_) if remote_sinks().contains(&self.0.sink) => Duration::MAX,
             Some(published) => published.progress.elapsed(),
+        }
+    }
+
+    fn restart_idle_time(&self) {
+        if let Some(published) = offers().get_mut(&self.0) {
+            published.progress = Instant::now();
         }
     }
 

@@ -1,18 +1,21 @@
 //! Sends a table's rows to sinks, as cells or as `COPY` data; see [`highwater_cdc::direct`].
 //!
-//! Several connections read ranges of pages in the exported snapshot, into one bounded queue.
+//! Several connections read ranges of pages in the exported snapshot, into one bounded queue. One
+//! table is read at a time, but the next is announced while the sinks finish the current one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use highwater_cdc::direct::{BINARY_HEADER, BINARY_TRAILER, Column, Rows};
 use highwater_cdc::internal::{
-    CellEncoder, Demand, DirectReport, DirectSinks, Invitation, RowFormat, UnsuitableRow,
+    CellEncoder, Demand, DirectReport, DirectSinks, Invitation, RowFormat, SpareConnections,
+    UnsuitableRow,
 };
 use highwater_connector::{ConnectorError, RecordPath};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::{Background, copy_text, pages, readers};
@@ -28,6 +31,10 @@ pub(super) const MIN_BYTES: u64 = 256 << 10;
 
 /// The size of the batch of `COPY` data that the sink writes with one statement.
 const COPY_BATCH_BYTES: usize = 2 << 20;
+
+/// The longest read after which the next table is announced early. After a longer one, the gain is
+/// negligible, and a fast sink could wait for a slow one in an open transaction for minutes.
+const BRIEF_READ: Duration = Duration::from_secs(10);
 
 /// Returns the reason that no table of this source can be copied directly.
 pub(super) fn obstacle(settings: &Settings, catalog: &Catalog) -> Option<&'static str> {
@@ -51,11 +58,35 @@ pub(super) struct Candidate {
     /// The types of all columns of the table.
     pub(super) columns: Vec<Column>,
     pub(super) pages: u64,
+    pub(super) spare: SpareConnections<Catalog>,
+}
+
+/// A table whose offers are published. It has no connection, lock or timeout until it starts.
+pub(super) struct Announcement {
+    invitation: Invitation,
+    read: DirectRead,
+    connections: usize,
+    /// Notified if the next table may be announced before this one has an outcome.
+    pub(super) is_read: Option<oneshot::Sender<()>>,
+}
+
+impl Announcement {
+    /// Returns the id that the gap record must have.
+    pub(super) fn id(&self) -> Bytes {
+        self.invitation.id()
+    }
+
+    /// Begins to wait for the sinks, and then to read. All earlier tables must have their outcomes.
+    pub(super) fn start(self, sinks: &DirectSinks) -> Transfer {
+        let Self { invitation, read, connections, is_read } = self;
+        let rows = Arc::clone(&read.rows);
+        let work = Arc::new(read).serve(sinks.renew(invitation), connections, is_read);
+        Transfer { rows, work: Background::spawn(work) }
+    }
 }
 
 /// An offer that is waiting for the sinks, or is being copied.
 pub(super) struct Transfer {
-    pub(super) id: Bytes,
     pub(super) rows: Arc<AtomicU64>,
     pub(super) work: Background<Result<DirectReport, ConnectorError>>,
 }
@@ -83,7 +114,7 @@ impl Candidate {
         sinks: &DirectSinks,
         exported: &str,
         table: &Arc<Table>,
-    ) -> Transfer {
+    ) -> Announcement {
         let connections =
             settings.snapshot_threads.clamp(2, 8).min(pages::ranges(self.pages).len());
         let columns =
@@ -98,12 +129,9 @@ impl Candidate {
             table: Arc::clone(table),
             ranges: Mutex::new(Box::new(pages::ranges(self.pages))),
             rows: Arc::default(),
+            spare: self.spare.clone(),
         };
-        Transfer {
-            id: invitation.id(),
-            rows: Arc::clone(&read.rows),
-            work: Background::spawn(Arc::new(read).serve(invitation, connections)),
-        }
+        Announcement { invitation, read, connections, is_read: None }
     }
 }
 
@@ -124,6 +152,7 @@ struct DirectRead {
     /// The conditions of the ranges that no reader has taken.
     ranges: Mutex<Box<dyn Iterator<Item = String> + Send>>,
     rows: Arc<AtomicU64>,
+    spare: SpareConnections<Catalog>,
 }
 
 impl DirectRead {
@@ -131,11 +160,12 @@ impl DirectRead {
         self: Arc<Self>,
         invitation: Invitation,
         connections: usize,
+        is_read: Option<oneshot::Sender<()>>,
     ) -> Result<DirectReport, ConnectorError> {
         let (demand, fanout) = invitation.gather().await;
         let read = async {
             match demand {
-                Some(demand) => self.read_all(demand, connections).await,
+                Some(demand) => self.read_all(demand, connections, is_read).await,
                 None => Ok(()),
             }
         };
@@ -153,11 +183,13 @@ impl DirectRead {
         self: Arc<Self>,
         Demand { format, rows: queue }: Demand,
         connections: usize,
+        is_read: Option<oneshot::Sender<()>>,
     ) -> Result<(), ReadFailure> {
+        let began = Instant::now();
         let mut readers = JoinSet::new();
         for _ in 0..connections {
             // A connection limit that the trail's one reader would meet must not stop the snapshot.
-            let catalog = match Catalog::connect(&self.settings.login).await {
+            let catalog = match readers::connect(&self.settings, &self.spare).await {
                 Ok(catalog) => catalog,
                 Err(error) if readers.is_empty() => {
                     return Err(ReadFailure::NeedsTrail(error.what));
@@ -172,7 +204,14 @@ impl DirectRead {
                 let early = |_| ReadFailure::Source(connection("a snapshot reader ended early"));
                 ended.map_err(early)??;
             }
-            let _ = queue.send(Rows::End(self.rows.load(Ordering::Relaxed))).await;
+
+            let end = queue.send(Rows::End(self.rows.load(Ordering::Relaxed))).await;
+            if end.is_ok()
+                && began.elapsed() <= BRIEF_READ
+                && let Some(is_read) = is_read
+            {
+                let _ = is_read.send(());
+            }
             Ok(())
         };
         tokio::select! {
@@ -203,6 +242,7 @@ impl DirectRead {
         }
 
         batch.send().await;
+        self.spare.keep(catalog);
         Ok(())
     }
 

@@ -20,7 +20,7 @@ use highwater_connector::{ConnectorError, Fact, SourceItem, TaskStore};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::direct::{Candidate, Transfer};
+use super::direct::{Announcement, Candidate, Transfer};
 use super::progress::Progress;
 use super::readers::{self, Batch, Piece, Pieces, Through};
 use super::{Background, copy_text, recovery};
@@ -75,7 +75,10 @@ pub(crate) struct FirstReader {
     exported: String,
     /// The sinks of direct copies, until all of them fail to answer.
     direct_sinks: Option<DirectSinks>,
-    direct: Option<Direct>,
+    /// The table that is being copied directly.
+    direct: Option<(Direct, Transfer)>,
+    /// The tables whose gap records follow that of `direct`, in their order in the trail.
+    announced: VecDeque<(Direct, Announcement)>,
     stamp: SnapshotStamp,
     point: Lsn,
     is_resumed: bool,
@@ -101,8 +104,14 @@ pub(crate) struct FirstReader {
 struct Direct {
     candidate: Box<Candidate>,
     is_copied: oneshot::Sender<bool>,
-    transfer: Transfer,
     offers: u32,
+}
+
+/// A result of the background work.
+enum ReadEvent {
+    Piece(Piece),
+    /// The end of the running direct copy.
+    Outcome(DirectReport),
 }
 
 struct Current {
@@ -220,6 +229,7 @@ impl FirstReader {
             exported: exported.name.clone(),
             direct_sinks,
             direct: None,
+            announced: VecDeque::new(),
             stamp,
             point: exported.point,
             is_resumed: exported.is_resumed,
@@ -279,22 +289,25 @@ impl FirstReader {
                 continue;
             }
 
-            if let Some(direct) = &mut self.direct {
-                let Ok(outcome) = timeout_at(deadline, &mut direct.transfer.work.0).await else {
-                    break;
-                };
-                self.conclude(outcome.map_err(|_| ended())??, delivery, items)?;
-                continue;
-            }
+            let Ok(event) = timeout_at(deadline, self.next_event()).await else { break };
+            let piece = match event.ok_or_else(ended)?? {
+                ReadEvent::Piece(piece) => piece,
+                ReadEvent::Outcome(report) => {
+                    self.conclude(report, delivery, items)?;
+                    self.start_transfer();
+                    continue;
+                }
+            };
 
-            let Ok(piece) = timeout_at(deadline, self.pieces.recv()).await else { break };
-            match (piece.ok_or_else(ended)??, &mut self.current) {
+            match (piece, &mut self.current) {
                 (Piece::Chunk { rows, through, end }, Some(current)) => {
                     current.chunk = Some((rows, through, end))
                 }
                 (Piece::Chunk { .. }, None) => return Err(ended()),
-                (Piece::Direct { candidate, is_copied }, _) => {
-                    self.offer(candidate, is_copied, 1, delivery, items)?;
+                (Piece::Direct { candidate, is_read, is_copied }, _) => {
+                    let direct = Direct { candidate, is_copied, offers: 1 };
+                    self.offer(direct, Some(is_read), delivery, items)?;
+                    self.start_transfer();
                 }
                 (Piece::Table { target, layout, is_resumed }, _) => {
                     self.begin(&target, layout, is_resumed, delivery, store, items).await?;
@@ -307,6 +320,22 @@ impl FirstReader {
             tracing::info!("{}", self.activity());
         }
         Ok(())
+    }
+
+    /// Waits for the background work. Returns `None` if it has ended early. The call can be cancelled.
+    async fn next_event(&mut self) -> Option<Result<ReadEvent, ConnectorError>> {
+        let outcome = async {
+            match &mut self.direct {
+                Some((_, transfer)) => (&mut transfer.work.0).await.ok(),
+                None => std::future::pending().await,
+            }
+        };
+
+        tokio::select! {
+            biased;
+            report = outcome => Some(report?.map(ReadEvent::Outcome)),
+            piece = self.pieces.recv() => Some(piece?.map(ReadEvent::Piece)),
+        }
     }
 
     /// Appends the record for the next buffered snapshot row, if there is one.
@@ -336,26 +365,38 @@ impl FirstReader {
         delivery.row(&current.table, row.as_ref(), &self.stamp, items)
     }
 
-    /// Offers a table to the sinks. Dropping `is_copied` sends the table to the trail.
+    /// Offers a table to the sinks. Dropping `direct` sends the table to the trail.
     fn offer(
         &mut self,
-        candidate: Box<Candidate>,
-        is_copied: oneshot::Sender<bool>,
-        offers: u32,
+        direct: Direct,
+        is_read: Option<oneshot::Sender<()>>,
         delivery: &mut Delivery,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let Some(sinks) = &self.direct_sinks else { return Ok(()) };
-        let Candidate { target, layout, .. } = &*candidate;
+        let Candidate { target, layout, .. } = &*direct.candidate;
         let table = Arc::new(delivery.describe(target, layout, &self.stamp, true, items)?);
 
-        let transfer = candidate.offer(&delivery.output.settings, sinks, &self.exported, &table);
+        let settings = &delivery.output.settings;
+        let mut announcement = direct.candidate.offer(settings, sinks, &self.exported, &table);
+        announcement.is_read = is_read;
+
         self.stamp.mark = SnapshotMark::True;
-        delivery.announce_direct(&table, sinks, transfer.id.clone(), &self.stamp, items)?;
+        delivery.announce_direct(&table, sinks, announcement.id(), &self.stamp, items)?;
         self.notify_begun(&target.name, delivery);
         delivery.checkpoint(items);
-        self.direct = Some(Direct { candidate, is_copied, transfer, offers });
+        self.announced.push_back((direct, announcement));
         Ok(())
+    }
+
+    /// Starts the copy of the first announced table, unless another is running.
+    fn start_transfer(&mut self) {
+        if self.direct.is_none()
+            && let Some(sinks) = &self.direct_sinks
+            && let Some((direct, announcement)) = self.announced.pop_front()
+        {
+            self.direct = Some((direct, announcement.start(sinks)));
+        }
     }
 
     fn conclude(
@@ -364,11 +405,9 @@ impl FirstReader {
         delivery: &mut Delivery,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        let Some(Direct { candidate, is_copied, transfer, offers }) = self.direct.take() else {
-            return Ok(());
-        };
+        let Some((direct, transfer)) = self.direct.take() else { return Ok(()) };
 
-        let name = &candidate.target.name;
+        let name = &direct.candidate.target.name;
         let Some(sinks) = &mut self.direct_sinks else { return Ok(()) };
         let reason = match sinks.conclude(report) {
             DirectOutcome::Finished { is_read, missed } => {
@@ -385,17 +424,19 @@ impl FirstReader {
                 delivery.tracker.jobs.queue_missed_copy(name, &missed);
                 // A restart before this is stored would send the table through the trail again.
                 delivery.checkpoint(items);
-                let _ = is_copied.send(true);
+                let _ = direct.is_copied.send(true);
                 return Ok(());
             }
-            DirectOutcome::Interrupted if offers < OFFERS => {
-                return self.offer(candidate, is_copied, offers + 1, delivery, items);
+            DirectOutcome::Interrupted if direct.offers < OFFERS => {
+                let again = Direct { offers: direct.offers + 1, ..direct };
+                return self.offer(again, None, delivery, items);
             }
             DirectOutcome::Interrupted => "the sink was interrupted repeatedly".to_owned(),
             DirectOutcome::Declined(reason) => reason,
             DirectOutcome::Unanswered => {
                 tracing::warn!("{}", sinks.silence_warning(name));
                 self.direct_sinks = None;
+                self.announced.clear();
                 return Ok(());
             }
         };
@@ -547,7 +588,7 @@ impl FirstReader {
 
     fn progress(&self) -> Option<Progress> {
         let (name, rows, read) = match (&self.direct, &self.current) {
-            (Some(Direct { candidate, transfer, .. }), _) => {
+            (Some((Direct { candidate, .. }, transfer)), _) => {
                 let rows = transfer.rows.load(Ordering::Relaxed);
                 (&candidate.target.name, rows, self.read + rows)
             }

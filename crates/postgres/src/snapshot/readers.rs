@@ -9,12 +9,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_cdc::SnapshotMark;
+use highwater_cdc::internal::SpareConnections;
 use highwater_connector::ConnectorError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_postgres::Statement;
 
 use super::direct::{self, Candidate};
+use super::offered::OfferedTables;
 use super::{Background, pages};
 use crate::catalog::Catalog;
 use crate::catalog::pages::Size;
@@ -43,8 +45,14 @@ pub(super) enum Piece {
     /// The start of a table. `is_resumed` is true if an interrupted read of the table is being
     /// continued. The layout has no order if the rows come in page order.
     Table { target: Arc<Target>, layout: Arc<Layout>, is_resumed: bool },
-    /// A table to offer to the sinks. Unless `is_copied` receives true, the table's start follows.
-    Direct { candidate: Box<Candidate>, is_copied: oneshot::Sender<bool> },
+    /// A table to offer to the sinks. Unless `is_copied` receives true, the table's start follows
+    /// once no offer is open. Before that, only another offer can follow, and only if `is_read` was
+    /// notified.
+    Direct {
+        candidate: Box<Candidate>,
+        is_read: oneshot::Sender<()>,
+        is_copied: oneshot::Sender<bool>,
+    },
     /// A chunk of rows. `end` is the `source.snapshot` value for the last row.
     Chunk { rows: mpsc::Receiver<Batch>, through: Through, end: SnapshotMark },
 }
@@ -68,6 +76,17 @@ struct Planner {
     pieces: mpsc::Sender<Result<Piece, ConnectorError>>,
     /// The reader tasks. Each returns its connection when it is done.
     readers: JoinSet<Option<Catalog>>,
+    spare: SpareConnections<Catalog>,
+    offered: OfferedTables<PlannedTable>,
+}
+
+/// A table with everything that its read through the trail needs.
+struct PlannedTable {
+    target: Arc<Target>,
+    layout: Layout,
+    size: Size,
+    after: Option<Key>,
+    end: SnapshotMark,
 }
 
 /// Starts reading `tables` in the background. A table that comes with a key is resumed after that
@@ -80,17 +99,36 @@ pub(super) fn spawn(
     is_direct: bool,
 ) -> (Pieces, Background<()>) {
     let (pieces, receiver) = mpsc::channel(2 * settings.snapshot_threads);
-    let settings = Arc::clone(settings);
-    let readers = JoinSet::new();
-    let mut planner =
-        Planner { settings, exported: exported.into(), catalog, is_direct, pieces, readers };
+    let mut planner = Planner {
+        settings: Arc::clone(settings),
+        exported: exported.into(),
+        catalog,
+        is_direct,
+        pieces,
+        readers: JoinSet::new(),
+        spare: SpareConnections::default(),
+        offered: OfferedTables::new(),
+    };
     let work = Background::spawn(async move {
         if let Err(error) = planner.tables(tables).await {
+            // The error restarts the task, which would discard a table that is nearly copied.
+            planner.offered.settle(0).await;
             let _ = planner.pieces.send(Err(error)).await;
         }
         while planner.readers.join_next().await.is_some() {}
     });
     (receiver, work)
+}
+
+/// Returns a connection that a direct copy has left, or else a new one.
+pub(super) async fn connect(
+    settings: &Settings,
+    spare: &SpareConnections<Catalog>,
+) -> Result<Catalog, ConnectorError> {
+    match spare.take().filter(Catalog::is_open) {
+        Some(catalog) => Ok(catalog),
+        None => Catalog::connect(&settings.login).await,
+    }
 }
 
 /// Begins a transaction that reads a table in the exported snapshot. Returns the SQL condition that
@@ -137,7 +175,7 @@ impl Planner {
                 self.table(Arc::new(target), layout, after, end).await?;
             }
         }
-        Ok(())
+        self.settle_offers(0).await
     }
 
     async fn open(&self, target: &Target) -> Result<String, ConnectorError> {
@@ -153,23 +191,37 @@ impl Planner {
     async fn table(
         &mut self,
         target: Arc<Target>,
-        mut layout: Layout,
+        layout: Layout,
         after: Option<Key>,
         end: SnapshotMark,
     ) -> Result<(), ConnectorError> {
         let size = self.catalog.size(&target, &self.exported).await?;
         let after = after.filter(|key| layout.order.as_ref().is_some_and(|order| order.fits(key)));
-        if self.is_direct && after.is_none() && size.bytes >= direct::MIN_BYTES {
-            self.open(&target).await?;
-            let columns = self.catalog.column_types(&target).await?;
-            self.catalog.end().await?;
-            let target = Arc::clone(&target);
-            let layout = Layout { order: None, ..layout.clone() };
-            if self.offer(Candidate { target, layout, columns, pages: size.pages }).await? {
-                return Ok(());
-            }
-        }
+        let table = PlannedTable { target, layout, size, after, end };
 
+        let Some(candidate) = self.candidate(&table).await? else {
+            self.settle_offers(0).await?;
+            return self.through_trail(table).await;
+        };
+
+        let (is_read, read) = oneshot::channel();
+        let is_copied = self.offered.push(table);
+        self.send(Piece::Direct { candidate: Box::new(candidate), is_read, is_copied }).await;
+
+        let may_overlap = read.await.is_ok();
+        self.settle_offers(usize::from(may_overlap)).await
+    }
+
+    /// Waits until at most `open` offers lack an outcome, and reads the tables that were declined.
+    async fn settle_offers(&mut self, open: usize) -> Result<(), ConnectorError> {
+        for table in self.offered.settle(open).await {
+            self.through_trail(table).await?;
+        }
+        Ok(())
+    }
+
+    async fn through_trail(&mut self, table: PlannedTable) -> Result<(), ConnectorError> {
+        let PlannedTable { target, mut layout, size, after, end } = table;
         if after.is_none() && self.prefers_pages(&target, &layout, size).await? {
             layout.order = None;
         }
@@ -184,15 +236,26 @@ impl Planner {
         }
     }
 
-    /// Returns true if the sinks have copied the table directly, or do not want it.
-    async fn offer(&self, candidate: Candidate) -> Result<bool, ConnectorError> {
-        // A sink takes an offer as proof that its empty table is not the source's own.
-        if !self.has_rows(&candidate.target, "true").await? {
-            return Ok(false);
+    /// Returns `None` if the table is not offered to the sinks.
+    async fn candidate(&self, table: &PlannedTable) -> Result<Option<Candidate>, ConnectorError> {
+        let PlannedTable { target, layout, size, after, .. } = table;
+        if !self.is_direct || after.is_some() || size.bytes < direct::MIN_BYTES {
+            return Ok(None);
         }
-        let (is_copied, answer) = oneshot::channel();
-        self.send(Piece::Direct { candidate: Box::new(candidate), is_copied }).await;
-        Ok(answer.await.unwrap_or_default())
+
+        let condition = self.open(target).await?;
+        let columns = self.catalog.column_types(target).await?;
+        // A sink takes an offer as proof that its empty table is not the source's own.
+        let has_rows = self.catalog.has_rows(target, &condition).await?;
+        self.catalog.end().await?;
+
+        Ok(has_rows.then(|| Candidate {
+            target: Arc::clone(target),
+            layout: Layout { order: None, ..layout.clone() },
+            columns,
+            pages: size.pages,
+            spare: self.spare.clone(),
+        }))
     }
 
     /// Decides whether to read a table in page order although it has a sortable key.
@@ -299,11 +362,12 @@ impl Planner {
         let exported = Arc::clone(&self.exported);
         let target = Arc::clone(target);
         let layout = Arc::clone(layout);
+        let spare = self.spare.clone();
         self.readers.spawn(async move {
             let read = async {
                 let catalog = match idle {
                     Some(catalog) => catalog,
-                    None => Catalog::connect(&settings.login).await?,
+                    None => connect(&settings, &spare).await?,
                 };
                 let condition = selection(&settings, &target) + " AND " + &condition;
                 // Both share a round trip, because the server resolves names only when a `COPY` runs.

@@ -42,7 +42,19 @@ async fn play(offer: Offer, conduct: Conduct) -> usize {
 /// Offers ten batches to a sink `a` that copies them, and a sink `b`. Returns the outcome, and the
 /// number of batches that `a` has received.
 async fn copy(sinks: &mut DirectSinks, conduct: Conduct) -> (DirectOutcome, usize) {
-    let invitation = sinks.invite(vec![Column::of_cells("id")], 1);
+    let invitation = invite(sinks);
+    serve(sinks, invitation, conduct).await
+}
+
+fn invite(sinks: &DirectSinks) -> Invitation {
+    sinks.invite(vec![Column::of_cells("id")], 1)
+}
+
+async fn serve(
+    sinks: &mut DirectSinks,
+    invitation: Invitation,
+    conduct: Conduct,
+) -> (DirectOutcome, usize) {
     let healthy = tokio::spawn(play(take("a", &invitation.id()).unwrap(), Conduct::Copies));
     if let Some(offer) = take("b", &invitation.id()) {
         tokio::spawn(play(offer, conduct));
@@ -79,6 +91,30 @@ async fn a_sink_that_stalls_delays_the_others_once() {
     assert_eq!(copy(&mut sinks, Conduct::Stalls).await, finished(&["b"]));
     assert_eq!(copy(&mut sinks, Conduct::Copies).await, finished(&["b"]));
     assert_eq!(began.elapsed(), SINK_TIMEOUT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sink_that_stalls_does_not_delay_a_table_that_is_already_offered() {
+    let mut sinks = DirectSinks::new("a,b").unwrap();
+    let next = invite(&sinks);
+    assert_eq!(copy(&mut sinks, Conduct::Stalls).await, finished(&["b"]));
+
+    let began = Instant::now();
+    let next = sinks.renew(next);
+    assert_eq!(serve(&mut sinks, next, Conduct::Stalls).await, finished(&["b"]));
+    assert_eq!(began.elapsed(), Duration::ZERO);
+}
+
+#[test]
+fn the_time_on_an_earlier_table_does_not_count_as_silence() {
+    let sinks = DirectSinks::new("busy").unwrap();
+    let next = invite(&sinks);
+    std::thread::sleep(Duration::from_millis(20));
+
+    let earlier_table_end = std::time::Instant::now();
+    let next = sinks.renew(next);
+    let (ticket, _) = &next.pending[0];
+    assert!(ticket.idle_time() <= earlier_table_end.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
