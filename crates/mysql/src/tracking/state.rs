@@ -218,6 +218,31 @@ mod tests {
     }
 
     #[test]
+    fn a_job_has_the_form_of_release_0_4_apart_from_the_stage_of_a_direct_copy() {
+        let released = serde_json::json!({
+            "is_first": true, "request": null, "reason": null, "rows": 7, "is_repeat": false,
+            "began": null, "frontier": ["7"], "reach": {"up_to": ["7"]}, "intent": null,
+            "is_read": false,
+        });
+        let mut job: Job = serde_json::from_value(released.clone()).unwrap();
+        assert_eq!(job.cursor.direct, None);
+        assert_eq!(serde_json::to_value(&job).unwrap(), released);
+
+        for (stage, text) in [
+            (DirectStage::Due, "due"),
+            (DirectStage::Offered, "offered"),
+            (DirectStage::Changed, "changed"),
+        ] {
+            job.cursor.direct = Some(stage);
+            let mut stored = released.clone();
+            stored["direct"] = text.into();
+
+            assert_eq!(serde_json::to_value(&job).unwrap(), stored);
+            assert_eq!(serde_json::from_value::<Job>(stored).unwrap(), job);
+        }
+    }
+
+    #[test]
     fn a_stored_direct_copy_starts_over_and_is_repeated_only_without_changes() {
         for (stage, may_repeat, reach, direct) in [
             ("offered", true, Reach::Nothing, Some(DirectStage::Due)),
