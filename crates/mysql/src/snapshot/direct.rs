@@ -4,6 +4,7 @@
 //! the gap record. The sinks wait at that record until they have committed all chunks, so each row
 //! precedes its own changes. [`DirectWatch`] finds the events that this order would spoil.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -57,6 +58,8 @@ pub(crate) struct DirectCopies {
     running: Option<RunningCopy>,
     /// The number of consecutive offers that were interrupted.
     interruptions: u32,
+    /// The tables whose offers were open when the task started, until their next read begins.
+    interrupted: BTreeSet<TableName>,
 }
 
 /// A table whose gap record is written, and whose outcome is open.
@@ -91,7 +94,19 @@ impl DirectCopies {
                 cx.jobs.change_job(&name, |job| job.cursor.direct = Some(DirectStage::Due));
             }
         }
-        Self { sinks, running: None, interruptions: 0 }
+
+        let offered = cx.jobs.waiting().filter(|(_, job)| job.cursor.is_offered());
+        let interrupted = offered.map(|(name, _)| name.clone()).collect();
+        Self { sinks, running: None, interruptions: 0, interrupted }
+    }
+
+    /// Logs why a table takes the trail, if a restart has interrupted its direct copy.
+    pub(super) fn explain_interruption(&mut self, name: &TableName) {
+        if self.interrupted.remove(name) && self.sinks.is_some() {
+            tracing::info!(
+                "{name} takes the trail, because it changed during a direct copy that was interrupted"
+            );
+        }
     }
 
     /// Returns the table that is being copied.
@@ -171,10 +186,17 @@ impl Step<'_> {
         let shape = Tracker::newest_shape(cx, name, definition);
         let has_own_key = ordering == KeyOrdering::None || shape.key == definition.key_indexes();
         let sql = select(name, definition, &shape, None);
-        if job.cursor.reach != Reach::Nothing
-            || !has_own_key
-            || !is_large(tracker.catalog.session().await?, &sql).await?
-        {
+        if !is_large(tracker.catalog.session().await?, &sql).await? {
+            return Ok(false);
+        }
+
+        direct.interrupted.remove(name);
+        if job.cursor.reach != Reach::Nothing {
+            tracing::info!("{name} takes the trail, because its changes are already delivered");
+            return Ok(false);
+        }
+        if !has_own_key {
+            tracing::info!("{name} takes the trail, because its record key is not its own key");
             return Ok(false);
         }
 

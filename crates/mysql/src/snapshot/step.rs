@@ -59,8 +59,8 @@ impl Step<'_> {
         }
 
         if job.cursor.is_offered() {
-            // An earlier run made the offer. The reach had to stay until the log was read again
-            // as far as that run had read it, so that the events kept their numbers.
+            // An offer does not survive a restart. It is withdrawn only after the catch-up above,
+            // because replayed events must keep their numbers, which depend on the stored reach.
             cx.jobs.change_job(name, |job| withdraw_offer(job, true));
             return cx.checkpoint().await.map(|()| true);
         }
@@ -108,6 +108,7 @@ impl Step<'_> {
             }
             self.source.cx.jobs.change_job(self.name, |job| job.cursor.direct = None);
         }
+        self.source.direct.explain_interruption(self.name);
 
         if KeyOrdering::of(&layout.definition) == KeyOrdering::None {
             self.read_whole(layout, &job).await
