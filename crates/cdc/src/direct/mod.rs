@@ -117,6 +117,8 @@ struct PublishedOffer {
     offer: Offer,
     /// The time of the publication, or of the sink's last progress since then.
     progress: Instant,
+    /// Whether the sink cannot reach the gap record while the source waits.
+    is_absent: bool,
 }
 
 static OFFERS: Mutex<BTreeMap<OfferKey, PublishedOffer>> = Mutex::new(BTreeMap::new());
@@ -149,7 +151,8 @@ impl Ticket {
 
     fn publish_as(id: &str, sink: &str, offer: Offer) -> Self {
         let key = OfferKey { id: id.to_owned(), sink: sink.to_owned() };
-        offers().insert(key.clone(), PublishedOffer { offer, progress: Instant::now() });
+        let published = PublishedOffer { offer, progress: Instant::now(), is_absent: false };
+        offers().insert(key.clone(), published);
         Self(key)
     }
 
@@ -159,11 +162,12 @@ impl Ticket {
     }
 
     /// Returns the time for which the sink has made no progress. It is zero once the offer is taken,
-    /// and unlimited if the sink runs on another server.
+    /// and unlimited if the sink runs on another server or waits for baselines.
     pub fn idle_time(&self) -> Duration {
         match offers().get(&self.0) {
             None => Duration::ZERO,
             Some(_) if remote_sinks().contains(&self.0.sink) => Duration::MAX,
+            Some(published) if published.is_absent => Duration::MAX,
             Some(published) => published.progress.elapsed(),
         }
     }
@@ -196,6 +200,15 @@ pub fn take(sink: &str, id: &[u8]) -> Option<Offer> {
 pub fn note_progress(sink: &str) {
     for (_, published) in offers().iter_mut().filter(|(key, _)| key.sink == sink) {
         published.progress = Instant::now();
+    }
+}
+
+/// Reports that `sink` reads nothing until it has baselines. Its source sends those only after the
+/// direct copies, and so must not wait for the sink.
+#[doc(hidden)]
+pub fn note_absence(sink: &str) {
+    for (_, published) in offers().iter_mut().filter(|(key, _)| key.sink == sink) {
+        published.is_absent = true;
     }
 }
 

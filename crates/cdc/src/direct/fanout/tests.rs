@@ -1,5 +1,5 @@
 use super::*;
-use crate::direct::take;
+use crate::direct::{note_absence, take};
 
 /// The way in which a sink treats its offer.
 #[derive(Clone, Copy)]
@@ -103,6 +103,18 @@ async fn a_sink_that_stalls_does_not_delay_a_table_that_is_already_offered() {
     let next = sinks.renew(next);
     assert_eq!(serve(&mut sinks, next, Conduct::Stalls).await, finished(&["b"]));
     assert_eq!(began.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sink_that_waits_for_baselines_is_not_awaited() {
+    let mut sinks = DirectSinks::new("absent").unwrap();
+    let invitation = invite(&sinks);
+    note_absence("absent");
+
+    let began = Instant::now();
+    let (_, fanout) = invitation.gather().await;
+    assert_eq!(began.elapsed(), PROGRESS_CHECK);
+    assert_eq!(sinks.conclude(fanout.run().await), DirectOutcome::Unanswered);
 }
 
 #[test]
