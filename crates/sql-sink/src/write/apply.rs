@@ -1,6 +1,7 @@
 //! Applies queued records within the open target transaction. If the target rejects a batch, finds
 //! the record that caused the error.
 
+use highwater_cdc::internal::SpareConnections;
 use highwater_connector::{Retry, TopicPartition};
 
 use super::cascade::{write_stages, write_with_actions};
@@ -20,7 +21,7 @@ use super::waiting::{ReleasedRows, RowRetry};
 use super::{Entry, EntryFailure, is_cleanup, is_repair, untolerated};
 use crate::error::{Result, SinkError, code};
 use crate::record::{Action, Change};
-use crate::target::Checkpoint;
+use crate::target::{Checkpoint, Target};
 use crate::types::Engine;
 
 /// Owns the parts that write one connection's transactions, and hands each record to the right one.
@@ -30,6 +31,8 @@ pub(super) struct Applier {
     pub(super) editor: SchemaEditor,
     pub(super) rows: RowWriter,
     pub(super) bad_records: BadRecords,
+    /// The additional sessions of the last direct copy.
+    pub(super) spare_sessions: SpareConnections<Target>,
     /// Whether the last transaction that began has committed.
     is_committed: bool,
 }
@@ -42,6 +45,7 @@ impl Applier {
             editor: SchemaEditor::default(),
             rows: RowWriter::default(),
             bad_records: BadRecords::default(),
+            spare_sessions: SpareConnections::default(),
             is_committed: true,
         }
     }

@@ -185,13 +185,20 @@ impl Applier {
     ) -> Result<Counts, Failure> {
         self.drop_own_key(load.binding, load.fence).await.map_err(Failure::Fatal)?;
 
-        let connections =
-            join_all((1..sessions).map(|_| Target::connect(&self.session.settings))).await;
-        let mut helpers: Vec<_> = connections.into_iter().flatten().collect();
+        let mut helpers: Vec<_> = (1..sessions).map_while(|_| self.spare_sessions.take()).collect();
+        let missing =
+            (1 + helpers.len()..sessions).map(|_| Target::connect(&self.session.settings));
+        helpers.extend(join_all(missing).await.into_iter().flatten());
+
         let sessions = std::iter::once(&mut self.session.target).chain(&mut helpers).collect();
         let loaded = load.run(sessions, &self.session.settings, &self.editor.follower).await;
-        // Closing their connections rolls the helpers back.
-        drop(helpers);
+        if loaded.is_err() {
+            // Closing their connections rolls the helpers back.
+            helpers.clear();
+        }
+        for helper in helpers {
+            self.spare_sessions.keep(helper);
+        }
         if matches!(loaded, Err(Failure::Fatal(_))) {
             return loaded;
         }
