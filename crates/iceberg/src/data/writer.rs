@@ -12,12 +12,13 @@ use parquet::schema::types::Type as ParquetType;
 use super::Value;
 use super::bounds::Bounds;
 use super::column::{ColumnBuffer, parquet_type};
+use super::encoder::{RowGroup, RowGroupEncoder};
 use crate::error::{Error, Result};
 use crate::format::{DataFile, Field, Type};
 use crate::storage::{Storage, Writer};
 
 /// The uncompressed size at which a row group is written.
-const ROW_GROUP_BYTES: usize = 16 << 20;
+pub(crate) const ROW_GROUP_BYTES: usize = 16 << 20;
 /// Small pages make it cheap to read one old row.
 const PAGE_BYTES: usize = 128 << 10;
 /// The same for strings and bytes, which a source can omit from an update.
@@ -32,9 +33,10 @@ struct Column {
 /// A data file that is being written.
 pub(crate) struct DataWriter {
     path: String,
-    parquet: SerializedFileWriter<Writer>,
+    encoder: RowGroupEncoder,
     columns: Vec<Column>,
     buffered_bytes: usize,
+    is_overlapped: bool,
 }
 
 impl DataWriter {
@@ -59,16 +61,26 @@ impl DataWriter {
                 bounds: Bounds::default(),
             });
         }
-        let parquet = start_file(storage, &path, fields, properties)?;
-        Ok(Self { path, parquet, columns, buffered_bytes: 0 })
+        let encoder = RowGroupEncoder::new(start_file(storage, &path, fields, properties)?);
+        Ok(Self { path, encoder, columns, buffered_bytes: 0, is_overlapped: false })
+    }
+
+    /// Lets another thread write each full row group, while the caller fills the next one.
+    pub(crate) fn overlap_row_groups(&mut self) {
+        self.is_overlapped = true;
     }
 
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.buffered_bytes
+        self.buffered_bytes + self.encoder.pending_bytes()
     }
 
     pub(crate) fn written_bytes(&self) -> u64 {
-        self.parquet.bytes_written() as u64
+        self.encoder.written_bytes()
+    }
+
+    /// Returns true if the full row groups amount to this size.
+    pub(crate) fn has_reached(&mut self, bytes: u64) -> Result<bool> {
+        self.encoder.has_reached(bytes)
     }
 
     pub(crate) fn write(&mut self, row: &[Value]) -> Result<()> {
@@ -78,30 +90,32 @@ impl DataWriter {
             column.bounds.add(value);
             self.buffered_bytes += column.buffer.size();
         }
-        if self.buffered_bytes >= ROW_GROUP_BYTES {
-            self.write_row_group()?;
+        if self.buffered_bytes < ROW_GROUP_BYTES {
+            return Ok(());
         }
-        Ok(())
+
+        let group = self.take_row_group();
+        if self.is_overlapped {
+            self.encoder.write_in_background(group)
+        } else {
+            self.encoder.write(group)
+        }
     }
 
-    fn write_row_group(&mut self) -> Result<()> {
-        let mut group = self.parquet.next_row_group()?;
-        for column in &mut self.columns {
-            let mut writer = next_column(&mut group)?;
-            std::mem::take(&mut column.buffer).write(&column.field, writer.untyped())?;
-            writer.close()?;
-        }
-        group.close()?;
+    fn take_row_group(&mut self) -> RowGroup {
         self.buffered_bytes = 0;
-        Ok(())
+        let take = |column: &mut Column| (column.field.clone(), std::mem::take(&mut column.buffer));
+        self.columns.iter_mut().map(take).collect()
     }
 
     /// Makes the file durable, and describes it for a manifest.
     pub(crate) fn finish(mut self) -> Result<DataFile> {
         if self.buffered_bytes > 0 {
-            self.write_row_group()?;
+            let group = self.take_row_group();
+            self.encoder.write(group)?;
         }
-        let mut file = finish_file(self.parquet, self.path)?;
+
+        let mut file = finish_file(self.encoder.finish()?, self.path)?;
         for column in &self.columns {
             column.bounds.describe(&column.field, &mut file);
         }

@@ -132,11 +132,13 @@ fn days(text: &[u8]) -> Option<i64> {
 
 /// Returns the seconds of `HH`, `HH:MM` or `HH:MM:SS`.
 fn seconds(text: &[u8]) -> Option<i64> {
-    let mut units = [3600, 60, 1].into_iter();
-    let part = |digits: &[u8]| {
-        if digits.len() == 2 { Some(number(digits)? * units.next()?) } else { None }
-    };
-    text.split(|byte| *byte == b':').map(part).sum()
+    let part = |at: usize| number(&text[at..at + 2]);
+    match text {
+        [_, _] => Some(part(0)? * 3600),
+        [_, _, b':', _, _] => Some(part(0)? * 3600 + part(3)? * 60),
+        [_, _, b':', _, _, b':', _, _] => Some(part(0)? * 3600 + part(3)? * 60 + part(6)?),
+        _ => None,
+    }
 }
 
 /// Returns the microseconds since 1970 of a timestamp with an optional fraction and UTC offset.

@@ -33,6 +33,8 @@ pub(super) struct Contents {
     /// One index for each foreign key whose action has been applied.
     pub(super) reference_indexes: Vec<PartialIndex>,
     pub(super) arrangement: Arrangement,
+    /// Whether new files are encoded on another thread, which needs the memory of a second row group.
+    pub(super) overlaps_row_groups: bool,
     /// The rows that wait to be sorted. Only one file is open, however many partitions they have.
     unarranged: Vec<(Partition, Row)>,
     unarranged_bytes: usize,
@@ -60,6 +62,7 @@ impl Contents {
             index: None,
             partial_index: None,
             reference_indexes: Vec::new(),
+            overlaps_row_groups: false,
             unarranged: Vec::new(),
             unarranged_bytes: 0,
             output: None,
@@ -132,7 +135,12 @@ impl Contents {
             Some(output) => output,
             None => {
                 let path = self.names.data("parquet");
-                let writer = DataWriter::create(&self.storage, path.clone(), &self.schema.fields)?;
+                let mut writer =
+                    DataWriter::create(&self.storage, path.clone(), &self.schema.fields)?;
+                if self.overlaps_row_groups {
+                    writer.overlap_row_groups();
+                }
+
                 let file = self.files.add(TrackedFile { path, ..TrackedFile::default() });
                 self.output.insert(Box::new(Output {
                     next: Location { file, row: 0 },
@@ -156,7 +164,7 @@ impl Contents {
         }
 
         output.next.row += 1;
-        if output.writer.written_bytes() >= self.options.target_file_bytes
+        if output.writer.has_reached(self.options.target_file_bytes)?
             || output.next.row == output.max_rows
         {
             self.finish_file()?;

@@ -3,13 +3,16 @@
 
 use super::TableWriter;
 use super::files::Files;
-use crate::data::Value;
+use crate::data::{ROW_GROUP_BYTES, Value};
 use crate::error::Result;
 use crate::index::Runs;
 
 impl TableWriter {
     /// Starts a load. The table must have no rows and no buffered changes.
     pub(crate) fn begin_load(&mut self) {
+        let has_memory = self.contents.options.buffer_bytes >= 2 * ROW_GROUP_BYTES;
+        self.contents.overlaps_row_groups = has_memory;
+
         if !self.key.is_empty() {
             self.contents.index = Some(Runs::new(&self.contents.options.scratch));
         }
@@ -25,6 +28,7 @@ impl TableWriter {
 
     /// Ends a load. Returns false if two rows have the same key, so that the table must be truncated.
     pub(crate) fn end_load(&mut self) -> Result<bool> {
+        self.contents.overlaps_row_groups = false;
         self.flush()?;
         if self.key.is_empty() {
             return Ok(true);

@@ -279,6 +279,7 @@ impl TableWriter {
     pub(crate) fn truncate(&mut self) -> Result<()> {
         self.batch = Batch::default();
         self.contents.index = None;
+        self.contents.overlaps_row_groups = false;
         self.cancel_snapshot()?;
         self.contents.files.data.values_mut().for_each(TrackedFile::delete_all);
         self.moved_rows = MovedRows::All;

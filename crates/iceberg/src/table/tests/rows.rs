@@ -191,3 +191,28 @@ fn a_search_by_foreign_key_reports_texts_that_a_collation_may_find_equal() {
         assert_eq!((found.rows, found.is_partial), (vec![(1, row(1, "e"))], is_partial), "{other}");
     }
 }
+
+#[test]
+fn a_load_keeps_its_rows_and_file_size_while_another_thread_encodes() {
+    // Sixteen of these rows fill a row group.
+    let rows: Vec<_> = (10..50).map(|id| row(id, &id.to_string().repeat(1 << 19))).collect();
+
+    for (target_file_bytes, files) in [(128 << 20, 1), (100, 3)] {
+        let lake = Lake::with_key(&[1]);
+        let options = TableOptions { target_file_bytes, buffer_bytes: 32 << 20, ..lake.options() };
+        let mut writer = lake.open(options).unwrap();
+        writer.begin_load();
+        assert!(writer.contents.overlaps_row_groups);
+        for loaded in &rows {
+            writer.load_row(loaded).unwrap();
+        }
+        assert!(writer.end_load().unwrap());
+        commit(&mut writer);
+
+        assert_eq!(lake.summary("total-data-files"), files);
+        let found: Vec<_> =
+            scan(lake.storage(), writer.metadata()).unwrap().map(Result::unwrap).collect();
+        assert_eq!(found.len(), rows.len());
+        assert!(rows.iter().all(|loaded| found.contains(loaded)));
+    }
+}
