@@ -19,6 +19,8 @@ use super::lake::LakeReader;
 /// The time for which a table may stay held after the sink has caught up.
 const TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Most tables are published just after the sink has caught up, so the first pauses are short.
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 pub(super) struct Published<'a> {
     pub(super) refill: Refill<'a>,
@@ -74,7 +76,9 @@ impl TargetCheck for Published<'_> {
                 self.waited += TURN;
                 return Ok(TargetState::Unsettled);
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+
+            let pause = (began.elapsed() / 5).clamp(FIRST_POLL_INTERVAL, POLL_INTERVAL);
+            tokio::time::sleep(pause).await;
         }
         self.refill.check(api, names, source, offset).await
     }

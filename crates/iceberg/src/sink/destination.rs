@@ -147,8 +147,15 @@ impl Destination for LakeDestination {
             && !round.is_open()
             && self.run(move |writer| writer.has_news(next_offset)).await?
         {
+            let has_records = !round.changed().is_empty();
             round.note_change();
             round.allow_early_commit();
+
+            // The writer has been idle already, so it need not wait for records once more.
+            if traffic == Traffic::CaughtUp && !has_records {
+                round.commit(self).await?;
+                self.maintain().await?;
+            }
         }
 
         let pause = CHECK_INTERVAL.max(self.check_cost * CHECK_PAUSE_FACTOR);
