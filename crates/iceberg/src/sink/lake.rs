@@ -42,6 +42,8 @@ pub(super) struct Lake {
     pub(super) position: i64,
     /// Whether the last request for stamps found no source to answer it.
     pub(super) lacks_source: bool,
+    /// Whether this task has passed a barrier, which follows all tables of a running first copy.
+    pub(super) has_passed_barrier: bool,
     catalog: Arc<dyn Catalog>,
     /// The index of the next table to check.
     next_check: usize,
@@ -61,6 +63,7 @@ impl Lake {
             counts: Counts::default(),
             stopped: BTreeMap::new(),
             lacks_source: false,
+            has_passed_barrier: false,
             catalog,
             next_check: 0,
         })

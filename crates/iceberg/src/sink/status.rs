@@ -49,7 +49,7 @@ pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
     status.add_kept_rows(lake, &departed);
     status.add_defects(lake, &departed);
     status.add_hidden(lake, &departed);
-    status.warnings.extend(idle_settings(lake).take(MAX_LISTED));
+    status.warnings.extend(idle_settings(lake));
     status.facts.extend(missing_source(lake).map(|text| ("migrations_unchecked", text)));
     status.warnings.extend(erasure_warning(lake));
     status.warnings.extend(snapshot_warning(lake));
@@ -187,31 +187,62 @@ impl<'a> Status<'a> {
 }
 
 /// Returns a warning for each setting of a table or a column that has had no effect so far (rule U5).
-fn idle_settings(lake: &Lake) -> impl Iterator<Item = String> {
-    let checkpoints = || lake.mirrors.values().map(|mirror| &mirror.checkpoint);
-    let columns = move || checkpoints().flat_map(|checkpoint| &checkpoint.mapping.columns);
-    let strings = (lake.settings.string_columns.iter())
-        .filter(move |entry| columns().all(|column| column.string_entry.as_ref() != Some(entry)))
-        .map(|entry| format!("{entry} in {STRING_COLUMNS} has not matched a column of any record"));
-    let decimals = (lake.settings.choices.decimals.keys())
-        .filter(move |entry| columns().all(|column| column.decimal_entry.as_ref() != Some(entry)))
-        .map(|entry| {
-            format!("{} has not matched an unbounded number of any record; if its table is idle, request a snapshot", column_key(entry))
-        });
-    let tables = lake.settings.choices.tables.iter().filter_map(|(table, choice)| {
-        Some(format!("{} {}", table_key(table, "*"), idle_choice(lake, table, &choice.text)?))
-    });
-    strings
-        .chain(decimals)
-        .chain(tables)
-        .filter(|_| !lake.mirrors.is_empty() && lake.stopped.is_empty())
+fn idle_settings(lake: &Lake) -> Vec<String> {
+    // Until then, a setting may name a table that the source has yet to read.
+    let mut warnings = if lake.has_passed_barrier { unmatched_settings(lake) } else { Vec::new() };
+
+    if can_judge_settings(lake) {
+        for (table, choice) in &lake.settings.choices.tables {
+            if let Some(reason) = idle_choice(lake, table, &choice.text) {
+                warnings.push(format!("{} {reason}", table_key(table, "*")));
+            }
+        }
+    }
+    warnings.truncate(MAX_LISTED);
+    warnings
 }
 
-/// Returns the reason why a table's settings, which have this `text`, have had no effect.
+fn can_judge_settings(lake: &Lake) -> bool {
+    !lake.mirrors.is_empty() && lake.stopped.is_empty()
+}
+
+/// Returns a warning for each setting whose table or column the sink has not received.
+pub(super) fn unmatched_settings(lake: &Lake) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !can_judge_settings(lake) {
+        return warnings;
+    }
+
+    let columns = || lake.mirrors.values().flat_map(|mirror| &mirror.checkpoint.mapping.columns);
+    for entry in &lake.settings.string_columns {
+        if columns().all(|column| column.string_entry.as_ref() != Some(entry)) {
+            warnings.push(format!(
+                "{entry} in {STRING_COLUMNS} has not matched a column of any record"
+            ));
+        }
+    }
+
+    for entry in lake.settings.choices.decimals.keys() {
+        if columns().all(|column| column.decimal_entry.as_ref() != Some(entry)) {
+            warnings.push(format!(
+                "{} has not matched an unbounded number of any record; if its table is idle, request a snapshot",
+                column_key(entry)
+            ));
+        }
+    }
+
+    for table in lake.settings.choices.tables.keys() {
+        if !lake.state.ledger.tables.contains_key(table) {
+            let key = table_key(table, "*");
+            warnings.push(format!("{key} has not matched the table of any record"));
+        }
+    }
+    warnings
+}
+
+/// Returns the reason why a known table's settings, which have this `text`, have had no effect.
 fn idle_choice(lake: &Lake, table: &str, text: &str) -> Option<String> {
-    let Some(entry) = lake.state.ledger.tables.get(table) else {
-        return Some("has not matched the table of any record".to_owned());
-    };
+    let entry = lake.state.ledger.tables.get(table)?;
 
     // The settings of a renamed table can have either of its names.
     let is_applied = lake.mirrors.iter().any(|(name, mirror)| {

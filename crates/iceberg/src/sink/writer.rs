@@ -246,8 +246,10 @@ impl Writer {
         Ok(is_changed)
     }
 
-    /// Returns true if readers should get another version of a table, even without a new record.
+    /// Returns true if readers should get another version of a table, or the status a warning, even
+    /// without a new record.
     pub(super) fn has_news(&mut self, next_offset: i64) -> Result<bool> {
+        let has_withheld = self.applier.withholds_warnings();
         self.applier.consult_source(
             next_offset,
             Duration::ZERO,
@@ -257,7 +259,8 @@ impl Writer {
         let lake = &self.applier.lake;
         let has_outdated_table =
             lake.tables().any(|(_, mirror, entry)| mirror.is_outdated(entry, next_offset));
-        Ok(has_outdated_table || lake.state.is_outdated())
+        let has_warning = has_withheld && lake.has_passed_barrier;
+        Ok(has_outdated_table || has_warning || lake.state.is_outdated())
     }
 
     pub(super) fn fail(&mut self, error: &ConnectorError) {

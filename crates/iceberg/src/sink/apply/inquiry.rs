@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::{Applier, Defect, Mirror, Result};
+use crate::sink::status::unmatched_settings;
 
 /// The time for which a commit waits for a new barrier, so that a harmless change needs no draft.
 pub(in crate::sink) const BARRIER_WAIT: Duration = Duration::from_secs(2);
@@ -130,7 +131,9 @@ impl Applier {
             self.lake.mirrors.values().filter_map(|it| it.checkpoint.doubt.or(it.first_stamped));
         let mut doubts = of_tables.chain(self.lake.state.ledger.last_direct_copy);
         if self.inquiry.pending.is_none()
-            && (doubts.any(|offset| offset < next_offset) || !self.due_repairs().is_empty())
+            && (doubts.any(|offset| offset < next_offset)
+                || !self.due_repairs().is_empty()
+                || self.withholds_warnings())
         {
             self.inquiry.pending = Some(self.request_barrier(next_offset));
         }
@@ -169,11 +172,17 @@ impl Applier {
         }
 
         self.lake.state.ledger.last_direct_copy.take_if(|offset| *offset < pending.covers);
+        self.lake.has_passed_barrier = true;
         self.inquiry.pending = None;
         if self.lake.mirrors.values().all(|mirror| mirror.checkpoint.doubt.is_none()) {
             self.displaced.clear();
         }
         self.due_repairs().into_iter().try_for_each(|source| self.request_repair(source))
+    }
+
+    /// Returns true if a setting has matched nothing, but its table may still follow.
+    pub(in crate::sink) fn withholds_warnings(&self) -> bool {
+        !self.lake.has_passed_barrier && !unmatched_settings(&self.lake).is_empty()
     }
 
     fn trail(&self) -> String {

@@ -82,6 +82,35 @@ async fn the_lake_is_complete_only_when_no_table_can_follow() {
 }
 
 #[tokio::test]
+async fn a_setting_is_unmatched_only_when_no_table_can_follow() {
+    for is_direct in [true, false] {
+        let mut pipeline = TestPipeline::start(|settings| {
+            settings.string_columns = vec!["public.bag.id".to_owned()];
+            for table in ["public.bag", "public.other"] {
+                settings.choices.tables.insert(table.to_owned(), TableChoice::default());
+            }
+        })
+        .await;
+        if is_direct {
+            assert_eq!(pipeline.copy("t", &[FIRST]).await, COPIED);
+        } else {
+            pipeline.append_snapshot("t", &["a"]);
+        }
+        pipeline.settle().await;
+        assert_eq!(pipeline.fact("warnings"), None);
+
+        pipeline.append_snapshot("bag", &["b"]);
+        pipeline.settle().await;
+        pipeline.end_first_snapshot();
+        pipeline.wait_until(|pipeline| pipeline.fact("warnings").is_some()).await;
+        assert_eq!(
+            pipeline.fact("warnings").unwrap(),
+            "iceberg.table.public.other.* has not matched the table of any record"
+        );
+    }
+}
+
+#[tokio::test]
 async fn rows_from_different_times_are_incomplete_until_a_barrier() {
     let mut pipeline = TestPipeline::start(|_| {}).await;
     pipeline.source = "mysql";
