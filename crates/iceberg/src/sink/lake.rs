@@ -25,7 +25,7 @@ use super::state::State;
 use super::status::Counts;
 use crate::catalog::{Catalog, LoadedTable};
 use crate::settings::{NAMESPACE, SOURCE_SCHEMA, Settings, table_key};
-use crate::table::{TableWriter, remove_unused_indexes};
+use crate::table::{ProgressHook, TableOptions, TableWriter, remove_unused_indexes};
 
 pub(super) struct Lake {
     pub(super) settings: Arc<Settings>,
@@ -38,6 +38,8 @@ pub(super) struct Lake {
     /// The tables that cannot be written, and wait for their rebuild. The ledger advances without them.
     pub(super) set_aside: BTreeSet<String>,
     pub(super) rebuilds: Arc<Rebuilds>,
+    /// Keeps the task from counting as stalled while a table is compacted or indexed.
+    pub(super) progress: ProgressHook,
     /// The offset of the record that is being applied, or of the last one.
     pub(super) position: i64,
     /// Whether the last request for stamps found no source to answer it.
@@ -57,6 +59,7 @@ impl Lake {
             settings,
             set_aside: BTreeSet::new(),
             rebuilds: Arc::default(),
+            progress: ProgressHook::default(),
             position: -1,
             state,
             mirrors: BTreeMap::new(),
@@ -166,11 +169,9 @@ impl Lake {
             return Ok(());
         };
 
-        let writer = TableWriter::open(
-            Arc::clone(&self.catalog),
-            table,
-            self.settings.table_options.clone(),
-        )?;
+        let progress = self.progress.clone();
+        let options = TableOptions { progress, ..self.settings.table_options.clone() };
+        let writer = TableWriter::open(Arc::clone(&self.catalog), table, options)?;
         // A draft that was lost has taken its fields with it, and is reported as such.
         let lacks_field =
             checkpoint.mapping.columns.iter().any(|it| writer.schema().field(it.field).is_none());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::remedy::Action;
 use highwater_connector::{SinkContext, TopicPartition};
-use highwater_destination::internal::{Rebuilds, rebuilds_of};
+use highwater_destination::internal::rebuilds_of;
 use highwater_destination::selection::Selection;
 use highwater_destination::{Claim, CommitPolicy, ErrorCodes, Reporter, Store};
 use tokio::runtime::Handle;
@@ -16,8 +16,9 @@ use super::destination::LakeDestination;
 use super::errors::{ERRORS, NOT_A_TRAIL, Result, interrupted, not_a_trail, stop};
 use super::lake::Lake;
 use super::reader::RawReader;
-use super::writer::Writer;
+use super::writer::{Writer, step_reporter};
 use crate::settings::Settings;
+use crate::table::ProgressHook;
 
 pub(crate) struct IcebergStore {
     settings: Arc<Settings>,
@@ -58,10 +59,13 @@ fn claim(
     settings: Arc<Settings>,
     context: &dyn SinkContext,
     partition: &TopicPartition,
-    rebuilds: Arc<Rebuilds>,
+    reporter: Reporter,
 ) -> Result<Lake> {
     let mut lake = Lake::connect(settings)?;
-    lake.rebuilds = rebuilds;
+    lake.rebuilds = rebuilds_of(&reporter);
+    let step = step_reporter(reporter, lake.settings.connector.clone());
+    // A stopped task is noticed between two tables.
+    lake.progress = ProgressHook::new(move || drop(step()));
 
     let ledger = &mut lake.state.ledger;
     let other = ledger
@@ -128,8 +132,8 @@ impl Store for IcebergStore {
         let settings = Arc::clone(&self.settings);
         let shared = Arc::clone(context);
         let claimed = partition.clone();
-        let rebuilds = rebuilds_of(&reporter);
-        let lake = blocking(move || claim(settings, &*shared, &claimed, rebuilds)).await?;
+        let lake_reporter = reporter.clone();
+        let lake = blocking(move || claim(settings, &*shared, &claimed, lake_reporter)).await?;
         let ledger = &lake.state.ledger;
         let checkpoints = [(partition.clone(), ledger.applied())].into();
         let omissions = ledger.omissions.values().cloned().collect();

@@ -41,7 +41,10 @@ pub(super) struct Writer {
 
 /// Returns a function that reports progress to the task, and to a source that waits with an offer.
 /// It fails if the task has stopped.
-fn step_reporter(reporter: &Reporter, sink: String) -> impl Fn() -> Result<()> + Sync {
+pub(super) fn step_reporter(
+    reporter: Reporter,
+    sink: String,
+) -> impl Fn() -> Result<()> + Send + Sync {
     move || {
         note_progress(&sink);
         reporter.step()
@@ -214,7 +217,8 @@ impl Writer {
             self.applier.consult_source(applied.next_offset.unwrap_or(0), wait, &departed)?;
         }
 
-        let step = step_reporter(&self.reporter, self.applier.lake.settings.connector.clone());
+        let sink = self.applier.lake.settings.connector.clone();
+        let step = step_reporter(self.reporter.clone(), sink);
         self.applier.lake.commit(applied, self.newest_timestamp, &step)?;
         if !self.applier.lake.stopped.is_empty() {
             self.reporter.stop_confirming();
@@ -230,7 +234,8 @@ impl Writer {
 
     pub(super) fn maintain(&mut self) -> Result<()> {
         self.reporter.maintaining();
-        let step = step_reporter(&self.reporter, self.applier.lake.settings.connector.clone());
+        let sink = self.applier.lake.settings.connector.clone();
+        let step = step_reporter(self.reporter.clone(), sink);
         self.applier.lake.maintain(&step)?;
         publish(&self.applier.lake, &self.reporter);
         Ok(())

@@ -163,6 +163,7 @@ impl Contents {
             runs.push(Entry { hash: identity.hash_row(row), value }, merge)?;
         }
 
+        self.options.progress.note_row(output.next.row);
         output.next.row += 1;
         if output.writer.has_reached(self.options.target_file_bytes)?
             || output.next.row == output.max_rows
@@ -244,7 +245,8 @@ impl Contents {
                 continue;
             }
             let mut reader = file.open(&self.storage, &identity.fields)?;
-            for row in file.live_rows() {
+            for (count, row) in (0..).zip(file.live_rows()) {
+                self.options.progress.note_row(count);
                 let hash = identity.hash_values(reader.read(row)?);
                 index.push(Entry { hash, value: Location { file: id, row }.pack() }, merge)?;
             }

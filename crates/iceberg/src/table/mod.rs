@@ -25,7 +25,7 @@ mod withdrawal;
 mod writer;
 
 pub(crate) use commit::{COMPLETE, COMPLETE_UNTIL};
-pub(crate) use options::{Counts, TableOptions};
+pub(crate) use options::{Counts, ProgressHook, TableOptions};
 pub(crate) use rewrite::Conversion;
 pub(crate) use saved_index::remove_unused_indexes;
 pub(crate) use scan::{Scan, scan};

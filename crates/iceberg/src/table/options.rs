@@ -1,11 +1,43 @@
 //! The settings and counters of a table's writer.
 
+use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::maintenance::Retention;
 
 const MIN_QUIET_TIME: Duration = Duration::from_secs(10);
+
+/// A function that a writer calls while it works through many rows.
+#[derive(Clone)]
+pub(crate) struct ProgressHook(Arc<dyn Fn() + Send + Sync>);
+
+impl ProgressHook {
+    pub(crate) fn new(report: impl Fn() + Send + Sync + 'static) -> Self {
+        Self(Arc::new(report))
+    }
+
+    /// Reports progress at a file's first row, and then at regular intervals.
+    pub(super) fn note_row(&self, row: u32) {
+        const ROWS_PER_REPORT: u32 = 1024;
+        if row.is_multiple_of(ROWS_PER_REPORT) {
+            (self.0)();
+        }
+    }
+}
+
+impl Default for ProgressHook {
+    fn default() -> Self {
+        Self::new(|| {})
+    }
+}
+
+impl fmt::Debug for ProgressHook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ProgressHook").finish_non_exhaustive()
+    }
+}
 
 /// The settings of a writer.
 #[derive(Clone, Debug)]
@@ -26,6 +58,7 @@ pub(crate) struct TableOptions {
     pub(crate) quiet_time: Duration,
     /// The folder in which key indexes outlive their writers.
     pub(crate) index_folder: Option<PathBuf>,
+    pub(crate) progress: ProgressHook,
 }
 
 impl TableOptions {
@@ -40,6 +73,7 @@ impl TableOptions {
             erasure_age: None,
             quiet_time: MIN_QUIET_TIME,
             index_folder: None,
+            progress: ProgressHook::default(),
         }
     }
 

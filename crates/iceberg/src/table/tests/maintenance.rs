@@ -1,6 +1,7 @@
 //! The bounds that maintenance keeps, and the files that it must not touch.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
@@ -10,7 +11,7 @@ use super::lake::{Fault, Lake, code, commit, row, schema};
 use crate::catalog::Catalog;
 use crate::format::{Design, PartitionField, Transform, Type, encode_manifest_list};
 use crate::maintenance::{Retention, plan_expiry};
-use crate::table::TableOptions;
+use crate::table::{ProgressHook, TableOptions};
 
 fn aged(age: Duration) -> Retention {
     Retention { max_age: Some(age), ..Retention::default() }
@@ -398,4 +399,27 @@ fn erasure_leaves_no_partition_value_in_the_manifests() {
     writer.maintain().unwrap();
     assert!(!writer.shows_removed_partitions());
     assert_eq!((lake.rows().len(), writer.metadata().snapshots.len()), (5, 1));
+}
+
+#[test]
+fn indexing_and_compaction_report_their_progress() {
+    let lake = Lake::with_key(&[1]);
+    lake.write((0..5000).map(|id| row(id, "a")));
+    let reports = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&reports);
+    let progress = ProgressHook::new(move || {
+        counted.fetch_add(1, Ordering::Relaxed);
+    });
+    let options = TableOptions { progress, index_folder: None, ..lake.options() };
+    let mut writer = lake.open(options).unwrap();
+
+    for id in 0..2000 {
+        writer.delete(row(id, "a")).unwrap();
+    }
+    commit(&mut writer);
+    assert!(reports.swap(0, Ordering::Relaxed) >= 5);
+
+    writer.maintain().unwrap();
+    assert_eq!(writer.take_counts().files_compacted, 1);
+    assert!(reports.load(Ordering::Relaxed) >= 3);
 }
