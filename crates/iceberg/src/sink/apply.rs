@@ -25,6 +25,7 @@ use highwater_connector::{
 };
 use highwater_destination::Reporter;
 use highwater_destination::internal::offer_id;
+use serde::Deserialize;
 use tokio::runtime::Handle;
 
 use self::cascade::{ParentRow, Waiting};
@@ -62,11 +63,21 @@ struct Change<'a> {
     table: &'a str,
 }
 
+/// The part of a record's value that names the kind of its source.
+#[derive(Deserialize)]
+struct EnvelopeOrigin {
+    source: SourceOrigin,
+}
+
+#[derive(Deserialize)]
+struct SourceOrigin {
+    connector: String,
+}
+
 impl Change<'_> {
     fn dialect(self) -> Option<Dialect> {
-        let envelope: serde_json::Value =
-            serde_json::from_slice(self.record.value.as_ref()?).ok()?;
-        dialect_of(envelope["source"]["connector"].as_str()?)
+        let envelope: EnvelopeOrigin = serde_json::from_slice(self.record.value.as_ref()?).ok()?;
+        dialect_of(&envelope.source.connector)
     }
 }
 

@@ -16,15 +16,22 @@ use crate::table::Incidents;
 
 const VERSION: u32 = 1;
 
+/// The only field that all versions of a property have in common.
+#[derive(Deserialize)]
+struct PropertyVersion {
+    #[serde(default)]
+    version: serde_json::Value,
+}
+
 /// A value that is stored as versioned JSON in a table property.
 pub(super) trait Stored: Serialize + DeserializeOwned {
     const PROPERTY: &str;
 
     fn decode(json: &str) -> std::result::Result<Self, String> {
-        let value: serde_json::Value =
+        let PropertyVersion { version } =
             serde_json::from_str(json).map_err(|error| error.to_string())?;
-        if value["version"] != VERSION {
-            return Err(format!("this release does not support its version {}", value["version"]));
+        if version != VERSION {
+            return Err(format!("this release does not support its version {version}"));
         }
         serde_json::from_str(json).map_err(|error| error.to_string())
     }
