@@ -79,6 +79,8 @@ pub(super) struct DdlChange {
     /// The column that the statement retypes or drops. Views that use the column can block the
     /// statement.
     pub(super) column: Option<String>,
+    /// The column that the statement makes NOT NULL.
+    pub(super) required_column: Option<String>,
     /// The `sql_mode` under which MySQL must create a routine or a trigger.
     pub(super) sql_mode: Option<String>,
 }
@@ -181,10 +183,12 @@ impl TableEditor<'_> {
         }
 
         if old.is_nullable != new.is_nullable {
-            changes.push(alter(
-                "NOT NULL of column",
-                if new.is_nullable { "DROP NOT NULL" } else { "SET NOT NULL" },
-            ));
+            let kind = "NOT NULL of column";
+            changes.push(if new.is_nullable {
+                alter(kind, "DROP NOT NULL")
+            } else {
+                DdlChange { required_column: Some(old.name.clone()), ..alter(kind, "SET NOT NULL") }
+            });
         }
 
         if !new.default.is_empty() && (effect.is_some() || is_retyped) {

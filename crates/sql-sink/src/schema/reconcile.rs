@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use highwater_database::ReadOnlySession;
+use highwater_database::conversion::ZeroDates;
 
 use super::changes::{DdlChange, DefinitionComparison, TableEditor};
 use super::links::{KeyLinks, align};
@@ -16,10 +17,11 @@ use super::runner::DdlRunner;
 use super::shaped::alters_tables;
 use super::store::Managed;
 use super::wanted::{TableTranslator, WantedDefinition};
-use super::{CopyLevel, labels, obstacles, target_catalog};
+use super::{CopyLevel, labels, obstacles, shared_engine, target_catalog};
 use crate::error::{Cause, Result};
 use crate::record::TableName;
 use crate::settings::{Settings, WriteMode};
+use crate::types::{ColumnType, Origin, SqlType};
 
 /// Options that limit the changes which one comparison of the source and target catalogs may apply.
 #[derive(Clone, Copy)]
@@ -401,6 +403,13 @@ async fn apply_group<'a>(
             continue;
         };
 
+        if error.cause == Cause::NotNull
+            && conflicts_with_null_dates(runner.settings, table, change)
+        {
+            runner.rejected.push(change.clone().omitted(Reason::Unsupported));
+            continue;
+        }
+
         runner.reject(change, &error);
         if let Some(sql) = change.otherwise.as_ref()
             && is_final
@@ -409,4 +418,21 @@ async fn apply_group<'a>(
         }
     }
     Ok(applied)
+}
+
+/// Returns true if `change` forbids the NULLs that the sink stores in place of zero dates. The user
+/// has chosen those, so the missing constraint is listed, and is no failure.
+fn conflicts_with_null_dates(
+    settings: &Settings,
+    table: &DefinedTable,
+    change: &DdlChange,
+) -> bool {
+    let Some(column) = change.required_column.as_ref().and_then(|name| table.column(name)) else {
+        return false;
+    };
+    let kind = ColumnType::parse(Origin::Postgres, &column.declared).kind;
+
+    shared_engine(settings).is_none()
+        && matches!(settings.rules.zero_dates, ZeroDates::Null | ZeroDates::NullOrEpoch)
+        && matches!(kind, SqlType::Date | SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_))
 }
