@@ -1,10 +1,10 @@
 //! The inputs of generated columns, which a table description carries in its notes.
 //!
-//! A generated column can hold a copy of its inputs, so the masks of streams and webhooks cover it.
+//! A generated column can hold a copy of its inputs, so the masks and exclusions of its readers cover it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_connector::TableDescription;
+use highwater_connector::{Column, TableDescription};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
@@ -27,6 +27,13 @@ impl Inputs {
     pub(crate) fn of(table: &TableDescription) -> Self {
         let member = table.notes.as_ref().and_then(|notes| notes.get(MEMBER));
         Self(member.and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default())
+    }
+
+    /// Returns the ids of all columns that `column` of `table` reads.
+    #[doc(hidden)]
+    pub fn of_column(table: &TableDescription, column: &Column) -> Vec<String> {
+        let Some(id) = &column.id else { return Vec::new() };
+        Self::of(table).read_by(id).into_iter().cloned().collect()
     }
 
     /// Adds the inputs of another version, because values outlive the expression that computed them.

@@ -130,8 +130,8 @@ impl Narrowing {
             let words: BTreeSet<_> = column.expression.split(is_separator).collect();
             if let Some(input) = hidden.iter().find(|input| words.contains(input.name.as_str())) {
                 let warning = format!(
-                    "column {}.{} is computed from the excluded column {}, and can reveal its values; \
-                     add it to {EXCLUDED_COLUMNS}",
+                    "column {}.{} is computed from the excluded column {}, so it is withheld; \
+                     add it to {EXCLUDED_COLUMNS} too",
                     table.name, column.name, input.name
                 );
                 operator.warn(&printable(warning.as_bytes()));

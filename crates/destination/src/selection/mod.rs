@@ -2,12 +2,14 @@
 //!
 //! `selector` decides about each version of a table, from the trail's schema topic. `record` removes
 //! hidden values, and `omission` remembers what a copy lacks. `narrower` applies all three in the
-//! task, before the sink sees a record or a description. Only `narrower` and `context` do I/O.
+//! task, before the sink sees a record or a description. `awaited` delays the warnings about unmatched
+//! rules. Only `narrower`, `awaited` and `context` do I/O.
 //!
 //! `highwater_cdc::rules::shape` applies `where`, `columns`, `mask` and `rename`. Records keep the
 //! source's table name, and `published` has the name of the copy. `stops` has the tables whose rules
 //! fail.
 
+mod awaited;
 mod context;
 mod direct;
 mod narrower;

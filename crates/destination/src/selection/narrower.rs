@@ -17,6 +17,7 @@ use highwater_connector::{
 };
 use parking_lot::Mutex;
 
+use super::awaited::AwaitedTables;
 use super::direct::DirectSelection;
 use super::selector::Verdict;
 use super::stops::{ShapeStops, append_fact};
@@ -104,6 +105,7 @@ pub(crate) struct Narrower {
     refusals: BTreeMap<String, String>,
     warnings: Vec<String>,
     stops: ShapeStops,
+    awaited: AwaitedTables,
     /// The decisions of this generation and of the selector's state `steps`.
     known: EnvelopePatterns<KnownDecision>,
 }
@@ -169,6 +171,7 @@ impl Narrower {
             refusals: BTreeMap::new(),
             warnings: Vec::new(),
             stops: ShapeStops::default(),
+            awaited: AwaitedTables::watch(context, &trail.topic, selector),
             outdated: BTreeSet::new(),
             known: EnvelopePatterns::default(),
         };
@@ -529,6 +532,10 @@ impl Narrower {
         }
 
         warnings.truncate(MAX_WARNINGS);
+        if self.awaited.are_described(&selector) {
+            warnings.extend(selector.unmatched_warnings().into_iter().take(MAX_WARNINGS));
+        }
+
         for warning in warnings.iter().chain(self.warnings.iter().take(MAX_WARNINGS)) {
             append_fact(facts, "warnings", "\n", warning);
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use highwater_cdc::columns::{ColumnName, SourceTable};
 use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::generated::Inputs;
 use highwater_cdc::rules::Lineage;
 use highwater_cdc::rules::shape::{ShapeError, TableShape};
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
@@ -290,6 +291,7 @@ impl Selector {
                 id: column.id.clone(),
                 name: column.name.clone(),
                 later_names: others.into_iter().flatten().cloned().collect(),
+                computed_from: Inputs::of_column(table, column),
                 ..ColumnName::default()
             }
         };
@@ -492,16 +494,22 @@ impl Selector {
         })
     }
 
-    /// Returns the warnings about the tables that exist now (rule U5).
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let unmatched = self.unmatched.iter().filter(|_| !self.is_blank());
-        let mut all: Vec<_> = unmatched
-            .map(|(key, item)| format!("{item} in {key} matches nothing in the trail; correct it"))
-            .collect();
-        if !self.is_blank() {
-            all.extend(self.selection.shape.unmatched(&self.lineage));
+    /// Returns a warning for each pattern and rule that matches no described table (rule U5).
+    pub(super) fn unmatched_warnings(&self) -> Vec<String> {
+        if self.is_blank() {
+            return Vec::new();
         }
 
+        let patterns = self.unmatched.iter();
+        patterns
+            .map(|(key, item)| format!("{item} in {key} matches nothing in the trail; correct it"))
+            .chain(self.selection.shape.unmatched(&self.lineage))
+            .collect()
+    }
+
+    /// Returns the warnings about the tables that exist now.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let mut all = Vec::new();
         for verdict in self.current() {
             all.extend(verdict.warnings.iter().cloned());
             let TableDescription { table, identity, .. } = &*verdict.table;

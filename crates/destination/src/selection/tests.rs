@@ -61,7 +61,7 @@ fn a_table_keeps_its_decision_under_a_new_name() {
     ];
     for selector in both(INCLUDED_TABLES, "S.A", &tables) {
         assert!(selector.selects("s.0", &[]) && !selector.selects("s.b", &[]));
-        assert_eq!(selector.warnings(), [""; 0]);
+        assert_eq!([selector.warnings(), selector.unmatched_warnings()].concat(), [""; 0]);
     }
     for selector in both(EXCLUDED_TABLES, "s.a", &tables) {
         assert!(!selector.selects("s.0", &[]) && selector.selects("s.b", &[]));
@@ -79,6 +79,21 @@ fn a_rule_with_a_later_name_covers_the_earlier_records() {
     for selector in both(EXCLUDED_TABLES, "s.b", &tables) {
         assert!(!selector.admits(selector.verdict("s.a", Some(1)).unwrap()));
     }
+}
+
+#[test]
+fn a_column_that_is_generated_from_an_excluded_one_is_withheld() {
+    let mut described = table("a", 1, "s.a", 1, "1:id 2:email 3:upper 4:initial 5:twice");
+    let inputs = serde_json::json!({"computed_from": {"3": ["2"], "4": ["3"], "5": ["1"]}});
+    described.notes = Some(inputs);
+    let tables = [described];
+
+    let input_only = selector(EXCLUDED_COLUMNS, "s.a.email", &tables);
+    assert_eq!(hidden(&input_only, "s.a"), "email upper initial");
+    assert!(input_only.warnings()[0].contains("s.a.upper is withheld"));
+
+    let all = selector(EXCLUDED_COLUMNS, "s.a.email,s.a.upper,s.a.initial", &tables);
+    assert_eq!(all.warnings(), [""; 0]);
 }
 
 #[test]
