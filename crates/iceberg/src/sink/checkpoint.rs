@@ -179,4 +179,13 @@ mod tests {
             "is_removed":false,"is_split":false,"snapshot_from":3,"defects":{"repeated":1,"skipped":4}}}}"#,
         );
     }
+
+    #[test]
+    fn a_ledger_keeps_its_last_direct_copy() {
+        check::<Ledger>(
+            r#"{"version":1,"owner":"o","began_late":false,"pass":"p","topic":"shop","topic_id":"i",
+            "next_offset":9,"last_record":null,"generation":null,"lane_marks":{},"tables":{},
+            "last_direct_copy":7}"#,
+        );
+    }
 }
