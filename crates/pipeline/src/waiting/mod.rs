@@ -9,6 +9,8 @@ mod log_position;
 
 pub use catch_up::POLL_INTERVAL;
 
+use std::time::Duration;
+
 use highwater_control::connector::Connector;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::{Client, ConnectorState, reads_only};
@@ -19,6 +21,9 @@ use highwater_control::text::{safe, shell_word};
 use serde_json::json;
 
 use self::catch_up::through_outage;
+
+/// The pause between two searches for failed sinks. A barrier usually ends before the first.
+const FAILURE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits until a source connector and its sinks have delivered all changes committed so far to the
 /// target. `is_target` selects those sinks.
@@ -31,7 +36,14 @@ pub(crate) async fn wait_for_pipeline(
     progress.say(&format!("waiting for connector {}", safe(connector)));
     // Unlike the wait, this request fails at once if there is no server.
     let mut sinks = Client::new(api).connectors().await?;
-    let reached = catch_up::barrier(api, connector).await?;
+    let source = sinks.iter().find(|it| it.name == connector);
+    let trail = source.and_then(|it| it.list("topic.prefix").next()).unwrap_or_default().to_owned();
+    sinks.retain(is_target);
+
+    let reached = tokio::select! {
+        reached = catch_up::barrier(api, connector) => reached?,
+        error = failed_reader(api, &sinks, &trail) => return Err(error),
+    };
     drop(progress);
     for stale in &reached.stale_tables {
         let [table, reason] = [&stale.table, &stale.reason].map(safe);
@@ -40,7 +52,6 @@ pub(crate) async fn wait_for_pipeline(
 
     sinks.retain(|sink| {
         reached.trail.as_deref().is_some_and(|trail| reads_only(&sink.config, trail))
-            && is_target(sink)
     });
     if sinks.is_empty() {
         api.operator().warn(&format!(
@@ -58,6 +69,23 @@ pub(crate) async fn wait_for_pipeline(
         }
     }
     Ok(())
+}
+
+/// Returns the error of the first of `sinks` that reads `trail` and fails. A barrier lasts until the
+/// end of a first copy, which such a sink cannot complete.
+async fn failed_reader(api: &dyn Server, sinks: &[Connector], trail: &str) -> CommandError {
+    let readers: Vec<_> = sinks.iter().filter(|sink| reads_only(&sink.config, trail)).collect();
+    loop {
+        tokio::time::sleep(FAILURE_CHECK_INTERVAL).await;
+        for sink in &readers {
+            if let Ok(status) = Client::new(api).status(&sink.name).await
+                && status.task_state() == Some(ConnectorState::Failed)
+                && let Some(error) = failure(&sink.name, &json!(status), RETRY)
+            {
+                return error;
+            }
+        }
+    }
 }
 
 /// Polls a connector's status until the connector fails, is paused or is stopped. Then returns an
