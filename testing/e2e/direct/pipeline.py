@@ -83,6 +83,18 @@ class DirectTest(unittest.TestCase):
 
         wait_until(f"{tables} are copied directly", are_copied, every=0.2, details=self.details)
 
+    def await_direct_or_explained(self, *tables: str) -> set[str]:
+        """Waits until each table was copied directly or has a reason for the trail. Returns those with a reason."""
+
+        def explained() -> set[str]:
+            return set(re.findall(r"\.(\w+) takes the trail, because \w", self.log()))
+
+        def have_paths() -> bool:
+            return self.direct_copies().keys() | explained() >= set(tables)
+
+        wait_until(f"the log has the path of {tables}", have_paths, every=0.2, details=self.details)
+        return explained()
+
     def await_hold(self, gate: Gate) -> None:
         wait_until("the gate holds a connection", lambda: gate.is_holding, details=self.details)
 
@@ -152,9 +164,15 @@ class Pipeline:
         source = self.source_tables()
         self.test.assertEqual([it for copy in self.copies.values() for it in copy.differences(source)], [])
 
-    def snapshot_rows(self) -> Counter[str]:
-        """Returns the number of each table's snapshot rows in the trail."""
+    def trail(self) -> list[Keys]:
         command = ["kcat", "-C", "-q", "-e", "-b", self.test.server.kafka, "-t", self.name]
         lines = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout.splitlines()
-        records = [json.loads(line) for line in lines if line]
-        return Counter(record["source"]["table"] for record in records if record.get("op") == "r")
+        return [json.loads(line) for line in lines if line]
+
+    def snapshot_rows(self) -> Counter[str]:
+        """Returns the number of each table's snapshot rows in the trail."""
+        return Counter(record["source"]["table"] for record in self.trail() if record.get("op") == "r")
+
+    def announced(self) -> list[str]:
+        """Returns the table of each gap record that announces a direct copy."""
+        return [record["source"]["table"] for record in self.trail() if "DIRECT_COPY" in json.dumps(record)]

@@ -37,19 +37,31 @@ class Postgres(ShopTest):
             gate.hold_at(next_hold)
         self.server.start()
 
+    def await_interrupted(self, *tables):
+        """Waits until the tables are read again. Returns those that took the trail, each with a stated reason."""
+        if self.is_postgres:
+            self.await_direct(*tables)
+            return set()
+
+        # From MySQL, a table takes the trail if some of its changes may have been delivered.
+        through_trail = self.await_direct_or_explained(*tables)
+        wait_until(
+            "the tables are read",
+            lambda: all(f".{table} is complete" in self.log() for table in tables),
+            details=self.details,
+        )
+        self.assertEqual(through_trail, set(tables) - self.direct_copies().keys())
+        return through_trail
+
     def test_a_kill_keeps_the_finished_table(self):
         self.create("archive", "customers")
         pipeline = self.start("postgres", "lake", held_at="customers")
         self.await_direct("archive")
 
         self.kill(pipeline.gate)
-        if self.is_postgres:
-            self.await_direct("customers")
-        else:
-            # The table takes the trail if some of its changes may have been delivered.
-            wait_until("the table is read", lambda: ".customers is complete" in self.log(), details=self.details)
+        through_trail = self.await_interrupted("customers")
         self.assertEqual(pipeline.gate.seen["archive"], 1)
-        self.assertLessEqual(set(pipeline.snapshot_rows()), set() if self.is_postgres else {"customers"})
+        self.assertEqual(set(pipeline.snapshot_rows()), through_trail)
         pipeline.assert_equal()
 
     def test_a_kill_in_every_table(self):
@@ -61,9 +73,7 @@ class Postgres(ShopTest):
             self.await_hold(pipeline.gate)
 
         self.kill(pipeline.gate)
-        # From MySQL, an interrupted table may take the trail.
-        if self.is_postgres:
-            self.await_direct(*TABLES)
+        self.await_interrupted(*TABLES)
         self.write()
         pipeline.assert_equal()
         self.assertEqual([table for table, count in self.direct_copies().items() if count > 1], [])
