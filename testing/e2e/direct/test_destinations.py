@@ -74,6 +74,21 @@ class Postgres(ShopTest):
         failed.gate.go_down()
         self.finish_without(pipeline, failed, failed.gate.release)
 
+    def test_a_destination_that_fails_in_its_first_table_and_returns(self):
+        self.create("archive", "customers", "visits")
+        pipeline = Pipeline(self, "postgres", "lake")
+        failed = pipeline.copies["postgres"].gate
+        failed.hold_at("archive")
+        pipeline.apply()
+        self.await_hold(failed)
+        failed.go_down()
+        self.await_direct("archive")
+        failed.release()
+
+        self.await_direct(*self.tables)
+        self.write()
+        pipeline.assert_equal()
+
     def test_a_destination_that_stalls_in_a_table(self):
         pipeline, stalled = self.start_until_held("postgres", "lake")
         self.finish_without(pipeline, stalled, stalled.gate.release)

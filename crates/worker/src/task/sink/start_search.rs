@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_cdc::baseline::{Answer, Filter, Start};
-use highwater_cdc::direct::sink_names;
+use highwater_cdc::direct::{note_absence, sink_names};
 use highwater_connector::remedy::Action;
 use highwater_connector::{Begin, ConnectorError, ErrorKind, TopicPartition, schema_topic};
 use highwater_kafka::{KafkaError, OffsetSpec};
@@ -379,6 +379,10 @@ impl StartSearch {
                     let kind = ErrorKind::Configuration;
                     return Err(ConnectorError::stop("BASELINE_FAILED", kind, what, remedy));
                 }
+            }
+
+            if let Some(sink) = self.group.strip_prefix("connect-") {
+                note_absence(sink);
             }
             tokio::time::sleep(WAIT_PAUSE).await;
         }
