@@ -32,6 +32,7 @@ ENGINE_MIGRATIONS = {
         "rekeyed": ["DROP COLUMN id, ADD PRIMARY KEY (a)"],
     },
 }
+# In MySQL, columns that have swapped their names keep their order.
 DEFINITIONS = {
     "postgres": """
         SELECT concat_ws(' ', table_name, column_name, data_type, is_nullable, column_default)
@@ -42,7 +43,7 @@ DEFINITIONS = {
     "mysql": """
         SELECT CONCAT_WS(' ', table_name, column_name, column_type, is_nullable, column_default)
         FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name NOT LIKE 'highwater%'
-        ORDER BY table_name, ordinal_position;
+        ORDER BY table_name, column_name;
         SELECT CONCAT_WS(' ', table_name, index_name, column_name) FROM information_schema.statistics
         WHERE table_schema = DATABASE() AND table_name NOT LIKE 'highwater%' ORDER BY 1""",
 }
