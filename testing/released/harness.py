@@ -88,10 +88,19 @@ class Highwater:
             self.environment |= {"HIGHWATER_LOGIN": login.user, "HIGHWATER_LOGIN_PASSWORD": login.password}
         self.server.headers = self._headers(None)
 
-    def start(self, settings: str = "") -> None:
-        """Starts the server with these TOML settings and waits until it is ready."""
+    def use(self, binary: Path) -> None:
+        """Selects another binary for the next start and for all later commands."""
+        self.binary = binary
+        self.server.binary = str(binary)
+
+    def start(self, settings: str = "", pipeline_file: Path | None = None) -> None:
+        """Starts the server with these TOML settings and waits until it is ready. A file is started with `run`."""
         self.server.configure(f"shutdown_timeout_ms = {TIMEOUT * 1000}\n{settings}")
-        self.server.spawn(env=self.environment, cwd=self.folder)
+        command = self.server.command()
+        if pipeline_file:
+            command[1:2] = ["run", str(pipeline_file)]
+
+        self.server.child = processes.start(command, self.log, signal.SIGTERM, env=self.environment, cwd=self.folder)
         wait_until("the server is ready", lambda: self.server.answers("/highwater/v1/health/ready"))
 
     def stop(self) -> None:
@@ -201,7 +210,10 @@ class Highwater:
 
     def wait_for_sink(self, sink: str, topic: str) -> None:
         """Waits until a sink has committed the current end of a topic with one partition."""
-        end = self.end_offset(topic)
+        self.wait_for_offset(sink, self.end_offset(topic))
+
+    def wait_for_offset(self, sink: str, end: int) -> None:
+        """Waits until a sink has committed all records before an offset, in a topic with one partition."""
 
         def has_caught_up() -> bool:
             return any(each["offset"]["kafka_offset"] >= end for each in self.offsets(sink))

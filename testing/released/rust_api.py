@@ -58,23 +58,27 @@ def with_dependencies(packages: Iterable[str], graph: Mapping[str, set[str]]) ->
     return found
 
 
-def released_source(release: str) -> Path:
-    """Unpacks the release, unless it is cached, and returns its folder."""
-    commit = RELEASES[release]
-    source = CACHE / commit / "source"
-    if source.exists():
-        return source
-
-    archive = subprocess.run(["git", "archive", commit], cwd=REPOSITORY, capture_output=True)
+def unpack_release(release: str, folder: Path) -> None:
+    """Writes the files of the release's commit into a folder."""
+    archive = subprocess.run(["git", "archive", RELEASES[release]], cwd=REPOSITORY, capture_output=True)
     if archive.returncode:
         raise ValueError(
             f"cannot read release {release} from Git ({archive.stderr.decode().strip()}); "
             "in a shallow clone, run: git fetch --unshallow"
         )
 
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+
+
+def released_source(release: str) -> Path:
+    """Unpacks the release, unless it is cached, and returns its folder."""
+    source = CACHE / RELEASES[release] / "source"
+    if source.exists():
+        return source
+
     partial = source.with_name("partial")
-    partial.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-x", "-C", partial], input=archive.stdout, check=True)
+    unpack_release(release, partial)
     return partial.rename(source)
 
 
