@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use super::progress::AuditProgress;
 use super::schedule::Pace;
 use super::{Schedule, scope};
+use crate::model::task_report::TaskReport;
 
 /// The limits on the stored keys of differing rows. A pass is held when one is exceeded.
 const MAX_TABLE_ROWS: usize = 200;
@@ -205,7 +206,8 @@ impl Ledger {
     pub fn note_doubts(&mut self, status: &Value) -> bool {
         let doubts = scope::doubted_tables(status);
         // A task that is starting reports no tables.
-        if doubts == self.doubts || status["tasks"][0]["state"] != ConnectorState::Running.as_str()
+        if doubts == self.doubts
+            || TaskReport::first_in(status).state != Some(ConnectorState::Running)
         {
             return false;
         }

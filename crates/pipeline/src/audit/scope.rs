@@ -7,12 +7,15 @@ use highwater_cdc::filter::{Engine, WorkTable};
 use highwater_connector::remedy::internal::is_doubt;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::selection::qualified;
-use highwater_control::text::{items, plain};
+use highwater_control::text::or_dash;
 use highwater_verify::{Listed, TableName};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::Hindrance;
 use super::ledger::Gap;
+use crate::model::lenient::{decode_members, or_default};
+use crate::model::task_report::TaskReport;
 use crate::verify::advice::{SKIPS_ROWS, obstacle_in_settings, skips};
 
 /// Fails if the settings make the copy differ on purpose, or if tables are being read.
@@ -26,11 +29,22 @@ pub(super) fn admit(pipeline: &Pipeline, captured: &SourceTables) -> Result<(), 
     }
 }
 
+/// A stale table in a source's status.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StaleTableEntry {
+    #[serde(deserialize_with = "or_default")]
+    table: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    reason: Option<String>,
+}
+
 /// Returns the tables that a source's `status` reports as stale only because its log may lack changes,
 /// each with the reason. Unlike other stale tables, their copies may well be equal.
 pub(crate) fn doubted_tables(status: &Value) -> BTreeMap<String, String> {
-    let stale = items(&status["tasks"][0]["highwater"]["stale_tables"]).iter();
-    let stale = stale.map(|entry| (plain(&entry["table"]), plain(&entry["reason"])));
+    let entries = TaskReport::first_in(status).details.stale_tables;
+    let stale = entries.iter().map(decode_members::<StaleTableEntry>);
+    let stale = stale.map(|entry| (or_dash(&entry.table), or_dash(&entry.reason)));
     stale.filter(|(_, reason)| is_doubt(reason)).collect()
 }
 
@@ -121,9 +135,8 @@ pub(super) fn uncaptured_gap(source: &Connector, lacks_capture_instance: bool) -
 /// Counts the warnings and stale tables in a source's `status`. A table that the source cannot
 /// capture shows only there.
 pub fn count_complaints(status: &Value) -> usize {
-    let own = &status["tasks"][0]["highwater"];
-    own["facts"]["warnings"].as_str().unwrap_or_default().lines().count()
-        + items(&own["stale_tables"]).len()
+    let details = TaskReport::first_in(status).details;
+    details.facts.warnings.lines().count() + details.stale_tables.len()
 }
 
 /// Returns the `selected` tables that the source really captures, which an unpublished table is not.

@@ -20,6 +20,7 @@ use ring::digest::{SHA256, digest};
 use serde_json::json;
 
 use super::{CutoverReport, CutoverRun, STILL_REPLICATING, decision, trail};
+use crate::model::task_report::TaskDetails;
 use crate::verify::{report, verdict};
 
 /// The seconds for which a rehearsal counts. Writes that bypass the trail get likelier with time.
@@ -241,7 +242,7 @@ impl CutoverRun<'_> {
     async fn fingerprint(&mut self, pipeline: &Pipeline) -> Result<String, CommandError> {
         let status = Client::new(self.api).status(&pipeline.source.name).await?;
         let Some(generation) =
-            status.tasks.first().and_then(|task| task.highwater["generation"].as_str())
+            status.tasks.first().and_then(|task| TaskDetails::of(&task.highwater).generation)
         else {
             return Ok(String::new());
         };

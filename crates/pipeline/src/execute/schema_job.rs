@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::reservation::is_reserved;
 use crate::model::record::{BACKGROUND_UPDATE, Record, digest_of};
 use crate::model::schema_progress::SchemaProgress;
+use crate::model::task_report::TaskDetails;
 use crate::model::{Context, StoredConnector};
 use crate::observe::stored_copy::StoredCopy;
 use crate::waiting::goal::Goal;
@@ -219,7 +220,7 @@ impl SchemaJob<'_> {
     async fn running_since(&self, connector: &StoredConnector) -> Option<Value> {
         let status = Client::new(self.context.api).status(&connector.name).await.ok()?;
         let task = status.worst_task().filter(|task| task.state == ConnectorState::Running)?;
-        Some(task.highwater["since"].clone())
+        Some(TaskDetails::of(&task.highwater).since)
     }
 
     /// Waits for `duration`, or until `is_due`. An incomplete schema also ends the pause when the sink

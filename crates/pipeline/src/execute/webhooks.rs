@@ -12,16 +12,28 @@ use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
 use highwater_control::server::tables::described_tables;
 use highwater_control::server::{Server, configs, decode};
-use highwater_control::text::{plain, safe};
+use highwater_control::text::{or_dash, plain, safe};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::model::Context;
 use crate::model::intent::{DestinationIntent, PartIntent};
+use crate::model::lenient::{decode_members, or_default};
 use crate::webhook::{Address, WEBHOOK_RULES, WEBHOOK_URL, has_mode};
 
 /// The number of times that a new source is asked for its tables, and the pause after each.
 const DESCRIPTION_POLLS: u32 = 20;
 const DESCRIPTION_PAUSE: Duration = Duration::from_millis(500);
+
+/// The response to a test request. It is read even if the whole [`Attempt`] is invalid.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TestResponse {
+    #[serde(deserialize_with = "or_default")]
+    status: Option<u16>,
+    #[serde(deserialize_with = "or_default")]
+    duration_ms: Option<u32>,
+}
 
 /// Checks a new copy against the tables. A new source did not exist during the plan.
 pub(super) async fn check_tables(
@@ -74,11 +86,10 @@ pub(super) async fn test(
             .remedy(remedy!["give the receiver the signing secret, then ", RETRY])),
         // The receiver may only dislike a request without a row, or may not run yet.
         Some(error) => Ok(format!("warning: {}", error.what)),
-        None => Ok(format!(
-            "HTTP {} in {} ms",
-            plain(&attempt["status"]),
-            plain(&attempt["duration_ms"])
-        )),
+        None => {
+            let TestResponse { status, duration_ms } = decode_members(&attempt);
+            Ok(format!("HTTP {} in {} ms", or_dash(&status), or_dash(&duration_ms)))
+        }
     }
 }
 
@@ -101,7 +112,7 @@ pub fn test_failure(attempt: &Value) -> Option<CommandError> {
 }
 
 pub(crate) fn is_unauthorized(attempt: &Value) -> bool {
-    attempt["status"] == 401 || attempt["status"] == 403
+    matches!(decode_members::<TestResponse>(attempt).status, Some(401 | 403))
 }
 
 /// Has the source read a webhook's tables again, for no other reader.

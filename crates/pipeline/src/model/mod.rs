@@ -4,8 +4,10 @@
 //! `intent` is what should exist under an entry point's `policy`, and `step` the way there.
 //! `selection` converts the lists of tables and columns. `platform` declares the server's part.
 //! `staying` tells what a destination needs from the database to which its source moves.
+//! `task_report` is a task's entry in a status, and `lenient` decodes JSON that may lack members.
 
 pub(crate) mod intent;
+pub(crate) mod lenient;
 pub(crate) mod pipeline;
 pub(crate) mod platform;
 pub(crate) mod policy;
@@ -16,6 +18,7 @@ pub(crate) mod schema_progress;
 pub(crate) mod selection;
 pub(crate) mod staying;
 pub(crate) mod step;
+pub(crate) mod task_report;
 
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::Settings;

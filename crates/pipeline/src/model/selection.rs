@@ -10,8 +10,10 @@ use highwater_control::error::CommandError;
 use highwater_control::kind::{Settings, setting};
 use highwater_control::selection::selected;
 use highwater_verify::{Listed, TableName};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::lenient::{decode_members, or_default};
 use crate::file::{Selection, Text};
 use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, TABLES, tables_of};
 use crate::source::spelling::{Spelling, is_optional, split_column};
@@ -156,6 +158,28 @@ pub(crate) fn named_tables(rules: &str) -> Option<[Vec<String>; 2]> {
     Some(lists)
 }
 
+/// A mask as a setting has it, which may be invalid.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct MaskEntry {
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) table: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) column: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) remove: bool,
+    #[serde(deserialize_with = "or_default")]
+    optional: bool,
+    #[serde(rename = "keepLast", deserialize_with = "or_default")]
+    pub(crate) keep_last: u64,
+}
+
+impl MaskEntry {
+    pub(crate) fn of(mask: &Value) -> Self {
+        decode_members(mask)
+    }
+}
+
 /// A mask that removes a column.
 pub(crate) struct RemovedColumn {
     pub(crate) table: String,
@@ -182,11 +206,15 @@ impl RemovedColumn {
 /// Returns the table and the column of each mask, if the masks do nothing but remove columns.
 pub(crate) fn removed_columns(masks: &str) -> Option<Vec<RemovedColumn>> {
     let removed = |mask: &Value| {
-        let column = mask["column"].as_str().filter(|_| mask["remove"] == true)?;
+        let mask = MaskEntry::of(mask);
+        if !mask.remove {
+            return None;
+        }
+
         Some(RemovedColumn {
-            table: mask["table"].as_str().unwrap_or("*").to_owned(),
-            column: column.to_owned(),
-            is_optional: mask["optional"] == true,
+            table: mask.table.unwrap_or_else(|| "*".to_owned()),
+            column: mask.column?,
+            is_optional: mask.optional,
         })
     };
     json_list(masks)?.iter().map(removed).collect()

@@ -18,7 +18,9 @@ use super::shape::source_columns::unlisted_patterns;
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
 use crate::model::pipeline::{Kind, Member, Pipeline, form_of};
 use crate::model::record::Exclusion;
-use crate::model::selection::{Lists, STREAM_KEYS, WEBHOOK_KEYS, names_of, to_lists, to_rules};
+use crate::model::selection::{
+    Lists, MaskEntry, STREAM_KEYS, WEBHOOK_KEYS, names_of, to_lists, to_rules,
+};
 use crate::model::{Context, StoredConnector};
 use crate::source::plan::EXCLUDED_COLUMNS;
 use crate::source::spelling::{Spelling, split_column};
@@ -71,7 +73,7 @@ impl Exclusion {
     /// Returns true for a mask that keeps its column in the rows.
     fn only_masks(&self) -> bool {
         has_masks(&self.key)
-            && !self.entry.parse::<Value>().is_ok_and(|mask| mask["remove"] == true)
+            && !self.entry.parse::<Value>().is_ok_and(|mask| MaskEntry::of(&mask).remove)
     }
 
     /// Returns the indexes of the columns that this entry hides.

@@ -7,15 +7,16 @@ use highwater_api::lifecycle::{
     Effect, PipelinePlan, PipelineStatus, PlanState, PlanStep, RecoverRequest,
 };
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::internal::Client;
+use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::REJECTED;
-use highwater_control::server::status::{RESTARTING, telling};
+use highwater_control::server::status::telling;
 use highwater_control::server::watch::Watch;
 use highwater_control::server::{Server, fetch, post};
 use highwater_control::text::safe;
 
 use super::steps::source_reached;
 use super::{AUTOMATIC, Result};
+use crate::model::task_report::TaskReport;
 use crate::model::{UNCONFIRMED, route};
 use crate::verify::pipeline::verify_as_is;
 use crate::waiting::catch_up::{UNSUPPORTED, confirmed, through_outage};
@@ -98,7 +99,8 @@ pub async fn wait_for_automatic(api: &dyn Server, name: &str, error: &CommandErr
     // A recovery restarts the source before it is stored, and the source has no error meanwhile.
     let watch = Watch::new(api, name);
     while let Ok(status) = watch.status().await {
-        if telling(&status)["state"] != RESTARTING && watch.settled().await.is_err() {
+        let state = TaskReport::of(telling(&status)).state;
+        if state != Some(ConnectorState::Restarting) && watch.settled().await.is_err() {
             break;
         }
 

@@ -8,7 +8,6 @@ use highwater_connector::{LostPosition, SourceOffset};
 use highwater_control::internal::{Client, ConnectorState, ConnectorStatus};
 use highwater_control::server::watch::Watch;
 use highwater_control::server::{Server, own_path, post};
-use serde::Deserialize as _;
 use serde_json::json;
 
 use super::policy::{Policy, policy_of};
@@ -16,8 +15,10 @@ use super::steps::source_reached;
 use super::{Failure, Result};
 use crate::audit::scope::doubted_tables;
 use crate::model::Context;
+use crate::model::lenient::number;
 use crate::model::pipeline::{Kind, Pipeline, form_of};
-use crate::waiting::catch_up::{number, stored_offset};
+use crate::model::task_report::{TaskDetails, TaskReport};
+use crate::waiting::catch_up::stored_offset;
 
 /// The longest wait for a restarted source to read changes or fail again.
 const FIRST_READ: Duration = Duration::from_secs(15);
@@ -58,7 +59,7 @@ pub(super) fn is_lost_checkpoint(code: &str) -> bool {
 
 fn failure(status: &ConnectorStatus) -> Option<Failure> {
     let task = status.worst_task().filter(|task| task.state.is_failing())?;
-    Failure::deserialize(&task.highwater["error"]).ok()
+    TaskDetails::of(&task.highwater).error
 }
 
 impl Incident {
@@ -133,7 +134,8 @@ pub(super) async fn refresh(api: &dyn Server, pipeline: &Pipeline) -> Result<()>
 
 /// Restarts a connector's tasks, and waits until they run or fail.
 pub(super) async fn restart(api: &dyn Server, name: &str) -> Result<()> {
-    let watch = Watch::before_change(api, name, true, |_, part| !part["id"].is_null()).await;
+    let watch =
+        Watch::before_change(api, name, true, |_, part| TaskReport::of(part).id.is_some()).await;
     Client::new(api).restart(name).await?;
     watch.settled().await?.map(drop).ok_or_else(|| watch.timed_out())
 }

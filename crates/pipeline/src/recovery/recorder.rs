@@ -23,6 +23,7 @@ use super::Result;
 use super::rules::Rules;
 use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
 use crate::model::record::digest_of;
+use crate::model::task_report::TaskDetails;
 use crate::model::{Context, StoredConnector, refused};
 use crate::plan::changes::Changes;
 
@@ -222,8 +223,8 @@ impl Progress {
         match task.state {
             // The sink of a replaced server runs until it has read its checkpoint.
             ConnectorState::Running => {
-                let since = &task.highwater["since"];
-                let is_same = self.running_since.replace(since.clone()).as_ref() == Some(since);
+                let since = TaskDetails::of(&task.highwater).since;
+                let is_same = self.running_since.replace(since.clone()) == Some(since);
                 self.is_rejected &= is_same;
                 is_same && !self.is_rejected
             }

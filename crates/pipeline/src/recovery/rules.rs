@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::model::record::digest_of;
-use crate::model::selection::{Lists, STREAM_KEYS, WEBHOOK_KEYS, is_opaque, list_keys};
+use crate::model::selection::{Lists, MaskEntry, STREAM_KEYS, WEBHOOK_KEYS, is_opaque, list_keys};
 use crate::plan::effects::{TABLE_FILTERS, VALUE_FILTERS};
 use crate::plan::names::compiled;
 use crate::source::plan::tables_of;
@@ -206,7 +206,7 @@ impl Part {
             } else if [WEBHOOK_KEYS[1], STREAM_KEYS[1]].contains(&key.as_str())
                 && let Ok(masks) = serde_json::from_str::<Vec<Value>>(value)
             {
-                masks.iter().for_each(|mask| part.add_mask(mask));
+                masks.iter().for_each(|mask| part.add_mask(&MaskEntry::of(mask)));
             } else if is_filter(config, key, common) && !list_keys(form).contains(&key.as_str()) {
                 // Neither the layout of JSON nor that of a list changes a filter.
                 let plain = || json!(value.split(',').map(str::trim).collect::<Vec<_>>());
@@ -230,12 +230,15 @@ impl Part {
     }
 
     /// Adds a mask of a webhook or a stream.
-    fn add_mask(&mut self, mask: &Value) {
-        let [table, column] = ["table", "column"].map(|key| mask[key].as_str().unwrap_or("*"));
+    fn add_mask(&mut self, mask: &MaskEntry) {
+        let table = mask.table.as_deref().unwrap_or("*");
+        let column = mask.column.as_deref().unwrap_or("*");
         let pattern = wildcard_pattern(&format!("{table}.{column}"));
-        let list = match (mask["remove"] == true, mask["keepLast"].as_u64().unwrap_or(0)) {
-            (true, _) => &mut self.exclude_columns,
-            (false, kept) => self.masks.entry(format!("keepLast={kept}")).or_default(),
+
+        let list = if mask.remove {
+            &mut self.exclude_columns
+        } else {
+            self.masks.entry(format!("keepLast={}", mask.keep_last)).or_default()
         };
         if !list.contains(&pattern) {
             list.push(pattern);

@@ -12,9 +12,10 @@ use highwater_control::text::printable;
 use highwater_control::units::grouped;
 use highwater_database::Address;
 use highwater_verify::Database;
+use serde::Deserialize;
 use serde_json::Value;
 
-use crate::waiting::catch_up::number;
+use crate::model::lenient::{decode_members, number_or_text, or_default};
 
 /// Minimum interval between requests for the snapshot progress report. Each request makes the
 /// server read a topic.
@@ -58,6 +59,22 @@ impl WriteRate {
     }
 }
 
+/// The members of a progress report from which the estimates are computed.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ProgressCounts {
+    #[serde(deserialize_with = "or_default")]
+    snapshot_table: Option<String>,
+    #[serde(deserialize_with = "number_or_text")]
+    snapshot_rows: Option<u64>,
+    #[serde(deserialize_with = "number_or_text")]
+    snapshot_rows_estimate: Option<u64>,
+    #[serde(deserialize_with = "number_or_text")]
+    rows_written: Option<u64>,
+    #[serde(deserialize_with = "number_or_text")]
+    lag_records: Option<u64>,
+}
+
 /// The progress of a pipeline's snapshots.
 pub struct FirstCopy {
     /// The address of the source database, from which table sizes are read. `None` once they have
@@ -97,7 +114,8 @@ impl FirstCopy {
         connector: &str,
         state: &mut Value,
     ) -> Vec<String> {
-        let table = state["snapshot_table"].as_str().map(str::to_owned);
+        let counts: ProgressCounts = decode_members(state);
+        let table = counts.snapshot_table;
         let mut lines = Vec::new();
         let is_due = self.reported.is_none_or(|time| time.elapsed() >= REPORT_INTERVAL);
         if is_due && (table.is_some() || !self.pending.is_empty()) {
@@ -110,12 +128,12 @@ impl FirstCopy {
             self.reported = Some(Instant::now());
         }
 
-        self.rate.add(Instant::now(), number(&state["rows_written"]).unwrap_or(0));
+        self.rate.add(Instant::now(), counts.rows_written.unwrap_or(0));
         let mut unread = Some(0);
-        let lag = number(&state["lag_records"]);
+        let lag = counts.lag_records;
         if let Some(table) = &table {
-            let read = number(&state["snapshot_rows"]).unwrap_or(0);
-            let size = number(&state["snapshot_rows_estimate"]).or(self.sizes.get(table).copied());
+            let read = counts.snapshot_rows.unwrap_or(0);
+            let size = counts.snapshot_rows_estimate.or(self.sizes.get(table).copied());
             // The list is older than the state, so the tables before the current one are finished.
             let later = self.pending.iter().position(|own| own == table).map_or(0, |at| at + 1);
             let waiting = self.pending[later..].iter().map(|own| self.sizes.get(own).copied());

@@ -7,12 +7,13 @@ use highwater_api::snapshots::{SnapshotProgress, SnapshotState};
 use highwater_control::connector::Connectors;
 use highwater_control::error::CommandError;
 use highwater_control::internal::Client;
-use highwater_control::server::status::{task_fact, warnings};
+use highwater_control::server::status::warnings;
 use highwater_control::server::watch::Watch;
 use highwater_control::server::{Server, fetch, own_path};
 use highwater_control::units::grouped;
 use serde_json::{Value, json};
 
+use crate::model::task_report::TaskReport;
 use crate::waiting::catch_up::through_outage;
 
 /// Returns the pipeline's progress. 64-bit numbers are strings (rule U1), and unknown ones are null.
@@ -70,7 +71,7 @@ pub async fn warn_of_skipped(api: &dyn Server, Connectors { source, sink, .. }: 
 /// snapshot, although that snapshot has ended.
 pub async fn finished_snapshot_warnings(api: &dyn Server, source: &str) -> HashSet<String> {
     let status = Watch::new(api, source).status().await.unwrap_or_default();
-    if let Some(outdated) = task_fact(&status["tasks"][0], "outdated_warnings") {
+    if let Some(outdated) = TaskReport::first_in(&status).details.facts.outdated_warnings {
         return outdated.lines().map(str::to_owned).collect();
     }
     let report = fetch(api, &own_path(source, "/snapshots")).await.unwrap_or_default();

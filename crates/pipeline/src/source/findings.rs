@@ -8,15 +8,63 @@ use highwater_control::operator::Operator;
 use highwater_control::remedy;
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::selection::internal::EXTENSION_TABLES;
-use highwater_control::server::findings::keys;
-use highwater_control::text::{plain, safe};
+use highwater_control::text::{or_dash, plain, safe};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, SourceConfigBuilder, TABLES};
 use super::spelling::OPTIONAL_HINT;
+use crate::model::lenient::{decode_members, or_default};
+
+/// One finding of the server's checks.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CheckFinding {
+    #[serde(deserialize_with = "or_default")]
+    code: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    severity: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    what: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    reason: Option<String>,
+    #[serde(rename = "do", deserialize_with = "or_default")]
+    remedy: Option<String>,
+    /// The configuration keys that it concerns.
+    #[serde(deserialize_with = "or_default")]
+    keys: Option<Vec<String>>,
+    /// Whether a lock kept the checks from finishing.
+    #[serde(deserialize_with = "or_default")]
+    busy: Option<bool>,
+}
+
+impl CheckFinding {
+    fn of(finding: &Value) -> Self {
+        decode_members(finding)
+    }
+
+    fn has_code(&self, code: &str) -> bool {
+        self.code.as_deref() == Some(code)
+    }
+
+    fn is_note(&self) -> bool {
+        self.severity.as_deref() == Some("note")
+    }
+
+    fn cause(&self, kind: &dyn SourceKind) -> Option<FindingCause> {
+        kind.cause_of(self.code.as_deref()?)
+    }
+
+    /// Returns `None` for a finding without keys. Servers and plugins up to release 0.3.0 send none,
+    /// so the caller must then recognize their wording, which can no longer change.
+    fn is_about(&self, key: &str) -> Option<bool> {
+        Some(self.keys.as_ref()?.iter().any(|own| own == key))
+    }
+}
 
 /// The findings as they count for a requested configuration.
 pub(super) struct Review {
+    /// They stay JSON, because the operator receives all their members.
     pub(super) findings: Vec<Value>,
     /// Whether some checks did not finish.
     pub(super) is_busy: bool,
@@ -48,13 +96,16 @@ impl Review {
             && stored.is_none_or(|stored| stored[excluded_key] != config[excluded_key]);
         if excludes_others || stored.is_some_and(|stored| stored[tables_key] != config[tables_key])
         {
-            let is_of_tables = |it: &&mut Value| {
+            for json in &mut findings {
+                let finding = CheckFinding::of(json);
                 // An earlier exclusion may belong to a removed table or a renamed column.
-                it["severity"] != "note"
-                    && is_about(it, EXCLUDED_COLUMNS) != Some(true)
-                    && cause_of(plan.form.kind(), it) == Some(FindingCause::TableUnusable)
-            };
-            findings.iter_mut().filter(is_of_tables).for_each(|it| it["severity"] = "error".into());
+                if !finding.is_note()
+                    && finding.is_about(EXCLUDED_COLUMNS) != Some(true)
+                    && finding.cause(plan.form.kind()) == Some(FindingCause::TableUnusable)
+                {
+                    json["severity"] = "error".into();
+                }
+            }
         }
 
         if has_new_exclusions {
@@ -66,31 +117,52 @@ impl Review {
         Ok(Self { findings, is_busy })
     }
 
+    fn decoded(&self) -> impl Iterator<Item = CheckFinding> {
+        self.findings.iter().map(CheckFinding::of)
+    }
+
     /// Warns of the selected tables and columns that are not delivered, and returns the sentences
     /// that name them.
     pub(super) fn report_left_out(&self, operator: &dyn Operator) -> Vec<String> {
-        let report = |finding: &Value| {
-            let [what, reason, remedy] =
-                ["what", "reason", "do"].map(|it| safe(plain(&finding[it])));
+        let report = |finding: CheckFinding| {
+            let what = safe(or_dash(&finding.what));
+            let reason = safe(or_dash(&finding.reason));
+            let remedy = safe(or_dash(&finding.remedy));
             operator.warn(&format!("{what}; {reason}; {remedy}"));
             what
         };
-        self.findings.iter().filter(|finding| finding["code"] == NOT_CAPTURED).map(report).collect()
+        self.decoded().filter(|finding| finding.has_code(NOT_CAPTURED)).map(report).collect()
     }
 
     /// Names the tables that are left out because they belong to extensions.
     pub(super) fn report_extension_tables(&self, operator: &dyn Operator) {
-        for finding in
-            self.findings.iter().filter(|it| is_about(it, EXTENSION_TABLES) == Some(true))
-        {
-            let [what, remedy] = ["what", "do"].map(|it| safe(plain(&finding[it])));
+        for finding in self.decoded().filter(|it| it.is_about(EXTENSION_TABLES) == Some(true)) {
+            let what = safe(or_dash(&finding.what));
+            let remedy = safe(or_dash(&finding.remedy));
             operator.note(&format!("{what}; {remedy}"));
         }
     }
 
+    /// Reports whether a source that polls can capture deletes, which depends on its user's rights.
+    pub(super) fn report_deletes(&self, operator: &dyn Operator) {
+        for finding in self.decoded().filter(|finding| finding.has_code("SOURCE_DELETES")) {
+            let what = or_dash(&finding.what);
+            if finding.is_note() {
+                operator.note(&what);
+            } else {
+                operator.warn(&format!("{what}; {}", or_dash(&finding.remedy)));
+            }
+        }
+    }
+
+    /// Returns true if the database keeps a position for the connector that the server does not know.
+    pub(super) fn has_foreign_position(&self, kind: &dyn SourceKind) -> bool {
+        self.decoded().any(|it| matches!(it.cause(kind), Some(FindingCause::ForeignPosition(_))))
+    }
+
     /// Returns the step that follows the findings' own remedies.
     pub(super) fn next_step(&self, kind: &dyn SourceKind) -> Remedy {
-        let advice = self.findings.iter().find_map(|finding| match cause_of(kind, finding)? {
+        let advice = self.decoded().find_map(|finding| match finding.cause(kind)? {
             FindingCause::ForeignPosition(advice) => Some(advice),
             _ => None,
         });
@@ -110,15 +182,12 @@ fn name_tables_flag(finding: &mut Value, key: &str) {
     }
 }
 
-fn cause_of(kind: &dyn SourceKind, finding: &Value) -> Option<FindingCause> {
-    kind.cause_of(finding["code"].as_str()?)
-}
-
 /// Returns true if the source accepted the login, but locks or load delay the checks. The task
 /// repeats them.
 fn is_busy(finding: &Value) -> bool {
-    finding["code"] == "SOURCE_SILENT"
-        || finding["busy"].as_bool().unwrap_or_else(|| is_lock_timeout_in_0_3(finding))
+    let finding = CheckFinding::of(finding);
+    finding.has_code("SOURCE_SILENT")
+        || finding.busy.unwrap_or_else(|| is_lock_timeout_in_0_3(&finding))
 }
 
 /// Returns true if another password may help.
@@ -127,44 +196,39 @@ pub(crate) fn is_login_refused(
     findings: &[Value],
     password_key: &str,
 ) -> bool {
-    findings.iter().any(|finding| {
-        cause_of(kind, finding) == Some(FindingCause::LoginRefused)
-            || is_about(finding, password_key).unwrap_or_else(|| is_refusal_in_0_3(finding))
+    findings.iter().map(CheckFinding::of).any(|finding| {
+        finding.cause(kind) == Some(FindingCause::LoginRefused)
+            || finding.is_about(password_key).unwrap_or_else(|| is_refusal_in_0_3(&finding))
     })
 }
 
 /// Turns the warning about a pattern of `list` that matches no column into an error, because the
 /// column that a mistyped name was meant to hide would be captured.
 fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
-    for finding in findings {
-        if is_about(finding, EXCLUDED_COLUMNS).unwrap_or_else(|| is_unmatched_in_0_3(finding, list))
+    for json in findings {
+        let finding = CheckFinding::of(json);
+        if finding.is_about(EXCLUDED_COLUMNS).unwrap_or_else(|| is_unmatched_in_0_3(&finding, list))
         {
-            finding["severity"] = "error".into();
-            finding["do"] = format!("correct --exclude-columns, which takes TABLE.COLUMN. {OPTIONAL_HINT}; its table must exist").into();
+            json["severity"] = "error".into();
+            json["do"] = format!("correct --exclude-columns, which takes TABLE.COLUMN. {OPTIONAL_HINT}; its table must exist").into();
         }
     }
 }
 
-/// Returns `None` for a finding without keys. Servers and plugins up to release 0.3.0 send none, so
-/// the caller must then recognize their wording, which can no longer change.
-fn is_about(finding: &Value, key: &str) -> Option<bool> {
-    finding["keys"].is_array().then(|| keys(finding).any(|own| own == key))
+fn is_lock_timeout_in_0_3(finding: &CheckFinding) -> bool {
+    or_dash(&finding.what).contains("(SQLSTATE 55P03)")
 }
 
-fn is_lock_timeout_in_0_3(finding: &Value) -> bool {
-    plain(&finding["what"]).contains("(SQLSTATE 55P03)")
-}
-
-fn is_refusal_in_0_3(finding: &Value) -> bool {
-    match finding["code"].as_str() {
+fn is_refusal_in_0_3(finding: &CheckFinding) -> bool {
+    match finding.code.as_deref() {
         // This code also reports TLS errors.
-        Some("SQLSERVER_LOGIN") => plain(&finding["do"]).contains(PASSWORD),
-        _ => plain(&finding["what"]).contains("ORA-01017"),
+        Some("SQLSERVER_LOGIN") => or_dash(&finding.remedy).contains(PASSWORD),
+        _ => or_dash(&finding.what).contains("ORA-01017"),
     }
 }
 
-fn is_unmatched_in_0_3(finding: &Value, list: &str) -> bool {
-    let what = plain(&finding["what"]);
+fn is_unmatched_in_0_3(finding: &CheckFinding, list: &str) -> bool {
+    let what = or_dash(&finding.what);
     what.contains("matches no") && list.split(',').any(|pattern| what.contains(pattern))
 }
 

@@ -16,7 +16,7 @@ pub(crate) mod tests;
 
 use std::collections::HashSet;
 
-use highwater_connector::{FindingCause, RECOVERY_POLICY};
+use highwater_connector::RECOVERY_POLICY;
 use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
 use highwater_control::internal::Client;
@@ -99,7 +99,7 @@ pub(crate) async fn checked_config(
         review.report_extension_tables(operator);
         prerequisites(&review.findings, next)?;
         plan.left_out = review.report_left_out(operator);
-        report_deletes(operator, &review.findings);
+        review.report_deletes(operator);
         if plan.excludes_tables && !kind.is_queryable() {
             operator.warn("the names of --exclude-tables cannot be confirmed, and a mistyped table is captured");
         }
@@ -122,17 +122,6 @@ async fn enable_recovery(
     Ok(())
 }
 
-/// Reports whether a source that polls can capture deletes, which depends on its user's rights.
-fn report_deletes(operator: &dyn highwater_control::operator::Operator, findings: &[Value]) {
-    for finding in findings.iter().filter(|finding| finding["code"] == "SOURCE_DELETES") {
-        let [what, remedy] = ["what", "do"].map(|key| plain(&finding[key]));
-        match finding["severity"] == "note" {
-            true => operator.note(&what),
-            false => operator.warn(&format!("{what}; {remedy}")),
-        }
-    }
-}
-
 /// Has the server check a complete configuration against the database. Creates nothing.
 pub(crate) async fn check_connector(
     api: &dyn Server,
@@ -153,13 +142,9 @@ pub(crate) async fn check_connector(
         api.operator().report(Event::SourceBusy);
     }
 
-    report_deletes(api.operator(), &review.findings);
+    review.report_deletes(api.operator());
     review.report_extension_tables(api.operator());
-    let is_foreign = |finding: &Value| {
-        let cause = plan.form.kind().cause_of(&plain(&finding["code"]));
-        matches!(cause, Some(FindingCause::ForeignPosition(_)))
-    };
-    if review.findings.iter().any(is_foreign) {
+    if review.has_foreign_position(plan.form.kind()) {
         let advice = ". If the pipeline's data folder was lost, give its file to highwater run or \
                       highwater pipeline apply with --recover";
         prerequisites(&review.findings, highwater_control::remedy![RETRY, advice])?;

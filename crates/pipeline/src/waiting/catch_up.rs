@@ -12,9 +12,11 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::{Client, ConnectorState};
 use highwater_control::kind::incomplete;
 use highwater_control::server::{Server, fetch, own_path, post};
-use highwater_control::text::{plain, safe};
+use highwater_control::text::safe;
 use serde_json::Value;
 use tokio::time::Instant;
+
+use crate::model::lenient::number;
 
 /// The time between two requests for a status.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -223,8 +225,4 @@ pub(crate) async fn stored_offset(
 
 pub(crate) async fn sink_offset(api: &dyn Server, sink: &str) -> Result<Option<u64>, CommandError> {
     Ok(number(&stored_offset(api, sink).await?["kafka_offset"]))
-}
-
-pub(crate) fn number(value: &Value) -> Option<u64> {
-    plain(value).parse().ok()
 }

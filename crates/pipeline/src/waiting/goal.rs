@@ -11,11 +11,12 @@ use highwater_control::internal::Client;
 use highwater_control::kind::{TargetCheck, TargetState};
 use highwater_control::selection::Narrowing;
 use highwater_control::server::{Server, decode, fetch, own_path};
-use highwater_control::text::{items, or_dash, printable, shell_word};
+use highwater_control::text::{or_dash, printable, shell_word};
 use tokio::time::Instant;
 
 use super::catch_up::{self, POLL_INTERVAL, UNSUPPORTED, pause_since, through_outage};
 use super::log_position;
+use crate::model::task_report::TaskDetails;
 
 /// Waits for the target database to catch up, for `--until-caught-up`. The wait is for fixed log
 /// positions, so it ends even if the source database keeps changing.
@@ -160,9 +161,9 @@ async fn first_selected<T>(
 async fn no_stale_table(api: &dyn Server, names: Connectors<'_>) -> Result<(), CommandError> {
     let source = names.source;
     let status = Client::new(api).status(source).await?;
-    let tables =
-        status.tasks.iter().flat_map(|task| items(&task.highwater["stale_tables"])).map(decode);
-    let tables = tables.collect::<Result<Vec<StaleTable>, _>>()?;
+    let entries =
+        status.tasks.iter().flat_map(|task| TaskDetails::of(&task.highwater).stale_tables);
+    let tables = entries.map(|entry| decode(&entry)).collect::<Result<Vec<StaleTable>, _>>()?;
     if let Some(table) = first_selected(api, names, tables, |it| &it.table).await? {
         return Err(stale(source, &table));
     }

@@ -6,9 +6,11 @@ use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, fetch, own_path};
 use highwater_verify::{Database, file_number, lsn_halves};
+use serde::Deserialize;
 use serde_json::Value;
 
-use super::catch_up::{POLL_INTERVAL, number, stored_offset, through_outage};
+use super::catch_up::{POLL_INTERVAL, stored_offset, through_outage};
+use crate::model::lenient::{decode_members, number_or_text, or_default};
 
 /// Waits until the connector has finished its snapshots, and then until its stored position reaches
 /// the end of the source database's log.
@@ -47,14 +49,31 @@ async fn log_end(source: &mut Database) -> Result<(u64, u64), CommandError> {
     })
 }
 
+/// The members of a source's offset that give its position in the database's log.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LogOffset {
+    #[serde(deserialize_with = "or_default")]
+    state: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    lsn: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    first_start: bool,
+    #[serde(deserialize_with = "or_default")]
+    file: Option<String>,
+    #[serde(deserialize_with = "number_or_text")]
+    pos: Option<u64>,
+}
+
 /// Returns the position in a source's offset, or `None` before its first snapshot has been stored.
 fn stored_position(offset: &Value) -> Option<(u64, u64)> {
-    match offset["state"].as_str() {
+    let offset: LogOffset = decode_members(offset);
+    match offset.state.as_deref() {
         // With snapshot.mode=initial_only, no change is ever read.
         Some("complete") => Some((u64::MAX, 0)),
-        Some("streaming") => lsn_halves(offset["lsn"].as_str()?),
-        _ if offset["first_start"] == true => None,
-        _ => file_number(offset["file"].as_str()?).zip(number(&offset["pos"])),
+        Some("streaming") => lsn_halves(offset.lsn.as_deref()?),
+        _ if offset.first_start => None,
+        _ => file_number(offset.file.as_deref()?).zip(offset.pos),
     }
 }
 

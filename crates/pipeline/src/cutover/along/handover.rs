@@ -25,6 +25,7 @@ use super::readers::{DEFINITIONS_PASSWORD, DEFINITIONS_URL, readers_of};
 use crate::cutover::state::is_unavailable;
 use crate::membership::reads;
 use crate::model::removal::SourceDatabase;
+use crate::model::task_report::TaskDetails;
 use crate::model::{route, settings_of};
 use crate::plan::moved_source::{BOOKKEEPING_TABLES, is_tied_to_database};
 use crate::plan::wanted::CLASS;
@@ -144,8 +145,8 @@ impl SourceHandover<'_> {
         if is_complete {
             let status = Client::new(self.api).status(name).await?;
             let generations =
-                status.tasks.iter().filter_map(|task| task.highwater["generation"].as_str());
-            state.ended_generations.extend(generations.map(str::to_owned));
+                status.tasks.iter().filter_map(|task| TaskDetails::of(&task.highwater).generation);
+            state.ended_generations.extend(generations);
         }
         post::<CutoverState>(self.api, &route(name, "cutover"), &state).await.map(drop)
     }
