@@ -2,8 +2,8 @@
 //! interrupted snapshot resumes without repeating them.
 //!
 //! If all tables share one topic (the trail), that topic has a single partition and the rows are in
-//! key order. Its last record therefore shows how far the snapshot got. A table that was read in
-//! page order starts again.
+//! key order. Its last row or mark therefore shows how far the snapshot got. A table that was read
+//! in page order starts again.
 //!
 //! A per-table topic has no order across its partitions. So the keys of its newest snapshot rows
 //! are collected, and the resumed snapshot skips those keys.
@@ -11,6 +11,7 @@
 use std::ops::ControlFlow;
 
 use highwater_cdc::decode::Image;
+use highwater_cdc::internal::DirectSinks;
 use highwater_cdc::source::Ending;
 use highwater_connector::{ConnectorError, Hw, LoggedRecord, TaskStore};
 use serde::Deserialize;
@@ -32,12 +33,17 @@ struct LastRecord {
     op: String,
     key: Option<Key>,
     hw: Hw,
+    /// Whether the record only precedes its table's read. It then shows nothing about earlier tables,
+    /// whose direct copies may still be running, or may have failed.
+    is_announcement: bool,
 }
 
 #[derive(Deserialize)]
 struct Envelope {
     op: String,
     source: Source,
+    /// The code of a gap record.
+    code: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -49,9 +55,34 @@ struct Source {
 impl LastRecord {
     fn of(record: &LoggedRecord) -> Option<Self> {
         let hw = record.hw.clone().filter(|hw| hw.lane.is_none())?;
-        let Envelope { op, source } = serde_json::from_slice(record.value.as_deref()?).ok()?;
+        let Envelope { op, source, code } =
+            serde_json::from_slice(record.value.as_deref()?).ok()?;
         let key = record.key.as_deref().and_then(parse_key);
-        Some(Self { table: TableName::new(source.schema, source.table), op, key, hw })
+        let table = TableName::new(source.schema, source.table);
+        let is_announcement = op == "ddl" || code.as_deref() == Some(DirectSinks::GAP_CODE);
+        Some(Self { table, op, key, hw, is_announcement })
+    }
+}
+
+/// The result of reading the trail backwards.
+#[derive(Default)]
+struct TrailEnd {
+    newest: Option<LoggedRecord>,
+    /// The newest snapshot record after the stored offset that is not an announcement.
+    last_read: Option<LastRecord>,
+}
+
+impl TrailEnd {
+    /// Takes the next older record.
+    fn take(&mut self, record: LoggedRecord, stored_index: u64) -> ControlFlow<()> {
+        let parsed = LastRecord::of(&record).filter(|it| it.hw.index >= stored_index);
+        self.newest.get_or_insert(record);
+        if parsed.as_ref().is_some_and(|it| it.is_announcement) {
+            return ControlFlow::Continue(());
+        }
+
+        self.last_read = parsed;
+        ControlFlow::Break(())
     }
 }
 
@@ -91,12 +122,11 @@ pub(crate) async fn catch_up_with_trail(
     let tracker = &delivery.tracker;
     let point = tracker.header().point;
     let has_job = tracker.jobs.waiting().any(|(_, job)| job.cursor.begun.is_some());
-    let mut newest = None;
-    let mut take = |record| {
-        newest = Some(record);
-        ControlFlow::Break(())
-    };
-    store.read_newest_first(trail, &mut take).await?;
+    let stored_index = delivery.index;
+    let mut found = TrailEnd::default();
+    store.read_newest_first(trail, &mut |record| found.take(record, stored_index)).await?;
+
+    let TrailEnd { newest, last_read } = found;
     let hw = newest.as_ref().and_then(|record| record.hw.clone());
     // A record outside a transaction follows all commits below its position, and no event at it. The
     // first snapshot's position is ahead of the stream.
@@ -118,17 +148,22 @@ pub(crate) async fn catch_up_with_trail(
     }
 
     let last = newest.as_ref().and_then(LastRecord::of);
-    let Some(last) = last.filter(|last| last.hw.index >= delivery.index) else { return Ok(()) };
-    let stored_index = std::mem::replace(&mut delivery.index, last.hw.index + 1);
+    let Some(last) = last.filter(|last| last.hw.index >= stored_index) else { return Ok(()) };
+    delivery.index = last.hw.index + 1;
     match point.filter(|point| point.sortable() == last.hw.position) {
-        Some(point) => continue_first(delivery, last, point),
+        Some(point) => {
+            if let Some(read) = last_read.filter(|read| read.hw.position == last.hw.position) {
+                continue_first(delivery, read, point);
+            }
+        }
         None => continue_job(delivery, last, stored_index),
     }
     Ok(())
 }
 
-/// Advances the initial snapshot's progress to `last`, the last record that it wrote. Tables are
-/// read in name order, so all tables with earlier names are marked as complete.
+/// Advances the initial snapshot's progress to `last`, the last row or mark that it wrote. Tables
+/// take the trail in name order, and only after the outcomes of all offers are stored. So all tables
+/// with earlier names are marked as complete.
 fn continue_first(delivery: &mut Delivery, last: LastRecord, point: Lsn) {
     let index = delivery.index;
     for name in pending(&delivery.tracker).iter().take_while(|name| **name <= last.table) {
@@ -202,4 +237,56 @@ pub(super) async fn load_delivered(
         }
     };
     store.read_newest_first(topic, &mut take).await
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::Generation;
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns the table that shows the progress of a trail. Each record is a table and an operation.
+    fn last_read_table(trail: &[(&str, &str)], stored_index: u64) -> Option<String> {
+        let mut found = TrailEnd::default();
+        for (index, (table, op)) in trail.iter().enumerate().rev() {
+            let code = (*op == "gap").then_some(DirectSinks::GAP_CODE);
+            let value = json!({"op": op, "code": code, "source": {"schema": "s", "table": table}});
+            let hw = Hw {
+                generation: Generation::mint(),
+                lane: None,
+                position: "p".to_owned(),
+                index: index as u64,
+                part: 0,
+                commit_time_us: None,
+                table_version: None,
+                xid: None,
+                count: None,
+                repeats_from_us: None,
+            };
+
+            let value = Some(value.to_string().into());
+            let record = LoggedRecord { partition: 0, key: None, value, hw: Some(hw) };
+            if found.take(record, stored_index).is_break() {
+                break;
+            }
+        }
+        found.last_read.map(|read| read.table.table)
+    }
+
+    #[test]
+    fn an_announcement_does_not_complete_an_earlier_direct_copy() {
+        for op in ["gap", "ddl"] {
+            assert_eq!(last_read_table(&[("a", "gap"), ("b", op)], 1), None, "{op}");
+
+            let trail = [("a", "snapshot_end"), ("b", "gap"), ("c", op)];
+            assert_eq!(last_read_table(&trail, 2), None, "{op}");
+        }
+    }
+
+    #[test]
+    fn an_announcement_does_not_hide_the_rows_before_it() {
+        let trail = [("a", "r"), ("a", "snapshot_end"), ("b", "ddl"), ("b", "gap")];
+        assert_eq!(last_read_table(&trail, 0).as_deref(), Some("a"));
+    }
 }
