@@ -7,15 +7,16 @@ use highwater_database::ReadOnlySession;
 use serde::Deserialize;
 
 use super::changes::Created;
-use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
+use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint};
 use super::reader::{CatalogSession, decoded};
 use super::runner::DdlRunner;
 use super::store::Managed;
+use super::target_catalog;
 use crate::error::Result;
 use crate::evolve::{PreparedColumn, PreparedTable, TableMapping};
 use crate::record::TableName;
 use crate::settings::EvolutionMode;
-use crate::sql::{Column, SinkDialect as _, Table};
+use crate::sql::{Column, SinkDialect as _, Table, literal};
 use crate::types::Engine;
 
 /// The maximum size of a [`PreparedTable`] in MySQL, where it shares a `text` value with the rest of
@@ -121,10 +122,15 @@ async fn remove(runner: &mut DdlRunner<'_>, managed: &Managed) -> Result<Option<
         let has_rows = !runner.target.query(&any_row).await?.is_empty();
         let sql = format!("DROP TABLE {}", engine.qualified(name));
 
-        let reason = match reason_to_keep(created, &table, has_rows) {
-            None => runner.attempt(&sql, None).await?.map(|error| error.what.clone()),
-            reason => reason,
-        };
+        let mut reason = reason_to_keep(created, &table, has_rows);
+        if reason.is_none() {
+            let object = Box::pin(additional_object(runner, managed)).await?;
+            reason = object.map(|object| format!("it has the additional {object}"));
+        }
+        if reason.is_none() {
+            reason = runner.attempt(&sql, None).await?.map(|error| error.what.clone());
+        }
+
         if let Some(reason) = reason {
             return Ok(Some(format!(
                 "the source renamed or dropped {source} before its first read, and table {name} is kept, \
@@ -153,4 +159,30 @@ fn reason_to_keep(created: &Created, table: &Table, has_rows: bool) -> Option<St
     } else {
         None
     }
+}
+
+/// Names an index, constraint or policy of a prepared table that Highwater has not created.
+async fn additional_object(
+    runner: &mut DdlRunner<'_>,
+    managed: &Managed,
+) -> Result<Option<String>> {
+    let settings = runner.settings;
+    let engine = settings.engine();
+    let mut reader = CatalogSession::Own(runner.target, engine);
+    let name = target_catalog(settings, &mut reader).await?.full_name(&managed.name);
+
+    let tables = reader.tables(&[name.clone()].into()).await?;
+    let objects = tables.iter().flat_map(|table| &table.objects);
+    let additional =
+        objects.map(IndexOrConstraint::key).find(|key| !managed.created.objects.contains_key(key));
+    if additional.is_some() || engine != Engine::Postgres {
+        return Ok(additional);
+    }
+
+    // Highwater creates policies only after the first copy.
+    let sql = format!(
+        "SELECT 'policy ' || polname FROM pg_policy WHERE polrelid = to_regclass({})",
+        literal(&engine.qualified(&name))
+    );
+    Ok(reader.rows(&sql).await?.concat().pop())
 }
