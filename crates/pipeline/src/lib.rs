@@ -15,6 +15,7 @@
 //! - [`repair`]: makes one copy equal again, through the trail.
 //! - [`guided`]: checks and creates a new pipeline for a request.
 //! - [`waiting`]: waits until a destination has caught up.
+//! - `lenient`: decodes JSON that may lack members.
 //! - `membership`: decides which connectors belong together.
 
 pub mod audit;
@@ -25,6 +26,7 @@ pub mod file;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 pub mod guided;
+mod lenient;
 pub mod lifecycle;
 mod listing;
 mod membership;

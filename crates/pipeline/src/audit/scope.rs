@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::Hindrance;
 use super::ledger::Gap;
-use crate::model::lenient::{decode_members, or_default};
+use crate::lenient::{decode_members, or_default};
 use crate::model::task_report::TaskReport;
 use crate::verify::advice::{SKIPS_ROWS, obstacle_in_settings, skips};
 

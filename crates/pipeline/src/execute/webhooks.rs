@@ -16,9 +16,9 @@ use highwater_control::text::{or_dash, plain, safe};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::lenient::{decode_members, or_default};
 use crate::model::Context;
 use crate::model::intent::{DestinationIntent, PartIntent};
-use crate::model::lenient::{decode_members, or_default};
 use crate::webhook::{Address, WEBHOOK_RULES, WEBHOOK_URL, has_mode};
 
 /// The number of times that a new source is asked for its tables, and the pause after each.

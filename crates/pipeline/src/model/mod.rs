@@ -4,10 +4,9 @@
 //! `intent` is what should exist under an entry point's `policy`, and `step` the way there.
 //! `selection` converts the lists of tables and columns. `platform` declares the server's part.
 //! `staying` tells what a destination needs from the database to which its source moves.
-//! `task_report` is a task's entry in a status, and `lenient` decodes JSON that may lack members.
+//! `task_report` is a task's entry in a status.
 
 pub(crate) mod intent;
-pub(crate) mod lenient;
 pub(crate) mod pipeline;
 pub(crate) mod platform;
 pub(crate) mod policy;

@@ -13,8 +13,8 @@ use highwater_verify::{Listed, TableName};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::lenient::{decode_members, or_default};
 use crate::file::{Selection, Text};
+use crate::lenient::{decode_members, or_default};
 use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, TABLES, tables_of};
 use crate::source::spelling::{Spelling, is_optional, split_column};
 

@@ -5,8 +5,8 @@ use highwater_control::server::status::tasks;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::lenient::{decode_members, or_default};
 use super::recovery::Failure;
+use crate::lenient::{decode_members, or_default};
 
 /// The entry of one task, or of the connector itself.
 #[derive(Default, Deserialize)]

@@ -15,7 +15,7 @@ use highwater_verify::Database;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::model::lenient::{decode_members, number_or_text, or_default};
+use crate::lenient::{decode_members, number_or_text, or_default};
 
 /// Minimum interval between requests for the snapshot progress report. Each request makes the
 /// server read a topic.

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, SourceConfigBuilder, TABLES};
 use super::spelling::OPTIONAL_HINT;
-use crate::model::lenient::{decode_members, or_default};
+use crate::lenient::{decode_members, or_default};
 
 /// One finding of the server's checks.
 #[derive(Default, Deserialize)]

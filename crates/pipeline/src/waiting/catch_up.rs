@@ -16,7 +16,7 @@ use highwater_control::text::safe;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::model::lenient::number;
+use crate::lenient::number;
 
 /// The time between two requests for a status.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(300);

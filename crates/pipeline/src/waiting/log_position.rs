@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::catch_up::{POLL_INTERVAL, stored_offset, through_outage};
-use crate::model::lenient::{decode_members, number_or_text, or_default};
+use crate::lenient::{decode_members, number_or_text, or_default};
 
 /// Waits until the connector has finished its snapshots, and then until its stored position reaches
 /// the end of the source database's log.
