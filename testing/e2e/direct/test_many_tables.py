@@ -79,13 +79,9 @@ class Overlap(ManyTablesTest):
         self.create_many(NAMES[:4])
         pipeline = Pipeline(self, "postgres")
         target = pipeline.copies["postgres"]
-        # The trigger rejects only the load, when it ends.
-        target.database.run(f"""CREATE TABLE {CURRENT} ({TABLES["archive"]});
-            CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-                IF current_query() LIKE 'COPY%binary%' THEN RAISE 'no load'; END IF;
-                RETURN NULL;
-            END $$;
-            CREATE TRIGGER reject AFTER INSERT ON {CURRENT} EXECUTE FUNCTION reject()""")
+        # The constraint rejects the last row only once.
+        check = f"CASE WHEN id = {ROWS} THEN nextval('public.loads') > 1 END"
+        target.database.run(f"CREATE SEQUENCE loads; CREATE TABLE {CURRENT} ({TABLES['archive']}, CHECK ({check}))")
         target.gate.hold_at(CURRENT)
         pipeline.apply()
         wait_until("the next table is announced", lambda: NEXT in pipeline.announced(), details=self.details)
@@ -93,7 +89,7 @@ class Overlap(ManyTablesTest):
 
         self.await_direct(*(table for table in self.tables if table != CURRENT))
         pipeline.assert_equal()
-        self.assertEqual(pipeline.snapshot_rows(), {CURRENT: ROWS})
+        self.assertEqual(pipeline.snapshot_rows(), {CURRENT: ROWS}, self.details())
 
     def migrate_the_announced_table(self, statement):
         pipeline, gate = self.start_until_announced("lake")
