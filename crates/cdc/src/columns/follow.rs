@@ -202,7 +202,11 @@ impl ColumnRules {
             ));
         }
 
-        if column.position.is_none() || is_hidden(&present) && column.suspected.is_empty() {
+        // A suspicion overrides the column's own mask, but adds nothing to its own exclusion.
+        let exclude = &self.filter.exclude;
+        let is_excluded = present.matched.iter().any(|name| exclude.matches(&name.to_string()));
+        let is_intended = is_excluded || is_hidden(&present) && column.suspected.is_empty();
+        if column.position.is_none() || is_intended {
             return None;
         }
 
@@ -213,12 +217,20 @@ impl ColumnRules {
             }
             None => (column, "stays hidden, because it was"),
         };
-        let (former, remedy) = match cause.matched.first() {
-            Some(former) => (former, "remove the exclusion or mask that matches"),
-            None => (cause.unlisted.first()?, "add to column.include.list"),
-        };
         let name = format!("{}.{}", table.table, column.name);
-        Some(format!("column {name} {state} {former}; to deliver its values, {remedy} {former}"))
+        let (former, remedy) = match cause.matched.first() {
+            Some(former) => (
+                former,
+                format!(
+                    "exclude {name} too, or, to deliver its values, remove the exclusion or mask that matches"
+                ),
+            ),
+            None => (
+                cause.unlisted.first()?,
+                "to deliver its values, add to column.include.list".to_owned(),
+            ),
+        };
+        Some(format!("column {name} {state} {former}; {remedy} {former}"))
     }
 }
 

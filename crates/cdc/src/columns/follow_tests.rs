@@ -139,6 +139,10 @@ fn a_rule_follows_a_swap_of_tables() {
     // The next copy renames the hidden column.
     assert_eq!(source.observe("s.t", seen("NEXT", "1=id 2=a 3=code 4=b")), "id a b");
     assert!(source.followed().warnings[0].contains("s.t.code is withheld"));
+
+    source.configure(EXCLUDE, "s.t.ssn,s.t.code");
+    assert_eq!(source.observe("s.t", seen("NEXT", "1=id 2=a 3=code 4=b")), "id a b");
+    assert_eq!(source.followed().warnings, [""; 0]);
 }
 
 #[test]
