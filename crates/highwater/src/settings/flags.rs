@@ -73,7 +73,7 @@ pub(crate) struct ServerFlags {
     /// Format of log lines on standard error. [default: text]
     #[arg(long, value_enum)]
     pub(crate) log_format: Option<LogFormat>,
-    /// Minimum log level, such as info or highwater_worker=debug,info. [default: info]
+    /// Minimum log level, such as info or highwater_worker=debug,info. [default: info; for `run` without --config: warn]
     #[arg(long, env = "HIGHWATER_LOG")]
     pub(crate) log_level: Option<String>,
     /// Validate the settings, users file and certificates, print the effective settings, and exit without
