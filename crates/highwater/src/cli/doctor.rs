@@ -4,10 +4,11 @@ use highwater_api::health::DoctorReport;
 use highwater_broker::BrokerError;
 use highwater_connector::{Finding, Severity};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::decode;
 use highwater_log::{Occupancy, RealFileSystem};
 use serde_json::Value;
 
-use super::api::{Api, UNREACHABLE, decode_or_default};
+use super::api::{Api, UNREACHABLE};
 use super::args::{Cli, DoctorFlags};
 use crate::host::{OpenFiles, checks};
 use crate::output::{self, Output};
@@ -26,7 +27,7 @@ pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), CommandErr
 
 /// Prints a report. Returns an error if the report contains errors.
 pub(crate) fn print(output: Output, document: &Value) -> Result<(), CommandError> {
-    let report: DoctorReport = decode_or_default(document)?;
+    let report: DoctorReport = decode(document)?;
     output::result(output, document, &text(&report))?;
 
     let what = match report.errors {
@@ -199,12 +200,17 @@ mod tests {
     #[test]
     fn the_text_has_a_paragraph_for_each_finding() {
         let finding = Finding::new(Severity::Warning, "X_1", "w", "r", "d").about("connector shop");
-        let shown = |findings| text(&decode_or_default(&report(findings)).unwrap());
+        let shown = |findings| text(&decode(&report(findings)).unwrap());
         assert_eq!(
             shown(vec![finding]),
             "warning X_1: connector shop\n  what  w\n  why   r\n  do    d\n\n\
              errors 0, warnings 1, notes 0"
         );
         assert_eq!(shown(Vec::new()), "no problems found");
+    }
+
+    #[test]
+    fn an_answer_without_a_report_is_not_good_health() {
+        assert!(print(Output::Json, &Value::Null).is_err());
     }
 }
