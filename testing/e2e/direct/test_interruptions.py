@@ -87,7 +87,8 @@ class Postgres(ShopTest):
         self.await_hold(slow)
 
         def has_table():
-            return not pipeline.copies["postgres"].differences(customers)
+            # The next table is announced early, so it may exist already.
+            return set(pipeline.copies["postgres"].differences(customers)) <= {"postgres: extra table: visits"}
 
         customers = {"customers": pipeline.source_tables()["customers"]}
         wait_until("PostgreSQL has the table", has_table, every=0.5, details=self.details)
