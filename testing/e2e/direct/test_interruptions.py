@@ -138,8 +138,8 @@ class Postgres(ShopTest):
         self.write()
         pipeline.assert_equal()
 
-    def test_renamed_columns_in_a_finished_and_a_running_table(self):
-        renamed = [f"ALTER TABLE {table} RENAME COLUMN pad TO note" for table in ("archive", "customers")]
+    def test_renamed_columns_in_a_finished_a_running_and_a_later_table(self):
+        renamed = [f"ALTER TABLE {table} RENAME COLUMN pad TO note" for table in ("names", "archive", "customers")]
         self.migrate_during_the_read(*renamed, "UPDATE customers SET note = 'late' WHERE id % 100 = 1").assert_equal()
 
     def test_truncation(self):
