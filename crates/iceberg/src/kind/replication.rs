@@ -26,7 +26,6 @@ use highwater_control::server::Server;
 use highwater_control::server::tables::described_tables;
 use highwater_control::text::{items, plain, safe, segment, shell_word};
 use highwater_verify::{Database, Engine, Listed, TableName};
-use http::Method;
 use rustix::fs::{Access, access};
 use serde_json::{Map, Value};
 
@@ -56,13 +55,6 @@ const S3_LOGIN_KEYS: [&str; 3] =
 /// How often a new connector is asked for its first table, before a placeholder is printed instead.
 const EXAMPLE_ATTEMPTS: usize = 10;
 const EXAMPLE_INTERVAL: Duration = Duration::from_millis(300);
-
-/// Returns true if the sink has this configuration already. Only the server can compare secrets.
-async fn is_stored(api: &dyn Server, sink: &Value) -> Result<bool, CommandError> {
-    let class = segment(sink["connector.class"].as_str().unwrap_or(CLASS));
-    let path = format!("/connector-plugins/{class}/config/validate?compare=true");
-    Ok(api.call(Method::PUT, &path, Some(sink)).await?["highwater"]["unchanged"] == true)
-}
 
 /// Decides whether the source reads a renamed table again, which only a history table needs.
 async fn rename_settings(
@@ -257,21 +249,6 @@ impl Target for IcebergTarget {
         joining.retain(|it| it.ancestors.is_empty() && !copied.contains(&qualified(&it.name)));
         refuse_foreign_tables(lake, &draft.sink, &joining)
             .or_else(|it| refuse_or_warn(api.operator(), it))
-    }
-
-    async fn before_creation(
-        &mut self,
-        api: &dyn Server,
-        draft: &mut Draft,
-    ) -> Result<(), CommandError> {
-        // A masked secret looks like a change, which would restart the sink.
-        if let Some(masked) = &mut draft.stored_sink
-            && *masked != draft.sink_config
-            && is_stored(api, &draft.sink_config).await?
-        {
-            masked.clone_from(&draft.sink_config);
-        }
-        Ok(())
     }
 
     async fn summary(&self, api: &dyn Server, draft: &Draft) -> Vec<(&'static str, String)> {
