@@ -69,6 +69,18 @@ pub async fn check(
     }
 }
 
+/// Returns true if a sink has this configuration already. Only the server can compare secrets.
+///
+/// # Errors
+/// If the request fails.
+#[doc(hidden)]
+pub async fn is_stored(api: &dyn Server, properties: &Value) -> Result<bool, CommandError> {
+    let class = segment(properties["connector.class"].as_str().unwrap_or_default());
+    let path = format!("/connector-plugins/{class}/config/validate?compare=true");
+    let validation = ConfigValidation::of(&api.call(Method::PUT, &path, Some(properties)).await?);
+    Ok(validation.highwater.unchanged)
+}
+
 /// Returns the keys whose values in `config` differ from those in `stored`. The key named
 /// `password` is skipped, because the server masks its stored value.
 pub fn changed_keys<'a>(config: &'a Value, stored: &Value, password: &str) -> Vec<&'a str> {

@@ -53,6 +53,8 @@ pub struct ValidationAdditions {
     pub warnings: Vec<String>,
     /// The findings of the source's checks, or `None` if the server did not connect to a source.
     pub findings: Option<Vec<Value>>,
+    /// Whether a sink has exactly this configuration, if the request has asked for a comparison.
+    pub unchanged: bool,
 }
 
 #[derive(Default, Deserialize)]

@@ -3,8 +3,6 @@
 use highwater_connector::SourceKind;
 use highwater_control::server::Server;
 use highwater_control::server::configs::{self, changed_keys};
-use highwater_control::text::{plain, segment};
-use http::Method;
 use serde_json::Value;
 
 use crate::model::intent::{PartDifference, PartIntent};
@@ -24,7 +22,7 @@ pub(crate) async fn keep_valid_login(
 
     let mut changed = changed_keys(&part.config, stored, password_key);
     // Any other masked secret looks like a change too, which would restart the connector.
-    if !changed.is_empty() && is_stored(api, &part.config).await {
+    if !changed.is_empty() && configs::is_stored(api, &part.config).await.unwrap_or(false) {
         part.difference = PartDifference::Same;
         return part;
     }
@@ -43,14 +41,6 @@ pub(crate) async fn keep_valid_login(
         api.operator().note(&format!("connector {}: replacing {}", part.name, changed.join(", ")));
     }
     part
-}
-
-/// Returns true if a connector has this configuration already. Only the server can compare secrets.
-async fn is_stored(api: &dyn Server, config: &Value) -> bool {
-    let class = segment(&plain(&config["connector.class"]));
-    let path = format!("/connector-plugins/{class}/config/validate?compare=true");
-    let answer = api.call(Method::PUT, &path, Some(config)).await;
-    answer.is_ok_and(|validation| validation["highwater"]["unchanged"] == true)
 }
 
 /// Makes a `stored` source send whole rows, for a destination that cannot keep unchanged values.
