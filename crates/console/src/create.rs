@@ -138,7 +138,7 @@ async fn check_and_create(visit: &Visit) -> Result<FormOutcome, Failure> {
         problems.push(format!("connector {name} already exists; choose another name"));
     }
 
-    let ValidationAdditions { findings, warnings } = &validation.highwater;
+    let ValidationAdditions { findings, warnings, .. } = &validation.highwater;
     let has_errors = findings.iter().flatten().any(|it| it["severity"] == "error");
     let is_ready = problems.is_empty() && !has_errors;
     if !is_ready || visit.field("action") != "create" {
