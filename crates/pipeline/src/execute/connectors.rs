@@ -1,5 +1,7 @@
 //! The steps on one connector or stream.
 
+use std::time::Duration;
+
 use highwater_cdc::filter::NameFilter;
 use highwater_control::error::CommandError;
 use highwater_control::internal::{
@@ -12,6 +14,7 @@ use highwater_control::server::watch::{Watch, resume};
 use highwater_control::server::{Server, configs};
 use http::Method;
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 use crate::model::intent::{PartDifference, PartIntent, PipelineIntent};
 use crate::model::pipeline::Kind;
@@ -19,6 +22,11 @@ use crate::source::plan::note_retention;
 use crate::source::sharing::selects;
 
 type Result<T> = std::result::Result<T, CommandError>;
+
+/// The longest wait for the trail of a source that has just started.
+const TRAIL_TIMEOUT: Duration = Duration::from_secs(30);
+const TRAIL_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const TRAIL_MISSING: &str = "trail_missing";
 
 /// Creates a connector as stopped, so that the offset of a deleted one of its name can be read first.
 pub(super) async fn create(
@@ -100,6 +108,7 @@ pub(super) async fn write_stream(
     let name = &stream.name;
     let warnings = match stored {
         Some(stored) => client.patch_stream(name, &merge_patch(stored, &stream.config)).await?,
+        None if intent.starts(&intent.source) => create_on_new_trail(api, stream).await?,
         None => client.create_stream(name, &stream.config).await?,
     };
 
@@ -125,6 +134,18 @@ pub(super) async fn read_again(api: &dyn Server, intent: &PipelineIntent) -> Res
     request_automatic_snapshots(api, source, &tables, SnapshotCause::Change).await
 }
 
+/// Creates a stream as soon as its trail exists. A source can be running before it has created it.
+async fn create_on_new_trail(api: &dyn Server, stream: &PartIntent) -> Result<Vec<String>> {
+    let deadline = Instant::now() + TRAIL_TIMEOUT;
+    loop {
+        match Client::new(api).create_stream(&stream.name, &stream.config).await {
+            Err(error) if error.code == TRAIL_MISSING && Instant::now() < deadline => {}
+            created => return created,
+        }
+        sleep(TRAIL_POLL_INTERVAL).await;
+    }
+}
+
 /// Returns the JSON merge patch that turns `before` into `after` (RFC 7396).
 fn merge_patch(before: &Value, after: &Value) -> Value {
     let (Value::Object(old), Value::Object(new)) = (before, after) else { return after.clone() };
@@ -134,4 +155,47 @@ fn merge_patch(before: &Value, after: &Value) -> Value {
     removed
         .chain(changed.map(|(key, value)| (key.clone(), merge_patch(&before[key], value))))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+    use highwater_control::error::Exit;
+    use highwater_control::operator::Operator;
+    use serde_json::json;
+
+    use super::*;
+
+    /// A server whose trail exists from this time on.
+    struct LateTrail(Instant);
+
+    #[async_trait(?Send)]
+    impl Server for LateTrail {
+        fn url(&self) -> &str {
+            "http://server.invalid"
+        }
+
+        fn operator(&self) -> &dyn Operator {
+            &()
+        }
+
+        async fn send(&self, _: Method, _: &str, _: Option<&Value>) -> Result<Value> {
+            if Instant::now() < self.0 {
+                return Err(CommandError::new(Exit::Refused, TRAIL_MISSING, "no such topic"));
+            }
+            Ok(json!({}))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_stream_waits_for_its_trail_until_the_timeout() {
+        let stream = PartIntent::new("shop", None, json!({}));
+
+        let late = LateTrail(Instant::now() + TRAIL_TIMEOUT / 2);
+        assert!(create_on_new_trail(&late, &stream).await.is_ok());
+
+        let too_late = LateTrail(Instant::now() + TRAIL_TIMEOUT * 2);
+        let error = create_on_new_trail(&too_late, &stream).await.unwrap_err();
+        assert_eq!(error.code, TRAIL_MISSING);
+    }
 }
