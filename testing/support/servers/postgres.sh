@@ -29,6 +29,11 @@ set -euo pipefail
 # Not under the home folder: as root the server runs as another user, who must be able to read it.
 releases=/var/tmp/highwater-postgres-$(id -u)
 
+# cheap_verifier("secret") of postgres_source.py.
+read -r verifier <<'VERIFIER'
+SCRAM-SHA-256$1:aGlnaHdhdGVyLXRlc3Rz$2ujTtH7VETun6U1YjraWxfYkKUovWspJB+DN6YM67z8=:ghCQVeV+nvXpFybC01+vYd6WVXSrDoiLUcBzkpnWUxg=
+VERIFIER
+
 find_release() {
     local bin
     for bin in "/usr/lib/postgresql/$1/bin" "/usr/pgsql-$1/bin" "$releases/$1/bin"; do
@@ -77,10 +82,8 @@ as_owner() {
 make_cluster() {
     local dir=$1 bin=$2 data=$1/data
     mkdir -p "$dir"
-    # cheap_verifier("secret") of postgres_source.py.
-    cat >"$dir/password" <<'VERIFIER'
-SCRAM-SHA-256$1:aGlnaHdhdGVyLXRlc3Rz$2ujTtH7VETun6U1YjraWxfYkKUovWspJB+DN6YM67z8=:ghCQVeV+nvXpFybC01+vYd6WVXSrDoiLUcBzkpnWUxg=
-VERIFIER
+    # The verifier is set after the start, because initdb of release 13 truncates a password to 99 characters.
+    echo secret >"$dir/password"
     if [ "$(id -u)" = 0 ]; then chown -R postgres "$dir"; fi
     "$(dirname "$0")/template.sh" postgres "$dir" "$bin/postgres" \
         "${owner[@]}" "$bin/initdb" -D "$data" -U postgres -E UTF8 --locale=C.UTF-8 -A scram-sha-256 \
@@ -120,8 +123,9 @@ start() {
         port=$((20000 + RANDOM % 4000))
         if as_owner "$bin/pg_ctl" -D "$dir/data" -l "$dir/log" -o "-p $port" -w start >"$dir/start.log" 2>&1; then
             PGPASSWORD=secret "$bin/psql" -h 127.0.0.1 -p "$port" -U postgres -q \
+                -c "alter role postgres password '$verifier'" \
                 -c "create role open superuser login" \
-                -c "create role clear superuser login password '$(<"$dir/password")'" \
+                -c "create role clear superuser login password '$verifier'" \
                 -c "set password_encryption = md5" \
                 -c "create role legacy superuser login password 'secret'" >&2
             echo "$port $bin"
