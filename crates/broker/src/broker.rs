@@ -78,8 +78,8 @@ impl Broker {
 
 fn check_address(config: &BrokerConfig) -> Result<(), BrokerError> {
     let address = config.listen;
-    let guarded = config.tls.is_some() && config.access.everybody().is_none();
-    if config.reach == Reach::Loopback && !address.ip().is_loopback() && !guarded {
+    let is_secured = config.tls.is_some() && config.access.everybody().is_none();
+    if config.reach == Reach::Loopback && !address.ip().is_loopback() && !is_secured {
         return Err(BrokerError::Unguarded { address });
     }
     if address.ip().is_unspecified() && config.advertise.is_none() {

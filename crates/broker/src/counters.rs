@@ -58,7 +58,7 @@ impl Drop for OpenConnection {
 }
 
 /// Counts a connection that was rejected at the connection limit.
-pub(crate) fn turned_away() {
+pub(crate) fn connection_rejected() {
     counter!("highwater_kafka_connections_refused_total").increment(1);
 }
 

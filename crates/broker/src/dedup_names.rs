@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::hash::Hash;
 
 /// Removes duplicates by `key`, keeping the first of each.
-pub(crate) fn once<T, K: Eq + Hash>(all: &mut Vec<T>, key: impl Fn(&T) -> K) {
+pub(crate) fn dedup_by_key<T, K: Eq + Hash>(all: &mut Vec<T>, key: impl Fn(&T) -> K) {
     let mut seen = HashSet::with_capacity(all.len());
     all.retain(|one| seen.insert(key(one)));
 }

@@ -93,6 +93,7 @@ impl Call {
         R::decode(&mut Reader::new(body), self.version)
     }
 
+    /// Encodes a response as a reply that can be sent immediately.
     pub(super) fn ready<M: Message + ErrorCounts>(
         self,
         response: &M,
@@ -102,7 +103,7 @@ impl Call {
 
     /// Encodes a response and records it in the metrics.
     pub(crate) fn answer<M: Message + ErrorCounts>(self, response: &M) -> Answer {
-        self.answer_around(response, Vec::new())
+        self.answer_with_slices(response, Vec::new())
     }
 
     /// Encodes a response without copying its record batches into memory, and records it in the
@@ -110,7 +111,7 @@ impl Call {
     ///
     /// The encoder leaves a gap for each partition's record batches. `slices` lists, for each gap
     /// in order, the ranges of log files to send in its place.
-    pub(crate) fn answer_around<M: Message + ErrorCounts>(
+    pub(crate) fn answer_with_slices<M: Message + ErrorCounts>(
         self,
         response: &M,
         slices: Vec<Vec<Slice>>,
@@ -118,7 +119,7 @@ impl Call {
         let mut bytes = BytesMut::new();
         let gaps = frame::encode_around(&mut bytes, self.version, self.correlation_id, response);
         self.count(response);
-        Answer::around(bytes.freeze(), &gaps, slices)
+        Answer::with_slices(bytes.freeze(), &gaps, slices)
     }
 
     /// Records a response in the metrics, even if it is not sent.

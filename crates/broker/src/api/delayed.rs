@@ -9,7 +9,11 @@ use crate::node::Node;
 /// Waits for the coordinator's response, or returns `otherwise` if the broker stops first.
 ///
 /// The wait can be long: a group member may wait minutes for the other members.
-pub(crate) async fn awaited<T>(node: Arc<Node>, waiting: Waiting<T>, otherwise: T) -> T {
+pub(crate) async fn answer_unless_stopped<T>(
+    node: Arc<Node>,
+    waiting: Waiting<T>,
+    otherwise: T,
+) -> T {
     let answer = tokio::select! {
         biased;
         answer = waiting.answer() => answer,

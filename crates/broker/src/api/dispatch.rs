@@ -40,7 +40,7 @@ pub(crate) fn frame_limit(key: i16, version: i16, limits: &Limits) -> usize {
     match ApiKey::try_from(key).ok().filter(|api| api.advertised().contains(&version)) {
         Some(ApiKey::Produce) => limits.produce_bytes,
         Some(_) => limits.request_bytes,
-        None if unsupported::is_answered(key, version) => limits.request_bytes,
+        None if unsupported::has_error_response(key, version) => limits.request_bytes,
         None => limits.unknown_frame_bytes,
     }
 }
@@ -60,85 +60,98 @@ pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, R
     let header = RequestHeader::decode(&mut body)?;
     let node = &auth.node;
     let version = call.version;
-    let asked = IncomingRequest { auth, call, body };
+    let incoming = IncomingRequest { auth, call, body };
+
     match call.api {
-        ApiKey::Produce => match asked.authorize()? {
+        ApiKey::Produce => match incoming.authorize()? {
             Authorization::Go(request, refused) => {
                 produce::begin(auth, call, request, refused).await
             }
             Authorization::No(answer) => call.ready(&answer),
         },
-        ApiKey::Fetch => match asked.authorize()? {
+        ApiKey::Fetch => match incoming.authorize()? {
             Authorization::Go(request, refused) => {
                 Ok(fetch::begin(Arc::clone(node), call, request, refused))
             }
             Authorization::No(answer) => call.ready(&answer),
         },
-        ApiKey::ListOffsets => asked.soon(|it| list_offsets::answer(node, version, it)).await,
-        ApiKey::Metadata => asked.soon(|it| metadata::answer(node, version, it)).await,
-        ApiKey::OffsetCommit => asked.later(|it| offset_commit::begin(node, version, it)),
-        ApiKey::OffsetFetch => asked.ready(|it| offset_fetch::answer(node, version, it)),
-        ApiKey::FindCoordinator => asked.ready(|it| find_coordinator::answer(node, version, it)),
-        ApiKey::JoinGroup => {
-            asked.later(|it| join_group::begin(node, caller(auth, header), version, it))
+        ApiKey::ListOffsets => {
+            incoming.run_async(|it| list_offsets::answer(node, version, it)).await
         }
-        ApiKey::Heartbeat => asked.ready(|it| heartbeat::answer(node, &it)),
-        ApiKey::LeaveGroup => asked.ready(|it| leave_group::answer(node, version, it)),
-        ApiKey::SyncGroup => asked.later(|it| sync_group::begin(node, version, it)),
-        ApiKey::DescribeGroups => asked.ready(|it| describe_groups::answer(node, version, it)),
-        ApiKey::ListGroups => asked.ready(|it| list_groups::answer(node, &it)),
+        ApiKey::Metadata => incoming.run_async(|it| metadata::answer(node, version, it)).await,
+        ApiKey::OffsetCommit => incoming.defer(|it| offset_commit::begin(node, version, it)),
+        ApiKey::OffsetFetch => incoming.ready(|it| offset_fetch::answer(node, version, it)),
+        ApiKey::FindCoordinator => incoming.ready(|it| find_coordinator::answer(node, version, it)),
+        ApiKey::JoinGroup => {
+            incoming.defer(|it| join_group::begin(node, caller(auth, header), version, it))
+        }
+        ApiKey::Heartbeat => incoming.ready(|it| heartbeat::answer(node, &it)),
+        ApiKey::LeaveGroup => incoming.ready(|it| leave_group::answer(node, version, it)),
+        ApiKey::SyncGroup => incoming.defer(|it| sync_group::begin(node, version, it)),
+        ApiKey::DescribeGroups => incoming.ready(|it| describe_groups::answer(node, version, it)),
+        ApiKey::ListGroups => incoming.ready(|it| list_groups::answer(node, &it)),
         // SASL requests arrive here only when no login is in progress.
         ApiKey::SaslHandshake => call.ready(&SaslHandshakeResponse {
             error_code: ErrorCode::ILLEGAL_SASL_STATE,
             mechanisms: Vec::new(),
         }),
-        ApiKey::ApiVersions => asked.ready(|it| api_versions::answer(version, &it)),
-        ApiKey::CreateTopics => asked.soon(|it| create_topics::answer(node, it)).await,
-        ApiKey::DeleteTopics => asked.soon(|it| delete_topics::answer(node, it)).await,
-        ApiKey::DeleteRecords => asked.soon(|it| delete_records::answer(node, it)).await,
+        ApiKey::ApiVersions => incoming.ready(|it| api_versions::answer(version, &it)),
+        ApiKey::CreateTopics => incoming.run_async(|it| create_topics::answer(node, it)).await,
+        ApiKey::DeleteTopics => incoming.run_async(|it| delete_topics::answer(node, it)).await,
+        ApiKey::DeleteRecords => incoming.run_async(|it| delete_records::answer(node, it)).await,
         ApiKey::InitProducerId => {
-            asked.soon(|it| init_producer_id::answer(node, version, it)).await
+            incoming.run_async(|it| init_producer_id::answer(node, version, it)).await
         }
         ApiKey::OffsetForLeaderEpoch => {
-            asked.soon(|it| offset_for_leader_epoch::answer(node, it)).await
+            incoming.run_async(|it| offset_for_leader_epoch::answer(node, it)).await
         }
         ApiKey::AddPartitionsToTxn => {
-            asked.soon(|it| add_partitions_to_txn::answer(node, version, it)).await
+            incoming.run_async(|it| add_partitions_to_txn::answer(node, version, it)).await
         }
         ApiKey::AddOffsetsToTxn => {
-            asked.soon(|it| add_offsets_to_txn::answer(node, version, it)).await
+            incoming.run_async(|it| add_offsets_to_txn::answer(node, version, it)).await
         }
-        ApiKey::EndTxn => asked.soon(|it| end_txn::answer(node, version, it)).await,
-        ApiKey::WriteTxnMarkers => asked.soon(|it| write_txn_markers::answer(node, it)).await,
+        ApiKey::EndTxn => incoming.run_async(|it| end_txn::answer(node, version, it)).await,
+        ApiKey::WriteTxnMarkers => {
+            incoming.run_async(|it| write_txn_markers::answer(node, it)).await
+        }
         ApiKey::TxnOffsetCommit if version >= txn_offset_commit::ADDS_SINCE => {
-            asked.soon(|it| txn_offset_commit::add_and_answer(node, version, it)).await
+            incoming.run_async(|it| txn_offset_commit::add_and_answer(node, version, it)).await
         }
         ApiKey::TxnOffsetCommit => {
-            asked.later(|it| txn_offset_commit::begin(node, version, it, None))
+            incoming.defer(|it| txn_offset_commit::begin(node, version, it, None))
         }
-        ApiKey::DescribeConfigs => asked.ready(|it| describe_configs::answer(node, it)),
-        ApiKey::AlterConfigs => asked.soon(|it| alter_configs::answer(node, it)).await,
-        ApiKey::DescribeLogDirs => asked.soon(|it| describe_log_dirs::answer(node, it)).await,
+        ApiKey::DescribeConfigs => incoming.ready(|it| describe_configs::answer(node, it)),
+        ApiKey::AlterConfigs => incoming.run_async(|it| alter_configs::answer(node, it)).await,
+        ApiKey::DescribeLogDirs => {
+            incoming.run_async(|it| describe_log_dirs::answer(node, it)).await
+        }
         ApiKey::SaslAuthenticate => call.ready(&SaslAuthenticateResponse {
             error_code: ErrorCode::ILLEGAL_SASL_STATE,
             error_message: Some("no SASL authentication is in progress".to_owned()),
             ..Default::default()
         }),
-        ApiKey::CreatePartitions => asked.soon(|it| create_partitions::answer(node, it)).await,
-        ApiKey::DeleteGroups => asked.later(|it| delete_groups::begin(node, it)),
+        ApiKey::CreatePartitions => {
+            incoming.run_async(|it| create_partitions::answer(node, it)).await
+        }
+        ApiKey::DeleteGroups => incoming.defer(|it| delete_groups::begin(node, it)),
         ApiKey::IncrementalAlterConfigs => {
-            asked.soon(|it| incremental_alter_configs::answer(node, it)).await
+            incoming.run_async(|it| incremental_alter_configs::answer(node, it)).await
         }
         ApiKey::ListPartitionReassignments => {
-            asked.ready(|it| list_partition_reassignments::answer(&it))
+            incoming.ready(|it| list_partition_reassignments::answer(&it))
         }
-        ApiKey::OffsetDelete => asked.later(|it| offset_delete::begin(node, it)),
-        ApiKey::DescribeCluster => asked.ready(|it| describe_cluster::answer(node, it)),
-        ApiKey::DescribeProducers => asked.soon(|it| describe_producers::answer(node, it)).await,
+        ApiKey::OffsetDelete => incoming.defer(|it| offset_delete::begin(node, it)),
+        ApiKey::DescribeCluster => incoming.ready(|it| describe_cluster::answer(node, it)),
+        ApiKey::DescribeProducers => {
+            incoming.run_async(|it| describe_producers::answer(node, it)).await
+        }
         ApiKey::DescribeTransactions => {
-            asked.soon(|it| describe_transactions::answer(node, it)).await
+            incoming.run_async(|it| describe_transactions::answer(node, it)).await
         }
-        ApiKey::ListTransactions => asked.soon(|it| list_transactions::answer(node, it)).await,
+        ApiKey::ListTransactions => {
+            incoming.run_async(|it| list_transactions::answer(node, it)).await
+        }
     }
 }
 
@@ -194,7 +207,7 @@ impl IncomingRequest<'_> {
     }
 
     /// Runs an asynchronous handler to completion. The connection's next request waits for it.
-    async fn soon<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, RequestError>
+    async fn run_async<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, RequestError>
     where
         R: AccessFilter,
         R::Response: ErrorCounts,
@@ -213,7 +226,7 @@ impl IncomingRequest<'_> {
 
     /// Starts a handler without waiting for its response, so that the connection's next request can
     /// start. The response is sent when the handler's future completes.
-    fn later<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, RequestError>
+    fn defer<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, RequestError>
     where
         R: AccessFilter,
         R::Response: ErrorCounts + Send + 'static,

@@ -4,8 +4,8 @@ use highwater_protocol::ErrorCode;
 
 /// A response that contains error codes.
 pub(crate) trait ErrorCounts {
-    /// Calls `see` with each error code in the response, including `NONE`.
-    fn each_error(&self, see: &mut dyn FnMut(ErrorCode));
+    /// Calls `visitor` with each error code in the response, including `NONE`.
+    fn each_error(&self, visitor: &mut dyn FnMut(ErrorCode));
 }
 
 /// Implements `ErrorCounts` for response types. Each input row names a response type and the paths
@@ -15,8 +15,8 @@ pub(crate) trait ErrorCounts {
 macro_rules! error_counts {
     ($($response:ident: $($($field:ident).+),+;)*) => { $(
         impl ErrorCounts for highwater_protocol::$response {
-            fn each_error(&self, see: &mut dyn FnMut(ErrorCode)) {
-                $(error_counts!(@visit see, self, $($field)+);)+
+            fn each_error(&self, visitor: &mut dyn FnMut(ErrorCode)) {
+                $(error_counts!(@visit visitor, self, $($field)+);)+
             }
         }
     )* };

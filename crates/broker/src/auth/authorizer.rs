@@ -16,7 +16,7 @@ pub(crate) struct Authorizer {
 
 impl Authorizer {
     /// Returns true if the logged-in user has since been removed.
-    pub(crate) fn is_gone(&self) -> bool {
+    pub(crate) fn is_user_removed(&self) -> bool {
         let Session { origin, principal, .. } = &*self.session;
         *origin == Origin::Login && self.node.config.access.is_gone(principal)
     }
@@ -46,9 +46,9 @@ impl Authorizer {
     /// topic or on the cluster.
     pub(crate) fn may_create(&self, topic: &str) -> bool {
         // The cluster-level permission does not cover the server's internal topics.
-        let any =
+        let may_create_any_topic =
             !highwater_access::is_internal(topic) && self.may(Operation::Create, Resource::Cluster);
-        any || self.may_topic(Operation::Create, topic)
+        may_create_any_topic || self.may_topic(Operation::Create, topic)
     }
 
     /// Returns true if the session may set or clear a topic's owner. Only the owner may write to an

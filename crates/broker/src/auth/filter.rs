@@ -25,51 +25,54 @@ pub(crate) enum Authorization<R: Request> {
 
 /// The errors for the unauthorized parts of a request, stored as a closure that adds them to the
 /// response.
-pub(crate) struct DeniedParts<A>(Option<Addition<A>>);
+pub(crate) struct DeniedParts<A>(Option<ResponseEdit<A>>);
 
-type Addition<A> = Box<dyn FnOnce(&mut A) + Send>;
+type ResponseEdit<A> = Box<dyn FnOnce(&mut A) + Send>;
 
 impl<R: Request> Authorization<R>
 where
     R::Response: 'static,
 {
     /// Allows the whole request.
-    pub(crate) fn all(request: R) -> Self {
+    pub(crate) fn allow_all(request: R) -> Self {
         Self::Go(request, DeniedParts(None))
     }
 
     /// Allows the whole request if `allowed` is true. Otherwise denies it with the error response
     /// that `refusal` builds.
-    pub(crate) fn whole(
+    pub(crate) fn all_or_nothing(
         request: R,
         allowed: bool,
         refusal: impl FnOnce(&R) -> R::Response,
     ) -> Self {
-        if allowed { Self::all(request) } else { Self::No(refusal(&request)) }
+        if allowed { Self::allow_all(request) } else { Self::No(refusal(&request)) }
     }
 
     /// Allows a request whose unauthorized parts have already been removed.
     ///
-    /// `answers` contains the error entries for the removed parts. After the handler has run, they
-    /// are appended to the list that `all` selects in the response.
-    pub(crate) fn beside<T: Send + 'static>(
+    /// `entries` contains the error entries for the removed parts. After the handler has run, they
+    /// are appended to the list that `select_list` selects in the response.
+    pub(crate) fn with_denied_entries<T: Send + 'static>(
         request: R,
-        answers: impl IntoIterator<Item = T>,
-        all: fn(&mut R::Response) -> &mut Vec<T>,
+        entries: impl IntoIterator<Item = T>,
+        select_list: fn(&mut R::Response) -> &mut Vec<T>,
     ) -> Self {
-        let answers: Vec<T> = answers.into_iter().collect();
-        if answers.is_empty() {
-            return Self::all(request);
+        let entries: Vec<T> = entries.into_iter().collect();
+        if entries.is_empty() {
+            return Self::allow_all(request);
         }
-        Self::rest(request, move |response| all(response).extend(answers))
+        Self::with_response_edit(request, move |response| select_list(response).extend(entries))
     }
 
     /// Allows a request whose unauthorized parts have already been removed.
     ///
-    /// `answer` is later called on the handler's response, for example to add errors for the
+    /// `edit` is later called on the handler's response, for example to add errors for the
     /// removed parts.
-    pub(crate) fn rest(request: R, answer: impl FnOnce(&mut R::Response) + Send + 'static) -> Self {
-        Self::Go(request, DeniedParts(Some(Box::new(answer))))
+    pub(crate) fn with_response_edit(
+        request: R,
+        edit: impl FnOnce(&mut R::Response) + Send + 'static,
+    ) -> Self {
+        Self::Go(request, DeniedParts(Some(Box::new(edit))))
     }
 }
 
@@ -82,7 +85,7 @@ impl<A> DeniedParts<A> {
     }
 }
 
-/// Removes and returns the items of `all` for which `may` is false.
-pub(crate) fn take<T>(all: &mut Vec<T>, may: impl Fn(&T) -> bool) -> Vec<T> {
-    all.extract_if(.., |one| !may(one)).collect()
+/// Removes and returns the items of `items` for which `is_allowed` is false.
+pub(crate) fn remove_denied<T>(items: &mut Vec<T>, is_allowed: impl Fn(&T) -> bool) -> Vec<T> {
+    items.extract_if(.., |item| !is_allowed(item)).collect()
 }

@@ -15,11 +15,11 @@ use highwater_protocol::{
 };
 
 use super::authorizer::Authorizer;
-use super::filter::{AccessFilter, Authorization, take};
-use crate::dedup_names::once;
+use super::filter::{AccessFilter, Authorization, remove_denied};
+use crate::dedup_names::dedup_by_key;
 
-const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
+const TOPIC_DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+const GROUP_DENIED: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
 
 /// Implements authorization for membership requests, which need Read on the group and are allowed
 /// or denied as a whole.
@@ -28,8 +28,8 @@ macro_rules! members {
         impl AccessFilter for $request {
             fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
                 let allowed = auth.may_group(Operation::Read, &self.group_id);
-                Authorization::whole(self, allowed, |_| $response {
-                    error_code: GROUP,
+                Authorization::all_or_nothing(self, allowed, |_| $response {
+                    error_code: GROUP_DENIED,
                     ..Default::default()
                 })
             }
@@ -46,19 +46,21 @@ members! {
 
 impl AccessFilter for FindCoordinatorRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
-        const OF_TRANSACTIONS: i8 = 1;
+        const TRANSACTION_KEY_TYPE: i8 = 1;
         let kind = self.key_type;
         let may = |key: &String| match kind {
-            OF_TRANSACTIONS => auth.may_transact(Operation::Describe, key),
+            TRANSACTION_KEY_TYPE => auth.may_transact(Operation::Describe, key),
             _ => auth.may_group(Operation::Describe, key),
         };
         let error_code = match kind {
-            OF_TRANSACTIONS => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            _ => GROUP,
+            TRANSACTION_KEY_TYPE => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            _ => GROUP_DENIED,
         };
         if self.coordinator_keys.is_empty() {
+            // Versions before 4 have a single key instead of the list.
+            // Versions before 4 have a single key instead of the list.
             let allowed = may(&self.key);
-            return Authorization::whole(self, allowed, |_| FindCoordinatorResponse {
+            return Authorization::all_or_nothing(self, allowed, |_| FindCoordinatorResponse {
                 error_code,
                 node_id: -1,
                 port: -1,
@@ -66,7 +68,7 @@ impl AccessFilter for FindCoordinatorRequest {
             });
         }
 
-        let refused = take(&mut self.coordinator_keys, may);
+        let refused = remove_denied(&mut self.coordinator_keys, may);
         let answers: Vec<_> = refused
             .into_iter()
             .map(|key| Coordinator { key, node_id: -1, port: -1, error_code, ..Default::default() })
@@ -79,20 +81,21 @@ impl AccessFilter for FindCoordinatorRequest {
                 ..Default::default()
             });
         }
-        Authorization::beside(self, answers, |all| &mut all.coordinators)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.coordinators)
     }
 }
 
 impl AccessFilter for OffsetCommitRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         if !auth.may_group(Operation::Read, &self.group_id) {
-            let topics = self.topics.into_iter().map(|topic| not_committed(topic, GROUP));
+            let topics = self.topics.into_iter().map(|topic| not_committed(topic, GROUP_DENIED));
             let topics = topics.collect();
             return Authorization::No(OffsetCommitResponse { topics, ..Default::default() });
         }
-        let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
-        let answers = refused.into_iter().map(|topic| not_committed(topic, TOPIC));
-        Authorization::beside(self, answers, |all| &mut all.topics)
+        let refused =
+            remove_denied(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
+        let answers = refused.into_iter().map(|topic| not_committed(topic, TOPIC_DENIED));
+        Authorization::with_denied_entries(self, answers, |response| &mut response.topics)
     }
 }
 
@@ -109,40 +112,48 @@ pub(crate) fn not_committed(
 
 impl AccessFilter for OffsetFetchRequest {
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
-        if self.groups.is_empty() { of_one_group(self, auth) } else { of_groups(self, auth) }
+        if self.groups.is_empty() {
+            authorize_single_group(self, auth)
+        } else {
+            authorize_groups(self, auth)
+        }
     }
 }
 
 /// Authorizes an OffsetFetch request of version 7 or earlier, which queries a single group.
-fn of_one_group(
+fn authorize_single_group(
     mut asked: OffsetFetchRequest,
     auth: &Authorizer,
 ) -> Authorization<OffsetFetchRequest> {
     if !auth.may_group(Operation::Describe, &asked.group_id) {
         let topics = asked.topics.into_iter().flatten();
         return Authorization::No(OffsetFetchResponse {
-            topics: topics.map(|topic| not_fetched(topic, GROUP)).collect(),
-            error_code: GROUP,
+            topics: topics.map(|topic| not_fetched(topic, GROUP_DENIED)).collect(),
+            error_code: GROUP_DENIED,
             ..Default::default()
         });
     }
-    let refused = asked.topics.as_mut().map(|topics| without_refused(topics, auth));
+    let refused = asked.topics.as_mut().map(|topics| remove_denied_topics(topics, auth));
     let auth = auth.clone();
-    Authorization::rest(asked, move |answer| show(&mut answer.topics, refused, &auth))
+    Authorization::with_response_edit(asked, move |answer| {
+        filter_response_topics(&mut answer.topics, refused, &auth)
+    })
 }
 
-fn of_groups(
+/// Authorizes an OffsetFetch request of version 8 or later, which can query several groups.
+fn authorize_groups(
     mut asked: OffsetFetchRequest,
     auth: &Authorizer,
 ) -> Authorization<OffsetFetchRequest> {
-    once(&mut asked.groups, |group| group.group_id.clone());
-    let refused =
-        take(&mut asked.groups, |group| auth.may_group(Operation::Describe, &group.group_id));
+    dedup_by_key(&mut asked.groups, |group| group.group_id.clone());
+    let refused = remove_denied(&mut asked.groups, |group| {
+        auth.may_group(Operation::Describe, &group.group_id)
+    });
     let mut answers: Vec<_> = refused
         .into_iter()
         .map(|group| OffsetFetchResponseGroup {
             group_id: group.group_id,
-            error_code: GROUP,
+            error_code: GROUP_DENIED,
             ..Default::default()
         })
         .collect();
@@ -151,31 +162,31 @@ fn of_groups(
         return Authorization::No(OffsetFetchResponse { groups: answers, ..Default::default() });
     }
 
-    let mut of_group: HashMap<_, _> = asked
+    let mut denied_topics_by_group: HashMap<_, _> = asked
         .groups
         .iter_mut()
         .map(|group| {
-            let refused = group.topics.as_mut().map(|topics| without_refused(topics, auth));
+            let refused = group.topics.as_mut().map(|topics| remove_denied_topics(topics, auth));
             (group.group_id.clone(), refused)
         })
         .collect();
     let auth = auth.clone();
-    Authorization::rest(asked, move |answer| {
+    Authorization::with_response_edit(asked, move |answer| {
         for group in &mut answer.groups {
-            let refused = of_group.remove(&group.group_id).flatten();
-            show(&mut group.topics, refused, &auth);
+            let refused = denied_topics_by_group.remove(&group.group_id).flatten();
+            filter_response_topics(&mut group.topics, refused, &auth);
         }
         answer.groups.append(&mut answers);
     })
 }
 
 /// Removes the topics that the session may not describe, and returns their error entries.
-fn without_refused(
+fn remove_denied_topics(
     topics: &mut Vec<OffsetFetchRequestTopic>,
     auth: &Authorizer,
 ) -> Vec<OffsetFetchResponseTopic> {
-    let refused = take(topics, |topic| auth.may_topic(Operation::Describe, &topic.name));
-    refused.into_iter().map(|topic| not_fetched(topic, TOPIC)).collect()
+    let refused = remove_denied(topics, |topic| auth.may_topic(Operation::Describe, &topic.name));
+    refused.into_iter().map(|topic| not_fetched(topic, TOPIC_DENIED)).collect()
 }
 
 /// Removes the topics that the session may not describe from an OffsetFetch response, then appends
@@ -183,7 +194,7 @@ fn without_refused(
 ///
 /// The response can contain such topics if the client asked for all of a group's offsets instead of
 /// naming topics.
-fn show(
+fn filter_response_topics(
     topics: &mut Vec<OffsetFetchResponseTopic>,
     refused: Option<Vec<OffsetFetchResponseTopic>>,
     auth: &Authorizer,
@@ -211,19 +222,20 @@ pub(crate) fn not_fetched(
 
 impl AccessFilter for DescribeGroupsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
-        let refused = take(&mut self.groups, |group| auth.may_group(Operation::Describe, group));
+        let refused =
+            remove_denied(&mut self.groups, |group| auth.may_group(Operation::Describe, group));
         let refused = refused.into_iter().map(|group_id| DescribedGroup {
-            error_code: GROUP,
+            error_code: GROUP_DENIED,
             group_id,
             ..Default::default()
         });
         let mut refused: Vec<_> = refused.collect();
-        let operations = self.include_authorized_operations;
+        let include_operations = self.include_authorized_operations;
         let auth = auth.clone();
-        Authorization::rest(self, move |answer| {
+        Authorization::with_response_edit(self, move |answer| {
             // An unknown group (an error from version 6) gets no authorized operations.
             for group in &mut answer.groups {
-                if operations && group.error_code.is_ok() {
+                if include_operations && group.error_code.is_ok() {
                     group.authorized_operations = auth.group_operations(&group.group_id);
                 }
             }
@@ -237,10 +249,10 @@ impl AccessFilter for ListGroupsRequest {
     /// Describe permission on the cluster sees all groups.
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         if auth.may(Operation::Describe, Resource::Cluster) {
-            return Authorization::all(self);
+            return Authorization::allow_all(self);
         }
         let auth = auth.clone();
-        Authorization::rest(self, move |answer| {
+        Authorization::with_response_edit(self, move |answer| {
             answer.groups.retain(|group| auth.may_group(Operation::Describe, &group.group_id));
         })
     }
@@ -249,11 +261,11 @@ impl AccessFilter for ListGroupsRequest {
 impl AccessFilter for DeleteGroupsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused =
-            take(&mut self.groups_names, |group| auth.may_group(Operation::Delete, group));
+            remove_denied(&mut self.groups_names, |group| auth.may_group(Operation::Delete, group));
         let answers = refused
             .into_iter()
-            .map(|group_id| DeletableGroupResult { group_id, error_code: GROUP });
-        Authorization::beside(self, answers, |all| &mut all.results)
+            .map(|group_id| DeletableGroupResult { group_id, error_code: GROUP_DENIED });
+        Authorization::with_denied_entries(self, answers, |response| &mut response.results)
     }
 }
 
@@ -261,17 +273,20 @@ impl AccessFilter for OffsetDeleteRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         if !auth.may_group(Operation::Delete, &self.group_id) {
             return Authorization::No(OffsetDeleteResponse {
-                error_code: GROUP,
+                error_code: GROUP_DENIED,
                 ..Default::default()
             });
         }
-        let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
-        let partition =
-            |partition_index| OffsetDeleteResponsePartition { partition_index, error_code: TOPIC };
+        let refused =
+            remove_denied(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
+        let partition = |partition_index| OffsetDeleteResponsePartition {
+            partition_index,
+            error_code: TOPIC_DENIED,
+        };
         let answers = refused.into_iter().map(|topic| OffsetDeleteResponseTopic {
             partitions: topic.partitions.iter().map(|one| partition(one.partition_index)).collect(),
             name: topic.name,
         });
-        Authorization::beside(self, answers, |all| &mut all.topics)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.topics)
     }
 }

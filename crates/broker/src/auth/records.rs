@@ -10,17 +10,20 @@ use highwater_protocol::{
 };
 
 use super::authorizer::Authorizer;
-use super::filter::{AccessFilter, Authorization, take};
+use super::filter::{AccessFilter, Authorization, remove_denied};
 
-const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+const TOPIC_DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
 impl AccessFilter for ProduceRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let may_transact =
             self.transactional_id.as_ref().is_none_or(|id| auth.may_transact(Operation::Write, id));
-        let code =
-            if may_transact { TOPIC } else { ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
-        let refused = take(&mut self.topic_data, |topic| {
+        let code = if may_transact {
+            TOPIC_DENIED
+        } else {
+            ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        };
+        let refused = remove_denied(&mut self.topic_data, |topic| {
             may_transact && auth.may_topic(Operation::Write, &topic.name)
         });
         let answer = |topic: TopicProduceData| {
@@ -33,13 +36,16 @@ impl AccessFilter for ProduceRequest {
             let partitions = topic.partition_data.iter().map(|one| partition(one.index));
             TopicProduceResponse { partition_responses: partitions.collect(), name: topic.name }
         };
-        Authorization::beside(self, refused.into_iter().map(answer), |all| &mut all.responses)
+        Authorization::with_denied_entries(self, refused.into_iter().map(answer), |response| {
+            &mut response.responses
+        })
     }
 }
 
 impl AccessFilter for FetchRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
-        let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.topic));
+        let refused =
+            remove_denied(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.topic));
         if !refused.is_empty() {
             // Report the authorization error without waiting for records.
             self.max_wait_ms = 0;
@@ -47,7 +53,7 @@ impl AccessFilter for FetchRequest {
 
         let partition = |partition_index| PartitionData {
             partition_index,
-            error_code: TOPIC,
+            error_code: TOPIC_DENIED,
             high_watermark: -1,
             records: Some(Records::default()),
             ..Default::default()
@@ -56,55 +62,60 @@ impl AccessFilter for FetchRequest {
             partitions: topic.partitions.iter().map(|one| partition(one.partition)).collect(),
             topic: topic.topic,
         });
-        Authorization::beside(self, answers, |all| &mut all.responses)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.responses)
     }
 }
 
 impl AccessFilter for ListOffsetsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
-        let refused =
-            take(&mut self.topics, |topic| auth.may_topic(Operation::Describe, &topic.name));
+        let refused = remove_denied(&mut self.topics, |topic| {
+            auth.may_topic(Operation::Describe, &topic.name)
+        });
         let partition = |partition_index| ListOffsetsPartitionResponse {
             partition_index,
-            error_code: TOPIC,
+            error_code: TOPIC_DENIED,
             ..Default::default()
         };
         let answers = refused.into_iter().map(|topic| ListOffsetsTopicResponse {
             partitions: topic.partitions.iter().map(|one| partition(one.partition_index)).collect(),
             name: topic.name,
         });
-        Authorization::beside(self, answers, |all| &mut all.topics)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.topics)
     }
 }
 
 impl AccessFilter for OffsetForLeaderEpochRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
-        let refused =
-            take(&mut self.topics, |topic| auth.may_topic(Operation::Describe, &topic.topic));
-        let partition =
-            |partition| EpochEndOffset { error_code: TOPIC, partition, ..Default::default() };
+        let refused = remove_denied(&mut self.topics, |topic| {
+            auth.may_topic(Operation::Describe, &topic.topic)
+        });
+        let partition = |partition| EpochEndOffset {
+            error_code: TOPIC_DENIED,
+            partition,
+            ..Default::default()
+        };
         let answers = refused.into_iter().map(|topic| OffsetForLeaderTopicResult {
             partitions: topic.partitions.iter().map(|one| partition(one.partition)).collect(),
             topic: topic.topic,
         });
-        Authorization::beside(self, answers, |all| &mut all.topics)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.topics)
     }
 }
 
 impl AccessFilter for DeleteRecordsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused =
-            take(&mut self.topics, |topic| auth.may_topic(Operation::Delete, &topic.name));
+            remove_denied(&mut self.topics, |topic| auth.may_topic(Operation::Delete, &topic.name));
         let partition = |partition_index| DeleteRecordsPartitionResult {
             partition_index,
             low_watermark: -1,
-            error_code: TOPIC,
+            error_code: TOPIC_DENIED,
         };
         let answers = refused.into_iter().map(|topic| DeleteRecordsTopicResult {
             partitions: topic.partitions.iter().map(|one| partition(one.partition_index)).collect(),
             name: topic.name,
         });
-        Authorization::beside(self, answers, |all| &mut all.topics)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.topics)
     }
 }
 
@@ -123,7 +134,7 @@ impl AccessFilter for InitProducerIdRequest {
                 ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             ),
         };
-        Authorization::whole(self, allowed, |_| InitProducerIdResponse {
+        Authorization::all_or_nothing(self, allowed, |_| InitProducerIdResponse {
             error_code,
             producer_epoch: -1,
             ..Default::default()

@@ -38,7 +38,7 @@ impl Session {
         self.principal == Principal::Server && self.origin == Origin::Login
     }
 
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_expired(&self) -> bool {
         self.ends.is_some_and(|ends| ends <= Instant::now())
     }
 }

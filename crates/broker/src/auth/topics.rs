@@ -12,19 +12,20 @@ use highwater_protocol::{
 };
 
 use super::authorizer::Authorizer;
-use super::filter::{AccessFilter, Authorization, take};
+use super::filter::{AccessFilter, Authorization, remove_denied};
 use crate::config::AutoCreate;
 
 /// Kafka's resource type for a topic in configuration requests.
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
 
-const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-const CLUSTER: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-const OWN_NAME: &str = "this topic name is reserved for the server; choose another name";
+const TOPIC_DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+const CLUSTER_DENIED: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+const RESERVED_NAME_MESSAGE: &str =
+    "this topic name is reserved for the server; choose another name";
 
 impl AccessFilter for ApiVersionsRequest {
     fn authorize(self, _: &Authorizer) -> Authorization<Self> {
-        Authorization::all(self)
+        Authorization::allow_all(self)
     }
 }
 
@@ -38,17 +39,18 @@ impl AccessFilter for MetadataRequest {
         let creates =
             self.allow_auto_topic_creation && auth.node.config.auto_create == AutoCreate::WhenAsked;
         let may_create = !creates || named.into_iter().all(|name| auth.may_create(name));
+        // Create no topic unless the session may create every topic that it names.
         self.allow_auto_topic_creation &= may_create;
-        let view = View {
-            everything: self.topics.as_ref().is_none_or(Vec::is_empty),
+        let view = MetadataFilter {
+            lists_all_topics: self.topics.as_ref().is_none_or(Vec::is_empty),
             by_id: self.topics.iter().flatten().any(|topic| topic.name.is_none()),
             creation_refused: !may_create,
-            operations: self.include_topic_authorized_operations,
+            include_operations: self.include_topic_authorized_operations,
             auth: auth.clone(),
         };
         let cluster = self.include_cluster_authorized_operations;
-        Authorization::rest(self, move |answer| {
-            answer.topics.retain_mut(|topic| view.show(topic));
+        Authorization::with_response_edit(self, move |answer| {
+            answer.topics.retain_mut(|topic| view.filter_topic(topic));
             if cluster {
                 answer.cluster_authorized_operations = view.auth.cluster_operations();
             }
@@ -57,48 +59,56 @@ impl AccessFilter for MetadataRequest {
 }
 
 /// Filters the topics of a Metadata response for one session.
-struct View {
-    everything: bool,
+struct MetadataFilter {
+    /// Whether the request names no topics, and so asks for all.
+    lists_all_topics: bool,
+    /// Whether the request identifies any topic by id.
     by_id: bool,
+    /// Whether automatic creation was turned off because the session lacks the permission.
     creation_refused: bool,
-    operations: bool,
+    include_operations: bool,
     auth: Authorizer,
 }
 
-impl View {
+impl MetadataFilter {
     /// Rewrites a topic's entry according to the session's permissions. Returns false if the entry
     /// must be omitted.
-    fn show(&self, topic: &mut MetadataResponseTopic) -> bool {
+    fn filter_topic(&self, topic: &mut MetadataResponseTopic) -> bool {
         let Some(name) = topic.name.as_deref() else { return true };
         if self.auth.may_topic(Operation::Describe, name) {
-            if self.operations {
+            if self.include_operations {
                 topic.topic_authorized_operations = self.auth.topic_operations(name);
             }
             let missing = topic.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
             if missing && self.creation_refused && !self.auth.may_create(name) {
-                topic.error_code = TOPIC;
+                topic.error_code = TOPIC_DENIED;
             }
             return true;
         }
 
+        // The session may not describe the topic. Reply with only the name or id that it sent.
         let asked = MetadataRequestTopic { name: topic.name.take(), topic_id: topic.topic_id };
         *topic = if self.by_id {
             let error_code = ErrorCode::UNKNOWN_TOPIC_ID;
             MetadataResponseTopic { error_code, topic_id: asked.topic_id, ..Default::default() }
         } else {
-            MetadataResponseTopic { error_code: TOPIC, name: asked.name, ..Default::default() }
+            MetadataResponseTopic {
+                error_code: TOPIC_DENIED,
+                name: asked.name,
+                ..Default::default()
+            }
         };
-        !self.everything
+        !self.lists_all_topics
     }
 }
 
 impl AccessFilter for DescribeClusterRequest {
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         if !self.include_cluster_authorized_operations {
-            return Authorization::all(self);
+            return Authorization::allow_all(self);
         }
         let operations = auth.cluster_operations();
-        Authorization::rest(self, move |answer| {
+        Authorization::with_response_edit(self, move |answer| {
             if answer.error_code.is_ok() {
                 answer.cluster_authorized_operations = operations;
             }
@@ -108,19 +118,20 @@ impl AccessFilter for DescribeClusterRequest {
 
 impl AccessFilter for CreateTopicsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
-        let refused = take(&mut self.topics, |topic| {
+        let refused = remove_denied(&mut self.topics, |topic| {
             let names = topic.configs.iter().map(|setting| setting.name.as_str());
             auth.may_create(&topic.name) && may_set(auth, &topic.name, names)
         });
         let answer = |topic: highwater_protocol::CreatableTopic| CreatableTopicResult {
-            error_message: highwater_access::is_internal(&topic.name).then(|| OWN_NAME.to_owned()),
+            error_message: highwater_access::is_internal(&topic.name)
+                .then(|| RESERVED_NAME_MESSAGE.to_owned()),
             name: topic.name,
-            error_code: TOPIC,
+            error_code: TOPIC_DENIED,
             ..Default::default()
         };
         let refused: Vec<_> = refused.into_iter().map(answer).collect();
         let auth = auth.clone();
-        Authorization::rest(self, move |all| {
+        Authorization::with_response_edit(self, move |all| {
             for topic in &mut all.topics {
                 hide_settings(&auth, topic);
             }
@@ -133,7 +144,7 @@ impl AccessFilter for CreateTopicsRequest {
 /// DescribeConfigs permission on the topic (KIP-525).
 fn hide_settings(auth: &Authorizer, topic: &mut CreatableTopicResult) {
     if topic.error_code.is_ok() && !auth.may_topic(Operation::DescribeConfigs, &topic.name) {
-        topic.topic_config_error_code = TOPIC;
+        topic.topic_config_error_code = TOPIC_DENIED;
         topic.num_partitions = -1;
         topic.replication_factor = -1;
         topic.configs = Some(Vec::new());
@@ -142,18 +153,19 @@ fn hide_settings(auth: &Authorizer, topic: &mut CreatableTopicResult) {
 
 impl AccessFilter for DeleteTopicsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
-        let names = take(&mut self.topic_names, |name| auth.may_topic(Operation::Delete, name));
-        let states = take(&mut self.topics, |state| {
+        let names =
+            remove_denied(&mut self.topic_names, |name| auth.may_topic(Operation::Delete, name));
+        let states = remove_denied(&mut self.topics, |state| {
             name_of(auth, state).is_none_or(|name| auth.may_topic(Operation::Delete, &name))
         });
         let by_name = names.into_iter().map(|name| DeletableTopicResult {
             name: Some(name),
-            error_code: TOPIC,
+            error_code: TOPIC_DENIED,
             ..Default::default()
         });
-        let by_state = states.into_iter().map(|state| refused_state(auth, state));
+        let by_state = states.into_iter().map(|state| denied_deletion(auth, state));
         let refused: Vec<_> = by_name.chain(by_state).collect();
-        Authorization::beside(self, refused, |all| &mut all.responses)
+        Authorization::with_denied_entries(self, refused, |response| &mut response.responses)
     }
 }
 
@@ -166,9 +178,14 @@ fn name_of(auth: &Authorizer, state: &DeleteTopicState) -> Option<String> {
 ///
 /// A session that gives a topic id and lacks the Describe permission gets `UNKNOWN_TOPIC_ID`, so it
 /// cannot learn the topic's name or that the topic exists.
-fn refused_state(auth: &Authorizer, state: DeleteTopicState) -> DeletableTopicResult {
-    let sees = name_of(auth, &state).is_some_and(|name| auth.may_topic(Operation::Describe, &name));
-    let error_code = if sees || state.name.is_some() { TOPIC } else { ErrorCode::UNKNOWN_TOPIC_ID };
+fn denied_deletion(auth: &Authorizer, state: DeleteTopicState) -> DeletableTopicResult {
+    let may_describe =
+        name_of(auth, &state).is_some_and(|name| auth.may_topic(Operation::Describe, &name));
+    let error_code = if may_describe || state.name.is_some() {
+        TOPIC_DENIED
+    } else {
+        ErrorCode::UNKNOWN_TOPIC_ID
+    };
     DeletableTopicResult {
         name: state.name,
         topic_id: state.topic_id,
@@ -180,16 +197,16 @@ fn refused_state(auth: &Authorizer, state: DeleteTopicState) -> DeletableTopicRe
 impl AccessFilter for DescribeConfigsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let operation = Operation::DescribeConfigs;
-        let refused = take(&mut self.resources, |asked| {
+        let refused = remove_denied(&mut self.resources, |asked| {
             may_configure(auth, operation, asked.resource_type, &asked.resource_name)
         });
         let answers = refused.into_iter().map(|asked| DescribeConfigsResult {
-            error_code: refusal(asked.resource_type),
+            error_code: denial_code(asked.resource_type),
             resource_type: asked.resource_type,
             resource_name: asked.resource_name,
             ..Default::default()
         });
-        Authorization::beside(self, answers, |all| &mut all.results)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.results)
     }
 }
 
@@ -198,8 +215,8 @@ impl AccessFilter for DescribeLogDirsRequest {
     /// so a denied client receives an empty list.
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let may = auth.may(Operation::Describe, Resource::Cluster);
-        Authorization::whole(self, may, |_| DescribeLogDirsResponse {
-            error_code: CLUSTER,
+        Authorization::all_or_nothing(self, may, |_| DescribeLogDirsResponse {
+            error_code: CLUSTER_DENIED,
             ..Default::default()
         })
     }
@@ -208,21 +225,22 @@ impl AccessFilter for DescribeLogDirsRequest {
 impl AccessFilter for CreatePartitionsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let operation = Operation::Alter;
-        let refused = take(&mut self.topics, |topic| auth.may_topic(operation, &topic.name));
+        let refused =
+            remove_denied(&mut self.topics, |topic| auth.may_topic(operation, &topic.name));
         let answers = refused.into_iter().map(|topic| CreatePartitionsTopicResult {
             name: topic.name,
-            error_code: TOPIC,
+            error_code: TOPIC_DENIED,
             error_message: None,
         });
-        Authorization::beside(self, answers, |all| &mut all.results)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.results)
     }
 }
 
 impl AccessFilter for ListPartitionReassignmentsRequest {
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let allowed = auth.may(Operation::Describe, Resource::Cluster);
-        Authorization::whole(self, allowed, |_| ListPartitionReassignmentsResponse {
-            error_code: CLUSTER,
+        Authorization::all_or_nothing(self, allowed, |_| ListPartitionReassignmentsResponse {
+            error_code: CLUSTER_DENIED,
             ..Default::default()
         })
     }
@@ -231,36 +249,36 @@ impl AccessFilter for ListPartitionReassignmentsRequest {
 impl AccessFilter for AlterConfigsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let operation = Operation::AlterConfigs;
-        let refused = take(&mut self.resources, |asked| {
+        let refused = remove_denied(&mut self.resources, |asked| {
             let names = asked.configs.iter().map(|setting| setting.name.as_str());
             may_configure(auth, operation, asked.resource_type, &asked.resource_name)
                 && may_set(auth, &asked.resource_name, names)
         });
         let answers = refused.into_iter().map(|asked| ReplacedConfigsResourceResponse {
-            error_code: refusal(asked.resource_type),
+            error_code: denial_code(asked.resource_type),
             error_message: None,
             resource_type: asked.resource_type,
             resource_name: asked.resource_name,
         });
-        Authorization::beside(self, answers, |all| &mut all.responses)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.responses)
     }
 }
 
 impl AccessFilter for IncrementalAlterConfigsRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let operation = Operation::AlterConfigs;
-        let refused = take(&mut self.resources, |asked| {
+        let refused = remove_denied(&mut self.resources, |asked| {
             let names = asked.configs.iter().map(|change| change.name.as_str());
             may_configure(auth, operation, asked.resource_type, &asked.resource_name)
                 && may_set(auth, &asked.resource_name, names)
         });
         let answers = refused.into_iter().map(|asked| AlterConfigsResourceResponse {
-            error_code: refusal(asked.resource_type),
+            error_code: denial_code(asked.resource_type),
             error_message: None,
             resource_type: asked.resource_type,
             resource_name: asked.resource_name,
         });
-        Authorization::beside(self, answers, |all| &mut all.responses)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.responses)
     }
 }
 
@@ -279,6 +297,6 @@ fn may_set<'a>(auth: &Authorizer, topic: &str, mut names: impl Iterator<Item = &
     names.all(|name| name != "highwater.owner") || auth.may_own(topic)
 }
 
-fn refusal(kind: i8) -> ErrorCode {
-    if kind == TOPIC_RESOURCE { TOPIC } else { CLUSTER }
+fn denial_code(kind: i8) -> ErrorCode {
+    if kind == TOPIC_RESOURCE { TOPIC_DENIED } else { CLUSTER_DENIED }
 }

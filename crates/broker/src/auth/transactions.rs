@@ -14,24 +14,24 @@ use highwater_protocol::{
 };
 
 use super::authorizer::Authorizer;
-use super::filter::{AccessFilter, Authorization, take};
+use super::filter::{AccessFilter, Authorization, remove_denied};
 
-const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
-const TRANSACTIONAL_ID: ErrorCode = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+const TOPIC_DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+const GROUP_DENIED: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
+const TRANSACTIONAL_ID_DENIED: ErrorCode = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
 
 impl AccessFilter for AddPartitionsToTxnRequest {
     /// Allows the request only if every partition is authorized.
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let may_write = |topic: &str| auth.may_topic(Operation::Write, topic);
-        let transacts = auth.may_transact(Operation::Write, &self.v3_and_below_transactional_id);
+        let may_use_id = auth.may_transact(Operation::Write, &self.v3_and_below_transactional_id);
         let topics = &self.v3_and_below_topics;
-        let allowed = transacts && topics.iter().all(|topic| may_write(&topic.name));
-        Authorization::whole(self, allowed, |asked| {
-            partition_results(&asked.v3_and_below_topics, |topic, _| match transacts {
-                false => TRANSACTIONAL_ID,
+        let allowed = may_use_id && topics.iter().all(|topic| may_write(&topic.name));
+        Authorization::all_or_nothing(self, allowed, |asked| {
+            partition_results(&asked.v3_and_below_topics, |topic, _| match may_use_id {
+                false => TRANSACTIONAL_ID_DENIED,
                 true if may_write(topic) => ErrorCode::OPERATION_NOT_ATTEMPTED,
-                true => TOPIC,
+                true => TOPIC_DENIED,
             })
         })
     }
@@ -58,10 +58,10 @@ pub(crate) fn partition_results(
 
 impl AccessFilter for AddOffsetsToTxnRequest {
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
-        let transacts = auth.may_transact(Operation::Write, &self.transactional_id);
-        let allowed = transacts && auth.may_group(Operation::Read, &self.group_id);
-        Authorization::whole(self, allowed, |_| AddOffsetsToTxnResponse {
-            error_code: if transacts { GROUP } else { TRANSACTIONAL_ID },
+        let may_use_id = auth.may_transact(Operation::Write, &self.transactional_id);
+        let allowed = may_use_id && auth.may_group(Operation::Read, &self.group_id);
+        Authorization::all_or_nothing(self, allowed, |_| AddOffsetsToTxnResponse {
+            error_code: if may_use_id { GROUP_DENIED } else { TRANSACTIONAL_ID_DENIED },
             ..Default::default()
         })
     }
@@ -70,8 +70,8 @@ impl AccessFilter for AddOffsetsToTxnRequest {
 impl AccessFilter for EndTxnRequest {
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let allowed = auth.may_transact(Operation::Write, &self.transactional_id);
-        Authorization::whole(self, allowed, |_| EndTxnResponse {
-            error_code: TRANSACTIONAL_ID,
+        Authorization::all_or_nothing(self, allowed, |_| EndTxnResponse {
+            error_code: TRANSACTIONAL_ID_DENIED,
             ..Default::default()
         })
     }
@@ -79,20 +79,21 @@ impl AccessFilter for EndTxnRequest {
 
 impl AccessFilter for TxnOffsetCommitRequest {
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
-        let whole = if !auth.may_transact(Operation::Write, &self.transactional_id) {
-            Some(TRANSACTIONAL_ID)
+        let request_error = if !auth.may_transact(Operation::Write, &self.transactional_id) {
+            Some(TRANSACTIONAL_ID_DENIED)
         } else if !auth.may_group(Operation::Read, &self.group_id) {
-            Some(GROUP)
+            Some(GROUP_DENIED)
         } else {
             None
         };
-        if let Some(code) = whole {
+        if let Some(code) = request_error {
             let topics = self.topics.into_iter().map(|topic| not_committed(topic, code)).collect();
             return Authorization::No(TxnOffsetCommitResponse { topics, ..Default::default() });
         }
-        let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
-        let answers = refused.into_iter().map(|topic| not_committed(topic, TOPIC));
-        Authorization::beside(self, answers, |all| &mut all.topics)
+        let refused =
+            remove_denied(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
+        let answers = refused.into_iter().map(|topic| not_committed(topic, TOPIC_DENIED));
+        Authorization::with_denied_entries(self, answers, |response| &mut response.topics)
     }
 }
 
@@ -114,20 +115,23 @@ impl AccessFilter for DescribeProducersRequest {
     /// topics that no user may read. It is safe because the response contains no records.
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let may = |name: &str| {
-            let own = highwater_access::is_internal(name);
-            auth.may_topic(if own { Operation::Describe } else { Operation::Read }, name)
+            let is_internal_topic = highwater_access::is_internal(name);
+            auth.may_topic(
+                if is_internal_topic { Operation::Describe } else { Operation::Read },
+                name,
+            )
         };
-        let refused = take(&mut self.topics, |topic| may(&topic.name));
+        let refused = remove_denied(&mut self.topics, |topic| may(&topic.name));
         let partition = |partition_index| DescribedProducersPartition {
             partition_index,
-            error_code: TOPIC,
+            error_code: TOPIC_DENIED,
             ..Default::default()
         };
         let answers = refused.into_iter().map(|topic| DescribedProducersTopic {
             partitions: topic.partition_indexes.into_iter().map(partition).collect(),
             name: topic.name,
         });
-        Authorization::beside(self, answers, |all| &mut all.topics)
+        Authorization::with_denied_entries(self, answers, |response| &mut response.topics)
     }
 }
 
@@ -135,16 +139,17 @@ impl AccessFilter for DescribeTransactionsRequest {
     /// Requires Describe on each transactional id, and omits the topics that the session may not
     /// describe.
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
-        let refused =
-            take(&mut self.transactional_ids, |id| auth.may_transact(Operation::Describe, id));
+        let refused = remove_denied(&mut self.transactional_ids, |id| {
+            auth.may_transact(Operation::Describe, id)
+        });
         let refused = refused.into_iter().map(|transactional_id| DescribedTransaction {
-            error_code: TRANSACTIONAL_ID,
+            error_code: TRANSACTIONAL_ID_DENIED,
             transactional_id,
             ..Default::default()
         });
         let mut refused: Vec<_> = refused.collect();
         let auth = auth.clone();
-        Authorization::rest(self, move |answer| {
+        Authorization::with_response_edit(self, move |answer| {
             for transaction in &mut answer.transaction_states {
                 transaction
                     .topics
@@ -158,7 +163,7 @@ impl AccessFilter for DescribeTransactionsRequest {
 impl AccessFilter for ListTransactionsRequest {
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let auth = auth.clone();
-        Authorization::rest(self, move |answer| {
+        Authorization::with_response_edit(self, move |answer| {
             answer.transaction_states.retain(|transaction| {
                 auth.may_transact(Operation::Describe, &transaction.transactional_id)
             });
@@ -170,11 +175,11 @@ impl AccessFilter for WriteTxnMarkersRequest {
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let allowed = auth.may(Operation::Alter, Resource::Cluster)
             || auth.may(Operation::ClusterAction, Resource::Cluster);
-        Authorization::whole(self, allowed, unmarked)
+        Authorization::all_or_nothing(self, allowed, deny_all_markers)
     }
 }
 
-fn unmarked(request: &WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+fn deny_all_markers(request: &WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
     let partition =
         |index: &i32| WritableTxnMarkerPartitionResult { partition_index: *index, error_code };

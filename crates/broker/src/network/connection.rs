@@ -28,7 +28,7 @@ use crate::wire::sendfile_writer::SendfileWriter;
 use crate::wire::stream::{Channel, Sink, Source};
 
 /// The number of bytes read from a log file at a time when records are sent over TLS.
-const PIECE: u64 = 64 << 10;
+const TLS_READ_BYTES: u64 = 64 << 10;
 
 /// Timeout for shutting down the write half of a connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,21 +76,22 @@ pub(super) async fn serve(
     (slot, eviction): (ConnectionSlot, Eviction),
 ) -> Result<(), ConnectionError> {
     stream.set_nodelay(true)?;
-    let entered = tokio::select! {
-        entered = Box::pin(enter(node, stream, peer)) => entered?,
+    let connection = tokio::select! {
+        connection = Box::pin(establish(node, stream, peer)) => connection?,
+        // Until its first request, a connection may be evicted to make room for a new one.
         () = eviction.came() => return Err(ConnectionError::Replaced),
     };
 
-    let Some(entered) = entered else { return Ok(()) };
+    let Some(connection) = connection else { return Ok(()) };
     slot.keep();
     // This future is most of a connection's memory. Box it so that connections without a request do
     // not pay for it.
-    Box::pin(answer_requests(entered)).await
+    Box::pin(answer_requests(connection)).await
 }
 
 /// An authenticated connection and its first request.
 struct AuthenticatedConnection {
-    entrance: Authenticator,
+    authenticator: Authenticator,
     auth: Authorizer,
     first: Frame,
     frames: FrameReader<Source>,
@@ -100,25 +101,26 @@ struct AuthenticatedConnection {
 
 /// Runs the TLS handshake and authentication, then reads the first request. Returns None if the
 /// client disconnects or the broker stops.
-async fn enter(
+async fn establish(
     node: Arc<Node>,
     stream: TcpStream,
     peer: SocketAddr,
 ) -> Result<Option<AuthenticatedConnection>, ConnectionError> {
-    let within = node.config.limits.login;
-    let identified = timeout(within, identify(&node, stream, peer)).await;
+    let login_timeout = node.config.limits.login;
+    let identified = timeout(login_timeout, identify(&node, stream, peer)).await;
     let Some((mut frames, sink, auth, is_tls)) =
-        identified.map_err(|_| ConnectionError::LoginTooSlow(within))??
+        identified.map_err(|_| ConnectionError::LoginTooSlow(login_timeout))??
     else {
         return Ok(None);
     };
 
     let policy = policy(&node);
     let Some(first) = next(&node, &mut frames, &policy).await? else { return Ok(None) };
-    let entrance = Authenticator::new(auth.clone(), is_tls);
-    Ok(Some(AuthenticatedConnection { entrance, auth, first, frames, policy, sink }))
+    let authenticator = Authenticator::new(auth.clone(), is_tls);
+    Ok(Some(AuthenticatedConnection { authenticator, auth, first, frames, policy, sink }))
 }
 
+/// A connection's two halves, its authorizer, and whether it uses TLS.
 type IdentifiedConnection = (FrameReader<Source>, Sink, Authorizer, bool);
 
 /// Runs the TLS handshake, if configured, and authenticates the client.
@@ -140,11 +142,14 @@ async fn identify(
 
     let auth = |session| Authorizer { session: Arc::new(session), node: Arc::clone(node) };
     let session = match (node.config.access.everybody(), certificate) {
+        // Authentication is disabled, so every client gets the same principal.
         (Some(everybody), _) => Some(Session::new(everybody, peer, Origin::Unlocked)),
-        (None, Some(certificate)) => Some(certified(node, &certificate.subject, peer)?),
+        (None, Some(certificate)) => {
+            Some(session_from_certificate(node, &certificate.subject, peer)?)
+        }
         (None, None) => {
-            let stranger = auth(Session::new(Principal::Anonymous, peer, Origin::Unlocked));
-            let login = log_in(Authenticator::new(stranger, is_tls), node, &mut frames, &mut sink);
+            let anonymous = auth(Session::new(Principal::Anonymous, peer, Origin::Unlocked));
+            let login = log_in(Authenticator::new(anonymous, is_tls), node, &mut frames, &mut sink);
             Box::pin(login).await?
         }
     };
@@ -152,7 +157,11 @@ async fn identify(
 }
 
 /// Creates a session for the user that a certificate subject maps to.
-fn certified(node: &Node, subject: &str, peer: SocketAddr) -> Result<Session, ConnectionError> {
+fn session_from_certificate(
+    node: &Node,
+    subject: &str,
+    peer: SocketAddr,
+) -> Result<Session, ConnectionError> {
     let user = node.config.subjects.user(subject);
     let user = user.ok_or_else(|| ConnectionError::Subject(subject.to_owned()))?;
     Ok(Session::new(Principal::user(&user), peer, Origin::Certificate))
@@ -164,17 +173,17 @@ fn certified(node: &Node, subject: &str, peer: SocketAddr) -> Result<Session, Co
 /// Until the login succeeds, only SASL and ApiVersions requests are accepted. They are handled one
 /// at a time and have a small size limit.
 async fn log_in(
-    mut entrance: Authenticator,
+    mut authenticator: Authenticator,
     node: &Arc<Node>,
     frames: &mut FrameReader<Source>,
     sink: &mut Sink,
 ) -> Result<Option<Session>, ConnectionError> {
-    let longest = node.config.limits.unknown_frame_bytes;
-    let policy = FramePolicy { limit: Box::new(move |_, _| longest), ..policy(node) };
+    let max_frame_bytes = node.config.limits.unknown_frame_bytes;
+    let policy = FramePolicy { limit: Box::new(move |_, _| max_frame_bytes), ..policy(node) };
     loop {
         let next = async {
-            if entrance.takes_raw() {
-                frames.next_raw(&policy, longest).await
+            if authenticator.expects_raw_frame() {
+                frames.next_raw(&policy, max_frame_bytes).await
             } else {
                 frames.next(&policy).await
             }
@@ -186,7 +195,7 @@ async fn log_in(
         };
         let Some(frame) = frame else { return Ok(None) };
         counters::received(frame.bytes.len());
-        match entrance.take(frame.bytes).await? {
+        match authenticator.process_frame(frame.bytes).await? {
             LoginOutcome::Answered(answer) => write(answer, sink, policy.rate.begin()).await?,
             LoginOutcome::LoggedIn(answer, session) => {
                 write(answer, sink, policy.rate.begin()).await?;
@@ -196,7 +205,7 @@ async fn log_in(
                 sleep(node.config.sasl.failure_delay).await;
                 if let Some(answer) = answer {
                     write(answer, sink, policy.rate.begin()).await?;
-                    part(sink).await;
+                    close_write_half(sink).await;
                 }
                 return Err(error.into());
             }
@@ -205,7 +214,7 @@ async fn log_in(
 }
 
 /// Shuts down the write half, so that the client can read everything that was sent.
-async fn part(sink: &mut Sink) {
+async fn close_write_half(sink: &mut Sink) {
     let _ = timeout(CLOSE_TIMEOUT, sink.shutdown()).await;
 }
 
@@ -222,11 +231,12 @@ async fn next(
     }
 }
 
-async fn answer_requests(entered: AuthenticatedConnection) -> Result<(), ConnectionError> {
-    let AuthenticatedConnection { entrance, auth, first, frames, policy, sink } = entered;
-    let (begun, due) = mpsc::channel(auth.node.config.limits.in_flight.max(1));
-    let mut writing = std::pin::pin!(write_answers(due, sink, policy.rate));
-    let requests = Requests { entrance, auth, frames, policy, begun };
+/// Reads requests and writes their responses concurrently, until the connection ends.
+async fn answer_requests(connection: AuthenticatedConnection) -> Result<(), ConnectionError> {
+    let AuthenticatedConnection { authenticator, auth, first, frames, policy, sink } = connection;
+    let (reply_sender, replies) = mpsc::channel(auth.node.config.limits.in_flight.max(1));
+    let mut writing = std::pin::pin!(write_answers(replies, sink, policy.rate));
+    let requests = RequestReader { authenticator, auth, frames, policy, reply_sender };
     tokio::select! {
         ended = requests.read(first) => match ended? {
             ReadLoopEnd::PeerGone => Ok(()),
@@ -241,31 +251,33 @@ async fn answer_requests(entered: AuthenticatedConnection) -> Result<(), Connect
 }
 
 /// The reading side of a connection.
-struct Requests {
-    entrance: Authenticator,
+struct RequestReader {
+    authenticator: Authenticator,
     auth: Authorizer,
     frames: FrameReader<Source>,
     policy: FramePolicy,
-    begun: mpsc::Sender<Reply>,
+    reply_sender: mpsc::Sender<Reply>,
 }
 
-impl Requests {
+impl RequestReader {
     async fn read(mut self, first: Frame) -> Result<ReadLoopEnd, ConnectionError> {
         let node = Arc::clone(&self.auth.node);
         let mut frame = first;
         loop {
             counters::received(frame.bytes.len());
-            let begun = self.begun.clone();
-            let place = tokio::select! {
-                place = begun.reserve() => place,
-                () = self.frames.gone() => return Ok(ReadLoopEnd::PeerGone),
+            // Wait until fewer than `in_flight` replies are queued.
+            let reply_sender = self.reply_sender.clone();
+            let permit = tokio::select! {
+                permit = reply_sender.reserve() => permit,
+                () = self.frames.wait_for_disconnect() => return Ok(ReadLoopEnd::PeerGone),
             };
-            let Ok(place) = place else { return Ok(ReadLoopEnd::PeerGone) };
-            let (mut reply, failed) = self.begin(frame.bytes).await?;
-            drop(frame.share);
-            cover(&node, &mut reply).await?;
-            place.send(reply);
-            if let Some(error) = failed {
+            let Ok(permit) = permit else { return Ok(ReadLoopEnd::PeerGone) };
+
+            let (mut reply, login_error) = self.begin(frame.bytes).await?;
+            drop(frame.reservation);
+            reserve_response_memory(&node, &mut reply).await?;
+            permit.send(reply);
+            if let Some(error) = login_error {
                 return Ok(ReadLoopEnd::LoginFailed(error));
             }
 
@@ -283,17 +295,17 @@ impl Requests {
         &mut self,
         frame: Bytes,
     ) -> Result<(Reply, Option<LoginError>), ConnectionError> {
-        if !self.entrance.takes_again(&self.auth.session, &frame) {
-            if self.auth.session.is_over() {
+        if !self.authenticator.is_reauthentication(&self.auth.session, &frame) {
+            if self.auth.session.is_expired() {
                 return Err(RequestError::LoginOver.into());
             }
-            if self.auth.is_gone() {
+            if self.auth.is_user_removed() {
                 return Err(RequestError::Removed.into());
             }
             return Ok((dispatch::begin(&self.auth, frame).await?, None));
         }
 
-        match self.entrance.take(frame).await? {
+        match self.authenticator.process_frame(frame).await? {
             LoginOutcome::Answered(answer) => Ok((Reply::Ready(answer), None)),
             LoginOutcome::LoggedIn(answer, session) => {
                 self.auth.session = Arc::new(session);
@@ -301,11 +313,11 @@ impl Requests {
             }
             LoginOutcome::Failed(answer, error) => {
                 let delay = self.auth.node.config.sasl.failure_delay;
-                let late = |answer| async move {
+                let delayed = |answer| async move {
                     sleep(delay).await;
                     answer
                 };
-                let reply = answer.map_or(Reply::Silent, |it| Reply::Later(Box::pin(late(it))));
+                let reply = answer.map_or(Reply::Silent, |it| Reply::Later(Box::pin(delayed(it))));
                 Ok((reply, Some(error)))
             }
         }
@@ -316,11 +328,11 @@ impl Requests {
 ///
 /// Fails if no space becomes free within the stall timeout. That can happen when clients do not
 /// read their responses.
-async fn cover(node: &Node, reply: &mut Reply) -> Result<(), ConnectionError> {
+async fn reserve_response_memory(node: &Node, reply: &mut Reply) -> Result<(), ConnectionError> {
     let Reply::Ready(answer) = reply else { return Ok(()) };
     let stall = node.config.limits.stall;
-    let held = answer.held();
-    timeout(stall, node.memory.cover(&mut answer.share, held))
+    let bytes_in_memory = answer.bytes_in_memory();
+    timeout(stall, node.memory.grow_reservation(&mut answer.reservation, bytes_in_memory))
         .await
         .map_err(|_| ConnectionError::NoMemory(stall))
 }
@@ -335,11 +347,11 @@ fn policy(node: &Arc<Node>) -> FramePolicy {
 }
 
 async fn write_answers(
-    mut due: mpsc::Receiver<Reply>,
+    mut replies: mpsc::Receiver<Reply>,
     mut sink: Sink,
     rate: MinRate,
 ) -> Result<(), ConnectionError> {
-    while let Some(reply) = due.recv().await {
+    while let Some(reply) = replies.recv().await {
         let answer = match reply {
             Reply::Ready(answer) => answer,
             Reply::Later(answer) => answer.await,
@@ -348,7 +360,7 @@ async fn write_answers(
         };
         write(answer, &mut sink, rate.begin()).await?;
     }
-    part(&mut sink).await;
+    close_write_half(&mut sink).await;
     Ok(())
 }
 
@@ -376,7 +388,7 @@ async fn write_plain(
         if answer.is_sent() {
             return Ok(());
         }
-        rate.keep(writer.writable()).await??;
+        rate.enforce(writer.writable()).await??;
     }
 }
 
@@ -396,13 +408,13 @@ async fn write_encrypted<S: AsyncWrite + Unpin>(
     stream: &mut S,
     rate: MinRate,
 ) -> Result<(), ConnectionError> {
-    let Answer { parts, share } = answer;
+    let Answer { parts, reservation } = answer;
     for part in parts {
         match part {
             Part::Bytes(bytes) => write_bytes(bytes, stream, rate).await?,
             Part::Slice(mut slice) => {
                 while !slice.is_empty() {
-                    let taken = move || slice.take(PIECE).map(|piece| (piece, slice));
+                    let taken = move || slice.take(TLS_READ_BYTES).map(|piece| (piece, slice));
                     let (piece, rest) = blocking(taken).await.map_err(std::io::Error::other)?;
                     write_bytes(piece, stream, rate).await?;
                     slice = rest;
@@ -412,8 +424,8 @@ async fn write_encrypted<S: AsyncWrite + Unpin>(
     }
 
     // The TLS layer may still buffer the last bytes.
-    rate.keep(stream.flush()).await??;
-    drop(share);
+    rate.enforce(stream.flush()).await??;
+    drop(reservation);
     Ok(())
 }
 
@@ -424,7 +436,7 @@ async fn write_bytes<S: AsyncWrite + Unpin>(
 ) -> Result<(), ConnectionError> {
     counters::sent(bytes.len());
     while !bytes.is_empty() {
-        if rate.keep(stream.write_buf(&mut bytes)).await?? == 0 {
+        if rate.enforce(stream.write_buf(&mut bytes)).await?? == 0 {
             return Err(std::io::Error::from(std::io::ErrorKind::WriteZero).into());
         }
     }

@@ -21,7 +21,7 @@ pub(crate) async fn run(node: Arc<Node>, listener: TcpListener) {
         "Kafka",
         limit,
         per_address,
-        counters::turned_away,
+        counters::connection_rejected,
     );
     loop {
         tokio::select! {

@@ -21,7 +21,7 @@ use crate::node::Node;
 use crate::wire::answer::Answer;
 
 /// Maximum number of characters of a mechanism name that are logged.
-const LONGEST_SHOWN: usize = 40;
+const MAX_LOGGED_NAME_CHARS: usize = 40;
 
 /// The reason that a login failed, for the server's log.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -66,14 +66,15 @@ impl Authenticator {
     }
 
     /// Returns true if the next frame is a SASL message without a request header.
-    pub(super) fn takes_raw(&self) -> bool {
+    pub(super) fn expects_raw_frame(&self) -> bool {
         self.exchange.as_ref().is_some_and(|exchange| exchange.raw)
     }
 
     /// Returns true if a frame on an authenticated connection is part of a reauthentication.
-    pub(super) fn takes_again(&self, session: &Session, frame: &[u8]) -> bool {
-        let may = session.origin == Origin::Certificate || self.lifetime().is_some();
-        may && session.origin != Origin::Unlocked
+    pub(super) fn is_reauthentication(&self, session: &Session, frame: &[u8]) -> bool {
+        let may_log_in_again = session.origin == Origin::Certificate || self.lifetime().is_some();
+        may_log_in_again
+            && session.origin != Origin::Unlocked
             && Call::read(frame).is_ok_and(|call| {
                 matches!(call.api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
             })
@@ -81,12 +82,16 @@ impl Authenticator {
 
     /// Processes a frame during a login. Any request other than SASL or ApiVersions is an error
     /// that closes the connection.
-    pub(super) async fn take(&mut self, frame: Bytes) -> Result<LoginOutcome, RequestError> {
-        if self.takes_raw() {
+    pub(super) async fn process_frame(
+        &mut self,
+        frame: Bytes,
+    ) -> Result<LoginOutcome, RequestError> {
+        if self.expects_raw_frame() {
             return Ok(self.message(None, frame).await);
         }
 
         let call = Call::read(&frame)?;
+        // The second value is true once the handshake has selected a mechanism.
         match (call.api, self.exchange.is_some()) {
             (ApiKey::ApiVersions, false) => match dispatch::begin(&self.auth, frame).await? {
                 Reply::Ready(answer) => Ok(LoginOutcome::Answered(answer)),
@@ -107,12 +112,12 @@ impl Authenticator {
         let request: SaslHandshakeRequest = call.request(frame)?;
         let offered = self.offered();
         let chosen = offered.iter().find(|mechanism| mechanism.name() == request.mechanism);
-        let again = self.auth.session.origin == Origin::Login;
+        let is_logged_in = self.auth.session.origin == Origin::Login;
         let error_code = match chosen {
             None => ErrorCode::UNSUPPORTED_SASL_MECHANISM,
             // Reauthentication needs request headers to distinguish its messages from other
             // requests.
-            Some(_) if again && call.version == 0 => ErrorCode::ILLEGAL_SASL_STATE,
+            Some(_) if is_logged_in && call.version == 0 => ErrorCode::ILLEGAL_SASL_STATE,
             Some(_) => ErrorCode::NONE,
         };
 
@@ -129,7 +134,7 @@ impl Authenticator {
             }
             _ => {
                 // Truncate the name, because it is untrusted input that is logged.
-                let named = request.mechanism.chars().take(LONGEST_SHOWN).collect();
+                let named = request.mechanism.chars().take(MAX_LOGGED_NAME_CHARS).collect();
                 Ok(LoginOutcome::Failed(Some(answer), LoginError::Mechanism(named)))
             }
         }
@@ -141,9 +146,10 @@ impl Authenticator {
     /// clients, or if `plain_in_clear` is set.
     fn offered(&self) -> Vec<Mechanism> {
         let sasl = &self.auth.node.config.sasl;
-        let safe = self.is_tls || sasl.plain_in_clear || self.auth.session.peer.ip().is_loopback();
+        let allows_plain =
+            self.is_tls || sasl.plain_in_clear || self.auth.session.peer.ip().is_loopback();
         let mut mechanisms = sasl.mechanisms.clone();
-        mechanisms.retain(|mechanism| safe || *mechanism != Mechanism::Plain);
+        mechanisms.retain(|mechanism| allows_plain || *mechanism != Mechanism::Plain);
         mechanisms
     }
 
@@ -161,7 +167,7 @@ impl Authenticator {
         let node = Arc::clone(&self.auth.node);
         // Check the throttle while holding the permit, so that concurrent password guesses are
         // counted one by one.
-        let _turn = turn(&node, &login).await;
+        let _permit = acquire_hash_permit(&node, &login).await;
         let attempts = node.config.access.attempts();
         let peer = self.auth.session.peer.ip();
         if !attempts.may_try(peer, Instant::now()) {
@@ -214,7 +220,7 @@ impl Authenticator {
 
 /// Acquires a semaphore permit if the next login step hashes a password. Hashing takes
 /// milliseconds, so the number of concurrent hashes is limited.
-async fn turn<'a>(node: &'a Node, login: &Login) -> Option<SemaphorePermit<'a>> {
+async fn acquire_hash_permit<'a>(node: &'a Node, login: &Login) -> Option<SemaphorePermit<'a>> {
     if !login.is_slow() {
         return None;
     }

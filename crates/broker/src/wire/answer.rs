@@ -6,7 +6,7 @@ use bytes::Bytes;
 use highwater_log::Slice;
 use highwater_protocol::Gap;
 
-use super::memory_pool::Share;
+use super::memory_pool::MemoryReservation;
 
 /// A response in wire format, including its length prefix.
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub(crate) struct Answer {
     pub(crate) parts: VecDeque<Part>,
     /// The response's reservation in the shared memory pool, kept until the response has been
     /// written.
-    pub(crate) share: Share,
+    pub(crate) reservation: MemoryReservation,
 }
 
 /// A part of a response.
@@ -30,7 +30,7 @@ pub(crate) enum Part {
 impl Answer {
     /// Builds a response from `encoded`, inserting ranges of log files (`slices`) at the `gaps`
     /// that the encoder left for record batches.
-    pub(crate) fn around(mut encoded: Bytes, gaps: &[Gap], slices: Vec<Vec<Slice>>) -> Self {
+    pub(crate) fn with_slices(mut encoded: Bytes, gaps: &[Gap], slices: Vec<Vec<Slice>>) -> Self {
         let mut parts = VecDeque::new();
         let mut taken = 0;
         for (gap, slices) in gaps.iter().zip(slices) {
@@ -39,17 +39,17 @@ impl Answer {
             taken = gap.at;
         }
         parts.push_back(Part::Bytes(encoded));
-        Self { parts, share: Share::default() }
+        Self { parts, reservation: MemoryReservation::default() }
     }
 
     /// Returns the number of the response's bytes that are in memory, excluding records that are
     /// sent from log files.
-    pub(crate) fn held(&self) -> usize {
-        let held = |part: &Part| match part {
+    pub(crate) fn bytes_in_memory(&self) -> usize {
+        let bytes_in_memory = |part: &Part| match part {
             Part::Bytes(bytes) => bytes.len(),
             Part::Slice(_) => 0,
         };
-        self.parts.iter().map(held).sum()
+        self.parts.iter().map(bytes_in_memory).sum()
     }
 
     /// Returns the number of unsent bytes, including records that are sent from log files.
@@ -75,6 +75,9 @@ impl Answer {
 
 impl From<Bytes> for Answer {
     fn from(bytes: Bytes) -> Self {
-        Self { parts: VecDeque::from([Part::Bytes(bytes)]), share: Share::default() }
+        Self {
+            parts: VecDeque::from([Part::Bytes(bytes)]),
+            reservation: MemoryReservation::default(),
+        }
     }
 }

@@ -6,16 +6,16 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::timeout;
 
-use super::memory_pool::{MemoryPool, Share};
+use super::memory_pool::{MemoryPool, MemoryReservation};
 use super::min_rate::{MinRate, TooSlow};
 
 /// Size in bytes of a frame's length prefix.
-const LENGTH: usize = 4;
+const PREFIX_BYTES: usize = 4;
 /// Minimum request size in bytes: API key, API version and correlation id.
-const SHORTEST: usize = 8;
+const MIN_REQUEST_BYTES: usize = 8;
 /// The size in bytes of the first read of each request. An idle connection uses no more buffer
 /// space than this.
-const FIRST: usize = 512;
+const FIRST_READ_BYTES: usize = 512;
 /// The largest step, in bytes, by which a read buffer grows while it is smaller than this size. A
 /// larger buffer doubles instead.
 const CHUNK: usize = 16 << 10;
@@ -29,7 +29,7 @@ pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
     /// The request's reservation in the shared memory pool, kept until the request has been
     /// started.
-    pub(crate) share: Share,
+    pub(crate) reservation: MemoryReservation,
 }
 
 /// An error that prevents further frames from being read.
@@ -71,12 +71,12 @@ pub(crate) struct FrameReader<R> {
     pool: MemoryPool,
     /// The previous frame's length, capped at `MAX_PREALLOCATION`. The buffer may grow by this much
     /// at once, because the peer has already sent a frame of that size.
-    proven: usize,
+    previous_length: usize,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(crate) fn new(source: R, pool: MemoryPool) -> Self {
-        Self { source, buffer: BytesMut::new(), pool, proven: 0 }
+        Self { source, buffer: BytesMut::new(), pool, previous_length: 0 }
     }
 
     /// Reads the next frame. Returns None if the peer closes the connection between frames.
@@ -84,16 +84,19 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if !self.begin(policy).await? {
             return Ok(None);
         }
-        let mut share = Share::default();
+        let mut reservation = MemoryReservation::default();
         let mut rate = policy.rate.begin();
-        self.fill(LENGTH, &mut share, rate).await?;
-        let length = promised_length(&self.buffer)?;
-        self.fill(LENGTH + SHORTEST, &mut share, rate).await?;
+        self.fill(PREFIX_BYTES, &mut reservation, rate).await?;
+        let length = declared_length(&self.buffer)?;
+
+        // The size limit depends on the API key and version, so read them before the rest.
+        self.fill(PREFIX_BYTES + MIN_REQUEST_BYTES, &mut reservation, rate).await?;
         check_length(length, &self.buffer, policy)?;
+
         rate.allow(length);
-        self.fill(LENGTH + length, &mut share, rate).await?;
-        self.proven = length.min(MAX_PREALLOCATION);
-        Ok(Some(self.take(length, share)))
+        self.fill(PREFIX_BYTES + length, &mut reservation, rate).await?;
+        self.previous_length = length.min(MAX_PREALLOCATION);
+        Ok(Some(self.take(length, reservation)))
     }
 
     /// Reads the next frame of at most `limit` bytes, without expecting a request header.
@@ -105,28 +108,29 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if !self.begin(policy).await? {
             return Ok(None);
         }
-        let mut share = Share::default();
+        let mut reservation = MemoryReservation::default();
         let rate = policy.rate.begin();
-        self.fill(LENGTH, &mut share, rate).await?;
-        let promised = self.buffer.first_chunk().map_or(0, |length| i32::from_be_bytes(*length));
-        let length = usize::try_from(promised)
+        self.fill(PREFIX_BYTES, &mut reservation, rate).await?;
+        let declared = self.buffer.first_chunk().map_or(0, |length| i32::from_be_bytes(*length));
+        let length = usize::try_from(declared)
             .ok()
             .filter(|length| *length <= limit)
-            .ok_or(FrameError::Length(promised))?;
-        self.fill(LENGTH + length, &mut share, rate).await?;
-        Ok(Some(self.take(length, share)))
+            .ok_or(FrameError::Length(declared))?;
+        self.fill(PREFIX_BYTES + length, &mut reservation, rate).await?;
+        Ok(Some(self.take(length, reservation)))
     }
 
     /// Removes a complete frame from the read buffer.
     ///
     /// The frame becomes the only owner of its memory, so that the log can update a record batch's
     /// header without copying the batch.
-    fn take(&mut self, length: usize, share: Share) -> Frame {
-        let mut bytes = self.buffer.split_to(LENGTH + length).freeze();
+    fn take(&mut self, length: usize, reservation: MemoryReservation) -> Frame {
+        let mut bytes = self.buffer.split_to(PREFIX_BYTES + length).freeze();
+        // Copy the read-ahead bytes, so that they no longer share the frame's allocation.
         if self.buffer.len() < length {
             self.buffer = BytesMut::from(&*self.buffer);
         }
-        Frame { bytes: bytes.split_off(LENGTH), share }
+        Frame { bytes: bytes.split_off(PREFIX_BYTES), reservation }
     }
 
     /// Waits for the first byte of a frame. Returns false if the peer closes the connection first.
@@ -136,9 +140,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
         // The remainder of the previous buffer would keep its whole allocation alive.
         self.buffer = BytesMut::new();
-        let mut first = [0; FIRST];
+        let mut first = [0; FIRST_READ_BYTES];
         let read = timeout(policy.idle, self.source.read(&mut first)).await;
-        let read = ended(read.map_err(|_| FrameError::Idle(policy.idle))?)?;
+        let read = ignore_unexpected_eof(read.map_err(|_| FrameError::Idle(policy.idle))?)?;
         self.buffer.extend_from_slice(first.get(..read).unwrap_or_default());
         Ok(read > 0)
     }
@@ -147,15 +151,16 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     async fn fill(
         &mut self,
         target: usize,
-        share: &mut Share,
+        reservation: &mut MemoryReservation,
         rate: MinRate,
     ) -> Result<(), FrameError> {
         while self.buffer.len() < target {
-            let room = (target - self.buffer.len()).min(growth(self.buffer.len().max(self.proven)));
-            timeout(rate.stall, self.pool.cover(share, self.buffer.len() + room))
+            let room = (target - self.buffer.len())
+                .min(growth(self.buffer.len().max(self.previous_length)));
+            timeout(rate.stall, self.pool.grow_reservation(reservation, self.buffer.len() + room))
                 .await
                 .map_err(|_| FrameError::NoMemory(rate.stall))?;
-            if rate.keep(self.read_some(room)).await?? == 0 {
+            if rate.enforce(self.read_some(room)).await?? == 0 {
                 return Err(FrameError::Cut);
             }
         }
@@ -164,15 +169,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     async fn read_some(&mut self, room: usize) -> std::io::Result<usize> {
         // `reserve` may double the buffer, so call it only when little capacity is left.
-        if self.buffer.capacity() - self.buffer.len() < room.min(FIRST / 2) {
+        if self.buffer.capacity() - self.buffer.len() < room.min(FIRST_READ_BYTES / 2) {
             self.buffer.reserve(room);
         }
-        ended(self.source.read_buf(&mut self.buffer).await)
+        ignore_unexpected_eof(self.source.read_buf(&mut self.buffer).await)
     }
 
     /// Waits until the peer closes the connection, reading ahead up to `CHUNK` bytes. A read error
     /// counts as a close.
-    pub(crate) async fn gone(&mut self) {
+    pub(crate) async fn wait_for_disconnect(&mut self) {
         while self.buffer.len() < CHUNK {
             match self.read_some(CHUNK).await {
                 Ok(0) | Err(_) => return,
@@ -188,28 +193,28 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 /// Java clients disconnect without sending the TLS `close_notify` alert, and rustls reports that as
 /// `UnexpectedEof`. Ignoring the error is safe, because a truncated frame is detected by its length
 /// prefix.
-fn ended(read: std::io::Result<usize>) -> std::io::Result<usize> {
+fn ignore_unexpected_eof(read: std::io::Result<usize>) -> std::io::Result<usize> {
     match read {
         Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(0),
         read => read,
     }
 }
 
-/// Returns the number of bytes by which the read buffer may grow after `came` bytes were received.
+/// Returns the number of bytes by which the read buffer may grow after `received` bytes were received.
 ///
-/// A small buffer grows by eight times `came`, but by at least `FIRST` and at most `CHUNK` bytes. A
+/// A small buffer grows by eight times `received`, but by at least `FIRST_READ_BYTES` and at most `CHUNK` bytes. A
 /// large buffer doubles, which keeps the cost of copying linear.
-fn growth(came: usize) -> usize {
-    came.max(came.saturating_mul(8).clamp(FIRST, CHUNK))
+fn growth(received: usize) -> usize {
+    received.max(received.saturating_mul(8).clamp(FIRST_READ_BYTES, CHUNK))
 }
 
 /// Returns the declared length of the frame at the start of `buffer`.
-fn promised_length(buffer: &[u8]) -> Result<usize, FrameError> {
-    let promised = buffer.first_chunk().map_or(0, |length| i32::from_be_bytes(*length));
-    usize::try_from(promised)
+fn declared_length(buffer: &[u8]) -> Result<usize, FrameError> {
+    let declared = buffer.first_chunk().map_or(0, |length| i32::from_be_bytes(*length));
+    usize::try_from(declared)
         .ok()
-        .filter(|length| *length >= SHORTEST)
-        .ok_or(FrameError::Length(promised))
+        .filter(|length| *length >= MIN_REQUEST_BYTES)
+        .ok_or(FrameError::Length(declared))
 }
 
 /// Checks a frame's length against the limit for its API key and version.
@@ -322,7 +327,7 @@ mod tests {
         near.write_all(&[0; 100]).await.unwrap();
         let error = frames.next(&policy()).await.unwrap_err();
         assert!(matches!(error, FrameError::Slow(TooSlow::Stalled(_))), "{error}");
-        assert!(frames.buffer.capacity() <= 2 * FIRST, "{}", frames.buffer.capacity());
+        assert!(frames.buffer.capacity() <= 2 * FIRST_READ_BYTES, "{}", frames.buffer.capacity());
     }
 
     #[tokio::test(start_paused = true)]

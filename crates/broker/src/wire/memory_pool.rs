@@ -14,28 +14,28 @@ pub(crate) struct MemoryPool(Arc<Semaphore>);
 
 /// A reservation in a [`MemoryPool`], released on drop.
 #[derive(Debug, Default)]
-pub(crate) struct Share(Option<OwnedSemaphorePermit>);
+pub(crate) struct MemoryReservation(Option<OwnedSemaphorePermit>);
 
 impl MemoryPool {
     pub(crate) fn new(bytes: usize) -> Self {
         Self(Arc::new(Semaphore::new((bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS))))
     }
 
-    /// Increases the reservation `share` to a total of `bytes`, waiting until the pool has enough
+    /// Increases the reservation `reservation` to a total of `bytes`, waiting until the pool has enough
     /// free memory.
-    pub(crate) async fn cover(&self, share: &mut Share, bytes: usize) {
-        let missing = (bytes / UNIT).saturating_sub(share.units());
+    pub(crate) async fn grow_reservation(&self, reservation: &mut MemoryReservation, bytes: usize) {
+        let missing = (bytes / UNIT).saturating_sub(reservation.units());
         if missing == 0 {
             return;
         }
         let wanted = u32::try_from(missing).unwrap_or(u32::MAX);
         if let Ok(permit) = Arc::clone(&self.0).acquire_many_owned(wanted).await {
-            share.add(permit);
+            reservation.add(permit);
         }
     }
 }
 
-impl Share {
+impl MemoryReservation {
     fn units(&self) -> usize {
         self.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
     }
@@ -55,19 +55,19 @@ mod tests {
     #[tokio::test]
     async fn dropped_share_releases_its_memory() {
         let pool = MemoryPool::new(4 * UNIT);
-        let mut share = Share::default();
-        pool.cover(&mut share, UNIT).await;
-        pool.cover(&mut share, 3 * UNIT).await;
+        let mut reservation = MemoryReservation::default();
+        pool.grow_reservation(&mut reservation, UNIT).await;
+        pool.grow_reservation(&mut reservation, 3 * UNIT).await;
         assert_eq!(pool.0.available_permits(), 1);
-        drop(share);
+        drop(reservation);
         assert_eq!(pool.0.available_permits(), 4);
     }
 
     #[tokio::test]
     async fn amounts_below_one_unit_are_not_counted() {
         let pool = MemoryPool::new(UNIT);
-        let mut share = Share::default();
-        pool.cover(&mut share, UNIT - 1).await;
-        assert_eq!(share.units(), 0);
+        let mut reservation = MemoryReservation::default();
+        pool.grow_reservation(&mut reservation, UNIT - 1).await;
+        assert_eq!(reservation.units(), 0);
     }
 }

@@ -43,7 +43,7 @@ impl MinRate {
 
     /// Awaits one read or write. Fails with `TooSlow` if the stall timeout or the transfer's
     /// deadline expires first.
-    pub(crate) async fn keep<T>(self, step: impl Future<Output = T>) -> Result<T, TooSlow> {
+    pub(crate) async fn enforce<T>(self, step: impl Future<Output = T>) -> Result<T, TooSlow> {
         let step = timeout(self.stall, step);
         let done = match self.deadline {
             None => step.await,

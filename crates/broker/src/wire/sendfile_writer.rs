@@ -37,7 +37,7 @@ impl SendfileWriter {
     /// # Errors
     /// Fails on a file or socket error.
     pub(crate) fn send(&self, answer: &mut Answer) -> io::Result<()> {
-        let due = answer.len();
+        let unsent_before = answer.len();
         // Cork the socket so that headers share a packet with the records that follow.
         let corked = answer.has_slices();
         if corked {
@@ -47,7 +47,7 @@ impl SendfileWriter {
         if corked {
             set_tcp_cork(self.stream(), false)?;
         }
-        counters::sent(due - answer.len());
+        counters::sent(unsent_before - answer.len());
         outcome
     }
 

@@ -14,8 +14,9 @@ const TRANSACTION_FEATURE: &str = "transaction.version";
 const TRANSACTION_LEVEL: i16 = 2;
 
 pub(crate) fn answer(version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
-    let named = is_name(&request.client_software_name) && is_name(&request.client_software_version);
-    if version >= NAMED_SINCE && !named {
+    let has_valid_software = is_valid_software_name(&request.client_software_name)
+        && is_valid_software_name(&request.client_software_version);
+    if version >= NAMED_SINCE && !has_valid_software {
         return ApiVersionsResponse {
             error_code: ErrorCode::INVALID_REQUEST,
             ..Default::default()
@@ -23,7 +24,7 @@ pub(crate) fn answer(version: i16, request: &ApiVersionsRequest) -> ApiVersionsR
     }
 
     ApiVersionsResponse {
-        api_keys: offered(),
+        api_keys: supported_apis(),
         supported_features: vec![SupportedFeatureKey {
             name: TRANSACTION_FEATURE.to_owned(),
             min_version: TRANSACTION_LEVEL,
@@ -44,12 +45,12 @@ pub(crate) fn answer(version: i16, request: &ApiVersionsRequest) -> ApiVersionsR
 pub(crate) fn unsupported() -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code: ErrorCode::UNSUPPORTED_VERSION,
-        api_keys: offered(),
+        api_keys: supported_apis(),
         ..Default::default()
     }
 }
 
-fn offered() -> Vec<ApiVersion> {
+fn supported_apis() -> Vec<ApiVersion> {
     let entry = |api: &ApiKey| ApiVersion {
         api_key: *api as i16,
         min_version: *api.advertised().start(),
@@ -60,12 +61,12 @@ fn offered() -> Vec<ApiVersion> {
 
 /// Returns true if `text` consists of letters, digits, hyphens and dots, and starts and ends with a
 /// letter or digit (KIP-511).
-fn is_name(text: &str) -> bool {
-    let inside = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
+fn is_valid_software_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     let (Some(first), Some(last)) = (text.bytes().next(), text.bytes().last()) else {
         return false;
     };
-    first.is_ascii_alphanumeric() && last.is_ascii_alphanumeric() && text.bytes().all(inside)
+    first.is_ascii_alphanumeric() && last.is_ascii_alphanumeric() && text.bytes().all(is_allowed)
 }
 
 #[cfg(test)]
@@ -99,10 +100,10 @@ mod tests {
     #[test]
     fn client_software_names_are_validated() {
         for good in ["a", "librdkafka", "apache-kafka-java", "2.16.1", "v1.0-rc.1"] {
-            assert!(is_name(good), "{good}");
+            assert!(is_valid_software_name(good), "{good}");
         }
         for bad in ["", "-a", "a-", ".1", "a b", "ä", "a\n"] {
-            assert!(!is_name(bad), "{bad}");
+            assert!(!is_valid_software_name(bad), "{bad}");
         }
     }
 }

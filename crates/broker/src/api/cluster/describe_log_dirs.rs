@@ -17,12 +17,16 @@ pub(crate) async fn answer(
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     let node = Arc::clone(node);
-    let folder = blocking(move || folder(&node, request.topics)).await;
-    DescribeLogDirsResponse { results: vec![folder], ..Default::default() }
+    let log_dir = blocking(move || describe_log_dir(&node, request.topics)).await;
+    DescribeLogDirsResponse { results: vec![log_dir], ..Default::default() }
 }
 
 /// Describes the single log directory. Unknown partitions are omitted, as in Kafka.
-fn folder(node: &Node, asked: Option<Vec<DescribableLogDirTopic>>) -> DescribeLogDirsResult {
+fn describe_log_dir(
+    node: &Node,
+    asked: Option<Vec<DescribableLogDirTopic>>,
+) -> DescribeLogDirsResult {
+    // A null list means all partitions.
     let asked: Vec<(String, Vec<i32>)> = match asked {
         None => {
             let topics = node.log.topics().into_iter();
@@ -30,10 +34,11 @@ fn folder(node: &Node, asked: Option<Vec<DescribableLogDirTopic>>) -> DescribeLo
         }
         Some(topics) => topics.into_iter().map(|topic| (topic.topic, topic.partitions)).collect(),
     };
+
     let mut topics: BTreeMap<String, BTreeMap<i32, DescribeLogDirsPartition>> = BTreeMap::new();
     for (name, indexes) in asked {
         for index in indexes {
-            if let Some(partition) = partition(node, &name, index) {
+            if let Some(partition) = describe_partition(node, &name, index) {
                 topics.entry(name.clone()).or_default().insert(index, partition);
             }
         }
@@ -43,14 +48,14 @@ fn folder(node: &Node, asked: Option<Vec<DescribableLogDirTopic>>) -> DescribeLo
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     DescribeLogDirsResult {
         log_dir: node.log.dir().to_string_lossy().into_owned(),
-        topics: topics.into_iter().map(topic).collect(),
+        topics: topics.into_iter().map(topic_entry).collect(),
         total_bytes: volume.map_or(-1, |volume| bytes(volume.total)),
         usable_bytes: volume.map_or(-1, |volume| bytes(volume.free)),
         ..Default::default()
     }
 }
 
-fn topic(
+fn topic_entry(
     (name, partitions): (String, BTreeMap<i32, DescribeLogDirsPartition>),
 ) -> DescribeLogDirsTopic {
     DescribeLogDirsTopic { name, partitions: partitions.into_values().collect() }
@@ -58,7 +63,7 @@ fn topic(
 
 /// Returns a partition's entry, with its size, for a DescribeLogDirs response. Returns `None` if
 /// the partition does not exist or could not be opened.
-fn partition(node: &Node, topic: &str, index: i32) -> Option<DescribeLogDirsPartition> {
+fn describe_partition(node: &Node, topic: &str, index: i32) -> Option<DescribeLogDirsPartition> {
     let partition = node.log.partition(topic, index)?;
     let state = partition.watermarks_now().state;
     matches!(state, PartitionState::Online | PartitionState::Poisoned).then(|| {

@@ -2,7 +2,7 @@
 
 use highwater_protocol::{Coordinator, ErrorCode, FindCoordinatorRequest, FindCoordinatorResponse};
 
-use crate::dedup_names::once;
+use crate::dedup_names::dedup_by_key;
 use crate::node::Node;
 
 /// The first FindCoordinator version that can look up several groups or transactional ids in one
@@ -11,6 +11,7 @@ const BATCHED_SINCE: i16 = 4;
 
 /// The FindCoordinator key type for a group id.
 const GROUP: i8 = 0;
+/// The FindCoordinator key type for a transactional id.
 pub(crate) const TRANSACTION: i8 = 1;
 
 pub(crate) fn answer(
@@ -21,7 +22,7 @@ pub(crate) fn answer(
     let key_type = request.key_type;
     if version >= BATCHED_SINCE {
         let mut keys = request.coordinator_keys;
-        once(&mut keys, String::clone);
+        dedup_by_key(&mut keys, String::clone);
         let found = keys.into_iter().map(|key| find(node, key_type, key));
         return FindCoordinatorResponse { coordinators: found.collect(), ..Default::default() };
     }

@@ -13,11 +13,13 @@ pub(crate) fn begin(
     request: DeleteGroupsRequest,
 ) -> impl Future<Output = DeleteGroupsResponse> + Send + use<> {
     let groups = node.coordinator.groups();
-    let going = request.groups_names.into_iter();
-    let going: Vec<_> = going.map(|group_id| (group_id.clone(), groups.delete(group_id))).collect();
+    // Start all deletions now. The future only waits for them.
+    let group_ids = request.groups_names.into_iter();
+    let deletions: Vec<_> =
+        group_ids.map(|group_id| (group_id.clone(), groups.delete(group_id))).collect();
     async move {
-        let mut results = Vec::with_capacity(going.len());
-        for (group_id, waiting) in going {
+        let mut results = Vec::with_capacity(deletions.len());
+        for (group_id, waiting) in deletions {
             let deleted = waiting.answer().await;
             let error_code = deleted.unwrap_or(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             results.push(DeletableGroupResult { group_id, error_code });

@@ -2,7 +2,7 @@
 
 use highwater_protocol::{DescribeGroupsRequest, DescribeGroupsResponse};
 
-use crate::dedup_names::once;
+use crate::dedup_names::dedup_by_key;
 use crate::node::Node;
 
 pub(crate) fn answer(
@@ -12,7 +12,7 @@ pub(crate) fn answer(
 ) -> DescribeGroupsResponse {
     let groups = node.coordinator.groups();
     let mut ids = request.groups;
-    once(&mut ids, String::clone);
+    dedup_by_key(&mut ids, String::clone);
     let groups = ids.into_iter().map(|group_id| groups.describe(version, group_id));
     DescribeGroupsResponse { groups: groups.collect(), ..Default::default() }
 }

@@ -16,6 +16,8 @@ pub(crate) fn answer(
     if version >= BATCHED_SINCE {
         return groups.leave(request);
     }
+
+    // Treat an older request as a batch of one member, and report that member's error at the top level.
     let member_id = std::mem::take(&mut request.member_id);
     request.members = vec![MemberIdentity { member_id, ..Default::default() }];
     let mut answer = groups.leave(request);

@@ -16,10 +16,10 @@ pub(crate) fn begin(
 ) -> impl Future<Output = OffsetCommitResponse> + Send + use<> {
     let asked = request.topics.clone();
     let waiting = node.coordinator.groups().commit(version, request);
-    async move { waiting.answer().await.unwrap_or_else(|| stopped(asked)) }
+    async move { waiting.answer().await.unwrap_or_else(|| coordinator_unavailable(asked)) }
 }
 
-fn stopped(topics: Vec<OffsetCommitRequestTopic>) -> OffsetCommitResponse {
+fn coordinator_unavailable(topics: Vec<OffsetCommitRequestTopic>) -> OffsetCommitResponse {
     let error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE;
     let topics = topics.into_iter().map(|topic| not_committed(topic, error_code)).collect();
     OffsetCommitResponse { topics, ..Default::default() }

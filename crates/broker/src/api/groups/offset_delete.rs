@@ -12,6 +12,6 @@ pub(crate) fn begin(
 ) -> impl Future<Output = OffsetDeleteResponse> + Send + use<> {
     let waiting = node.coordinator.groups().delete_offsets(request);
     let error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-    let stopped = OffsetDeleteResponse { error_code, ..Default::default() };
-    async move { waiting.answer().await.unwrap_or(stopped) }
+    let response_if_stopped = OffsetDeleteResponse { error_code, ..Default::default() };
+    async move { waiting.answer().await.unwrap_or(response_if_stopped) }
 }

@@ -8,7 +8,7 @@ use crate::node::Node;
 /// The first OffsetFetch version that can query several groups in one request.
 const BATCHED_SINCE: i16 = 8;
 /// The first OffsetFetch version whose response has an error code for the whole group.
-const HAS_GROUP_ERROR: i16 = 2;
+const GROUP_ERROR_SINCE: i16 = 2;
 
 pub(crate) fn answer(
     node: &Node,
@@ -27,9 +27,10 @@ pub(crate) fn answer(
     let asked = OffsetFetchRequestGroup { group_id, topics, ..Default::default() };
     let found = groups.fetch(asked.clone(), require_stable);
     let error_code = found.error_code;
-    let topics = if error_code.is_ok() || version >= HAS_GROUP_ERROR {
+    let topics = if error_code.is_ok() || version >= GROUP_ERROR_SINCE {
         found.topics
     } else {
+        // These versions can report the group's error only by repeating it for each partition.
         let topics = asked.topics.into_iter().flatten();
         topics.map(|topic| not_fetched(topic, error_code)).collect()
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_protocol::{ErrorCode, SyncGroupRequest, SyncGroupResponse};
 
-use crate::api::delayed::awaited;
+use crate::api::delayed::answer_unless_stopped;
 use crate::node::Node;
 
 pub(crate) fn begin(
@@ -13,7 +13,7 @@ pub(crate) fn begin(
     request: SyncGroupRequest,
 ) -> impl Future<Output = SyncGroupResponse> + Send + use<> {
     let error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-    let stopped = SyncGroupResponse { error_code, ..Default::default() };
+    let response_if_stopped = SyncGroupResponse { error_code, ..Default::default() };
     let waiting = node.coordinator.groups().sync(version, request);
-    awaited(Arc::clone(node), waiting, stopped)
+    answer_unless_stopped(Arc::clone(node), waiting, response_if_stopped)
 }

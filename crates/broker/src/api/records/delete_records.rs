@@ -17,14 +17,15 @@ pub(crate) async fn answer(
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let node = Arc::clone(node);
-    let topics =
-        blocking(move || request.topics.into_iter().map(|topic| of_topic(&node, topic)).collect());
+    let topics = blocking(move || {
+        request.topics.into_iter().map(|topic| delete_in_topic(&node, topic)).collect()
+    });
     DeleteRecordsResponse { topics: topics.await, ..Default::default() }
 }
 
-fn of_topic(node: &Node, asked: DeleteRecordsTopic) -> DeleteRecordsTopicResult {
+fn delete_in_topic(node: &Node, asked: DeleteRecordsTopic) -> DeleteRecordsTopicResult {
     let partitions = asked.partitions.iter().map(|partition| {
-        let deleted = of_partition(node, &asked.name, partition);
+        let deleted = delete_in_partition(node, &asked.name, partition);
         DeleteRecordsPartitionResult {
             partition_index: partition.partition_index,
             low_watermark: *deleted.as_ref().unwrap_or(&-1),
@@ -34,7 +35,12 @@ fn of_topic(node: &Node, asked: DeleteRecordsTopic) -> DeleteRecordsTopicResult 
     DeleteRecordsTopicResult { partitions: partitions.collect(), name: asked.name }
 }
 
-fn of_partition(node: &Node, topic: &str, asked: &DeleteRecordsPartition) -> Result<i64, ApiError> {
+/// Deletes the records before the requested offset, and returns the new log start offset.
+fn delete_in_partition(
+    node: &Node,
+    topic: &str,
+    asked: &DeleteRecordsPartition,
+) -> Result<i64, ApiError> {
     let partition = node.partition(topic, asked.partition_index)?;
     check_not_internal(topic)?;
     if !partition.config().cleanup.delete {
@@ -42,6 +48,7 @@ fn of_partition(node: &Node, topic: &str, asked: &DeleteRecordsPartition) -> Res
             "cannot delete records from a topic whose cleanup.policy does not include delete";
         return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, text));
     }
+    // -1 means the high watermark.
     if asked.offset < -1 {
         let text = format!("{} is not a valid offset", asked.offset);
         return Err(ApiError::new(ErrorCode::OFFSET_OUT_OF_RANGE, text));

@@ -48,12 +48,12 @@ async fn answer(
         return Ok(call.answer(&response));
     }
 
-    let deadline = Instant::now() + patience(&node, request.max_wait_ms);
-    let mut query = Query::begin(&node, &request, (call, refused));
+    let deadline = Instant::now() + max_wait(&node, request.max_wait_ms);
+    let mut query = PendingFetch::begin(&node, &request, (call, refused));
     loop {
         query = match query.advance(writer.clone()).await? {
-            Advanced::Answered(answer) => return Ok(answer),
-            Advanced::TooLittle(query) => query,
+            FetchAttempt::Answered(answer) => return Ok(answer),
+            FetchAttempt::TooLittle(query) => query,
         };
         tokio::select! {
             () = node.stopped() => break,
@@ -64,35 +64,35 @@ async fn answer(
     Ok(query.into_answer())
 }
 
-fn patience(node: &Node, max_wait_ms: i32) -> Duration {
-    let asked = Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
-    asked.min(node.config.limits.fetch_wait)
+fn max_wait(node: &Node, max_wait_ms: i32) -> Duration {
+    let requested = Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
+    requested.min(node.config.limits.fetch_wait)
 }
 
 /// A Fetch request in progress.
-struct Query {
+struct PendingFetch {
     visible: Visible,
     /// Minimum number of bytes to wait for (`min_bytes`).
-    least: usize,
+    min_bytes: usize,
     /// Maximum number of bytes across all partitions.
-    most: usize,
+    max_bytes: usize,
     topics: Vec<(String, Vec<PartitionFetch>)>,
     /// The request's header fields, and the errors to add to the response for topics that the
     /// client may not read.
-    asked: (Call, DeniedParts<FetchResponse>),
+    reply_to: (Call, DeniedParts<FetchResponse>),
 }
 
 /// The result of one attempt to complete a Fetch.
-enum Advanced {
+enum FetchAttempt {
     Answered(Answer),
-    TooLittle(Query),
+    TooLittle(PendingFetch),
 }
 
-impl Query {
+impl PendingFetch {
     fn begin(
         node: &Node,
         request: &FetchRequest,
-        asked: (Call, DeniedParts<FetchResponse>),
+        reply_to: (Call, DeniedParts<FetchResponse>),
     ) -> Self {
         let of_topic = |topic: &highwater_protocol::FetchTopic| {
             let begin = |partition| PartitionFetch::begin(node, &topic.topic, partition);
@@ -100,15 +100,16 @@ impl Query {
         };
         Self {
             visible: match request.isolation_level {
+                // 1 is `read_committed`.
                 1 => Visible::LastStable,
                 _ => Visible::HighWatermark,
             },
-            least: usize::try_from(request.min_bytes).unwrap_or(0),
-            most: usize::try_from(request.max_bytes)
+            min_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
+            max_bytes: usize::try_from(request.max_bytes)
                 .unwrap_or(0)
                 .min(node.config.limits.fetch_bytes),
             topics: request.topics.iter().map(of_topic).collect(),
-            asked,
+            reply_to,
         }
     }
 
@@ -120,12 +121,13 @@ impl Query {
         self.fetches().map(PartitionFetch::bytes).sum()
     }
 
-    fn is_behind(&self) -> bool {
-        self.fetches().any(|fetch| fetch.is_behind(self.visible))
+    fn has_unread(&self) -> bool {
+        self.fetches().any(|fetch| fetch.has_unread(self.visible))
     }
 
-    async fn advance(self, writer: Option<SendfileWriter>) -> io::Result<Advanced> {
-        if !self.is_behind() {
+    /// Tries to complete the Fetch. Uses a blocking thread only if there are records to look up.
+    async fn advance(self, writer: Option<SendfileWriter>) -> io::Result<FetchAttempt> {
+        if !self.has_unread() {
             return self.find_and_send(None);
         }
         blocking(move || self.find_and_send(writer)).await
@@ -134,18 +136,18 @@ impl Query {
     /// Looks for records. If the Fetch can then be answered, sends as much of the response as
     /// `writer` accepts.
     ///
-    /// Blocks on disk I/O if a partition [has unread records](Self::is_behind).
-    fn find_and_send(mut self, writer: Option<SendfileWriter>) -> io::Result<Advanced> {
+    /// Blocks on disk I/O if a partition [has unread records](Self::has_unread).
+    fn find_and_send(mut self, writer: Option<SendfileWriter>) -> io::Result<FetchAttempt> {
         // A slice never crosses a segment boundary, so one pass may not be enough.
-        while self.find() > 0 && !self.is_answered() && self.is_behind() {}
-        if !self.is_answered() {
-            return Ok(Advanced::TooLittle(self));
+        while self.find() > 0 && !self.must_respond() && self.has_unread() {}
+        if !self.must_respond() {
+            return Ok(FetchAttempt::TooLittle(self));
         }
         let mut answer = self.into_answer();
         if let Some(writer) = writer {
             writer.send(&mut answer)?;
         }
-        Ok(Advanced::Answered(answer))
+        Ok(FetchAttempt::Answered(answer))
     }
 
     /// Looks for more records in every partition. Returns the number of additional bytes found.
@@ -153,20 +155,20 @@ impl Query {
         let before = self.bytes();
         let mut taken = before;
         let visible = self.visible;
-        let most = self.most;
+        let max_bytes = self.max_bytes;
         for fetch in self.topics.iter_mut().flat_map(|(_, fetches)| fetches) {
-            let terms =
-                FetchBudget { visible, room: most.saturating_sub(taken), first: taken == 0 };
-            taken += fetch.advance(terms);
+            let budget =
+                FetchBudget { visible, room: max_bytes.saturating_sub(taken), first: taken == 0 };
+            taken += fetch.advance(budget);
         }
         taken - before
     }
 
     /// Returns true if the Fetch must be answered now. That is the case if enough bytes were found,
     /// a partition has failed, or the request lists no partitions.
-    fn is_answered(&self) -> bool {
+    fn must_respond(&self) -> bool {
         let bytes = self.bytes();
-        bytes >= self.least.min(self.most)
+        bytes >= self.min_bytes.min(self.max_bytes)
             || self.fetches().next().is_none()
             || self.fetches().any(PartitionFetch::has_failed)
     }
@@ -181,6 +183,7 @@ impl Query {
         let mut slices = Vec::new();
         let mut of_partition = |fetch: PartitionFetch| {
             let (data, found) = fetch.into_response(self.visible);
+            // The encoded response has gaps only for the partitions that have records.
             slices.extend(Some(found).filter(|found: &Vec<Slice>| !found.is_empty()));
             data
         };
@@ -190,8 +193,8 @@ impl Query {
         };
         let responses = self.topics.into_iter().map(of_topic).collect();
         let mut response = FetchResponse { responses, ..Default::default() };
-        let (call, refused) = self.asked;
+        let (call, refused) = self.reply_to;
         refused.add_to(&mut response);
-        call.answer_around(&response, slices)
+        call.answer_with_slices(&response, slices)
     }
 }

@@ -24,10 +24,11 @@ pub(super) struct FetchBudget {
 /// so far.
 pub(super) struct PartitionFetch {
     index: i32,
-    source: Result<Source, ApiError>,
+    cursor: Result<PartitionCursor, ApiError>,
 }
 
-struct Source {
+/// The read state of a partition that has not failed.
+struct PartitionCursor {
     partition: Arc<Partition>,
     watermarks: watch::Receiver<Watermarks>,
     /// The leader epoch that the client sent, or -1 if it sent none. In a Fetch, Kafka treats every
@@ -44,7 +45,7 @@ struct Source {
 
 impl PartitionFetch {
     pub(super) fn begin(node: &Node, topic: &str, asked: &FetchPartition) -> Self {
-        let source = node.partition(topic, asked.partition).map(|partition| Source {
+        let cursor = node.partition(topic, asked.partition).map(|partition| PartitionCursor {
             watermarks: partition.watermarks(),
             partition,
             epoch: asked.current_leader_epoch.max(-1),
@@ -53,34 +54,34 @@ impl PartitionFetch {
             found: Vec::new(),
             aborted: Vec::new(),
         });
-        Self { index: asked.partition, source }
+        Self { index: asked.partition, cursor }
     }
 
     /// Returns true if the partition has records that the client may see and that this Fetch has
     /// not yet read.
-    pub(super) fn is_behind(&self, visible: Visible) -> bool {
-        self.source
+    pub(super) fn has_unread(&self, visible: Visible) -> bool {
+        self.cursor
             .as_ref()
-            .is_ok_and(|source| source.next < source.watermarks.borrow().end(visible))
+            .is_ok_and(|cursor| cursor.next < cursor.watermarks.borrow().end(visible))
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        self.source.is_err()
+        self.cursor.is_err()
     }
 
     /// Returns the number of bytes found so far.
     pub(super) fn bytes(&self) -> usize {
-        self.source.as_ref().map_or(0, |source| bytes(&source.found))
+        self.cursor.as_ref().map_or(0, |cursor| bytes(&cursor.found))
     }
 
     /// Looks for more records in the partition and returns the number of additional bytes found.
-    /// Blocks on disk I/O if the partition [has unread records](Self::is_behind).
-    pub(super) fn advance(&mut self, terms: FetchBudget) -> usize {
-        let Ok(source) = &mut self.source else { return 0 };
-        match source.advance(terms) {
+    /// Blocks on disk I/O if the partition [has unread records](Self::has_unread).
+    pub(super) fn advance(&mut self, budget: FetchBudget) -> usize {
+        let Ok(cursor) = &mut self.cursor else { return 0 };
+        match cursor.advance(budget) {
             Ok(bytes) => bytes,
             Err(error) => {
-                self.source = Err(error);
+                self.cursor = Err(error);
                 0
             }
         }
@@ -88,9 +89,9 @@ impl PartitionFetch {
 
     /// Waits until the partition's watermarks have moved since it was last read.
     pub(super) async fn moved(&mut self) {
-        match &mut self.source {
+        match &mut self.cursor {
             // The sender lives as long as the partition, which is held here.
-            Ok(source) => drop(source.watermarks.changed().await),
+            Ok(cursor) => drop(cursor.watermarks.changed().await),
             Err(_) => std::future::pending().await,
         }
     }
@@ -98,8 +99,8 @@ impl PartitionFetch {
     /// Returns the partition's entry in the Fetch response, and the log file ranges that contain
     /// its records.
     pub(super) fn into_response(self, visible: Visible) -> (PartitionData, Vec<Slice>) {
-        match self.source {
-            Ok(source) => source.into_response(self.index, visible),
+        match self.cursor {
+            Ok(cursor) => cursor.into_response(self.index, visible),
             Err(error) => {
                 let data = PartitionData {
                     partition_index: self.index,
@@ -114,15 +115,15 @@ impl PartitionFetch {
     }
 }
 
-impl Source {
-    fn advance(&mut self, terms: FetchBudget) -> Result<usize, ApiError> {
+impl PartitionCursor {
+    fn advance(&mut self, budget: FetchBudget) -> Result<usize, ApiError> {
         let watermarks = *self.watermarks.borrow_and_update();
         self.check(watermarks)?;
-        let room = self.room.min(terms.room);
-        if self.next >= watermarks.end(terms.visible) || (room == 0 && !terms.first) {
+        let room = self.room.min(budget.room);
+        if self.next >= watermarks.end(budget.visible) || (room == 0 && !budget.first) {
             return Ok(0);
         }
-        let Some(found) = self.find(room, terms)? else { return Ok(0) };
+        let Some(found) = self.find(room, budget)? else { return Ok(0) };
         let len = usize::try_from(found.len()).unwrap_or(usize::MAX);
         self.next = found.next_offset();
         self.room = self.room.saturating_sub(len);
@@ -130,16 +131,16 @@ impl Source {
         Ok(len)
     }
 
-    fn find(&mut self, room: usize, terms: FetchBudget) -> Result<Option<Slice>, LogError> {
-        if terms.visible != Visible::LastStable {
-            return self.partition.slice(self.next, room, terms.first, terms.visible);
+    fn find(&mut self, room: usize, budget: FetchBudget) -> Result<Option<Slice>, LogError> {
+        if budget.visible != Visible::LastStable {
+            return self.partition.slice(self.next, room, budget.first, budget.visible);
         }
-        let found = self.partition.slice_committed(self.next, room, terms.first)?;
+        let found = self.partition.slice_committed(self.next, room, budget.first)?;
         let Some((found, aborted)) = found else { return Ok(None) };
-        for one in aborted {
+        for transaction in aborted {
             // A transaction that overlaps an earlier slice is already in the list.
-            if !self.aborted.contains(&one) {
-                self.aborted.push(one);
+            if !self.aborted.contains(&transaction) {
+                self.aborted.push(transaction);
             }
         }
         Ok(Some(found))
@@ -178,7 +179,7 @@ impl Source {
             last_stable_offset: watermarks.last_stable_offset,
             log_start_offset: watermarks.log_start,
             aborted_transactions: (visible == Visible::LastStable)
-                .then(|| self.aborted.iter().map(of_wire).collect()),
+                .then(|| self.aborted.iter().map(to_wire).collect()),
             records: Some(match bytes(&self.found) {
                 0 => Records::default(),
                 len => Records::Apart(len),
@@ -189,7 +190,7 @@ impl Source {
     }
 }
 
-fn of_wire(aborted: &Aborted) -> AbortedTransaction {
+fn to_wire(aborted: &Aborted) -> AbortedTransaction {
     AbortedTransaction { producer_id: aborted.producer_id, first_offset: aborted.first_offset }
 }
 

@@ -30,10 +30,10 @@ enum Requester {
 struct OffsetQuery<'a> {
     node: &'a Node,
     version: i16,
-    asker: Requester,
+    requester: Requester,
     /// The number of times that the request lists each topic partition, used to detect duplicates.
     /// A partition is removed from the map once it is answered.
-    named: HashMap<(&'a str, i32), usize>,
+    mention_counts: HashMap<(&'a str, i32), usize>,
 }
 
 pub(crate) async fn answer(
@@ -43,32 +43,34 @@ pub(crate) async fn answer(
 ) -> ListOffsetsResponse {
     let node = Arc::clone(node);
     let topics = blocking(move || {
-        let mut question = OffsetQuery::new(&node, version, &request);
-        request.topics.iter().map(|topic| question.of_topic(topic)).collect()
+        let mut query = OffsetQuery::new(&node, version, &request);
+        request.topics.iter().map(|topic| query.answer_topic(topic)).collect()
     });
     ListOffsetsResponse { topics: topics.await, ..Default::default() }
 }
 
 impl<'a> OffsetQuery<'a> {
     fn new(node: &'a Node, version: i16, request: &'a ListOffsetsRequest) -> Self {
-        let mut named = HashMap::new();
+        let mut mention_counts = HashMap::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
-                *named.entry((topic.name.as_str(), partition.partition_index)).or_insert(0) += 1;
+                *mention_counts
+                    .entry((topic.name.as_str(), partition.partition_index))
+                    .or_insert(0) += 1;
             }
         }
-        Self { node, version, asker: Requester::of(request), named }
+        Self { node, version, requester: Requester::of(request), mention_counts }
     }
 
     /// Builds the ListOffsets response for one topic. A partition that the request lists more than
     /// once gets a single `INVALID_REQUEST` entry, as in Kafka.
-    fn of_topic(&mut self, asked: &'a ListOffsetsTopic) -> ListOffsetsTopicResponse {
+    fn answer_topic(&mut self, asked: &'a ListOffsetsTopic) -> ListOffsetsTopicResponse {
         let partitions = asked.partitions.iter().filter_map(|one| {
-            let named = self.named.remove(&(asked.name.as_str(), one.partition_index))?;
-            let found = if named > 1 {
+            let count = self.mention_counts.remove(&(asked.name.as_str(), one.partition_index))?;
+            let found = if count > 1 {
                 Err(ErrorCode::INVALID_REQUEST)
             } else {
-                self.of_partition(&asked.name, one)
+                self.find_offset(&asked.name, one)
             };
             Some(response(one.partition_index, found))
         });
@@ -77,7 +79,7 @@ impl<'a> OffsetQuery<'a> {
     }
 
     /// Looks up the offset in one partition. The checks run in the same order as in Kafka.
-    fn of_partition(
+    fn find_offset(
         &self,
         topic: &str,
         asked: &ListOffsetsPartition,
@@ -87,7 +89,7 @@ impl<'a> OffsetQuery<'a> {
         let partition = self.node.partition(topic, index).map_err(|error| error.code)?;
         let found =
             partition.check_leader_epoch(asked.current_leader_epoch).and_then(|()| {
-                match (self.asker, spec) {
+                match (self.requester, spec) {
                     (Requester::Follower, OffsetSpec::Latest) => Ok(Some(log_end(&partition))),
                     (Requester::Follower, spec) => {
                         partition.list_offset(spec, Isolation::ReadUncommitted)
@@ -95,12 +97,13 @@ impl<'a> OffsetQuery<'a> {
                     (Requester::Client(isolation), spec) => partition.list_offset(spec, isolation),
                 }
             });
-        found.map_err(|error| refusal(error, self.version))
+        found.map_err(|error| to_error_code(error, self.version))
     }
 }
 
 impl Requester {
     fn of(request: &ListOffsetsRequest) -> Self {
+        // A follower sends its broker id, and a consumer sends -1. Isolation level 1 is `read_committed`.
         match (request.replica_id, request.isolation_level) {
             (0.., _) => Self::Follower,
             (-1, 1) => Self::Client(Isolation::ReadCommitted),
@@ -124,7 +127,7 @@ fn spec(timestamp: i64, version: i16) -> Option<OffsetSpec> {
 ///
 /// A partition that has had an I/O error (`LogError::Poisoned`) reopens automatically. It therefore
 /// gets a retriable code: `OFFSET_NOT_AVAILABLE`, or `LEADER_NOT_AVAILABLE` before version 5.
-fn refusal(error: LogError, version: i16) -> ErrorCode {
+fn to_error_code(error: LogError, version: i16) -> ErrorCode {
     match error {
         LogError::Poisoned { .. } if version < NOT_AVAILABLE_SINCE => {
             ErrorCode::LEADER_NOT_AVAILABLE
@@ -166,7 +169,7 @@ mod tests {
     fn poisoned_partition_is_leader_not_available_before_version_5() {
         let poisoned =
             || LogError::Poisoned { partition: "t-0".to_owned(), reason: "EIO".to_owned() };
-        assert_eq!(refusal(poisoned(), 4), ErrorCode::LEADER_NOT_AVAILABLE);
-        assert_eq!(refusal(poisoned(), 5), ErrorCode::OFFSET_NOT_AVAILABLE);
+        assert_eq!(to_error_code(poisoned(), 4), ErrorCode::LEADER_NOT_AVAILABLE);
+        assert_eq!(to_error_code(poisoned(), 5), ErrorCode::OFFSET_NOT_AVAILABLE);
     }
 }

@@ -15,14 +15,14 @@ pub(crate) async fn answer(
     node: &Arc<Node>,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let topics = request.topics.into_iter().map(|topic| of_topic(node, topic)).collect();
+    let topics = request.topics.into_iter().map(|topic| answer_topic(node, topic)).collect();
     OffsetForLeaderEpochResponse { topics, ..Default::default() }
 }
 
-fn of_topic(node: &Node, asked: OffsetForLeaderTopic) -> OffsetForLeaderTopicResult {
+fn answer_topic(node: &Node, asked: OffsetForLeaderTopic) -> OffsetForLeaderTopicResult {
     let partitions = asked.partitions.iter().map(|partition| {
         let index = partition.partition;
-        match of_partition(node, &asked.topic, partition) {
+        match find_epoch_end(node, &asked.topic, partition) {
             Ok((leader_epoch, end_offset)) => EpochEndOffset {
                 error_code: ErrorCode::NONE,
                 partition: index,
@@ -37,7 +37,7 @@ fn of_topic(node: &Node, asked: OffsetForLeaderTopic) -> OffsetForLeaderTopicRes
     OffsetForLeaderTopicResult { partitions: partitions.collect(), topic: asked.topic }
 }
 
-fn of_partition(
+fn find_epoch_end(
     node: &Node,
     topic: &str,
     asked: &OffsetForLeaderPartition,

@@ -16,15 +16,16 @@ const NO_TRANSACTION: &[u8] = &[0xff, 0xff];
 /// version.
 pub(crate) fn refuse(call: Call, mut frame: Bytes) -> Result<Reply, RequestError> {
     RequestHeader::decode(&mut frame)?;
+    // Prepend the field that version 3 added, so that its decoder can be used.
     let body = Bytes::from([NO_TRANSACTION, &frame].concat());
     let request = ProduceRequest::decode(&mut Reader::new(body), READ_AS)?;
     if request.acks == 0 {
         return Err(RequestError::Unanswered);
     }
-    Ok(Reply::Ready(enclosed(&refusal(call, &request)).into()))
+    Ok(Reply::Ready(with_length_prefix(&encode_error_response(call, &request)).into()))
 }
 
-fn refusal(call: Call, request: &ProduceRequest) -> BytesMut {
+fn encode_error_response(call: Call, request: &ProduceRequest) -> BytesMut {
     let mut out = BytesMut::new();
     out.put_i32(call.correlation_id);
     put_count(&mut out, request.topic_data.len());
@@ -53,7 +54,7 @@ fn put_count(out: &mut BytesMut, count: usize) {
     out.put_i32(i32::try_from(count).unwrap_or(i32::MAX));
 }
 
-fn enclosed(body: &[u8]) -> Bytes {
+fn with_length_prefix(body: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(4 + body.len());
     put_count(&mut out, body.len());
     out.put_slice(body);

@@ -13,7 +13,7 @@ use highwater_protocol::{
 use tokio::time::{Instant, timeout_at};
 
 use super::produce_checks;
-use super::verification::{self, Claim};
+use super::verification::{self, BatchToVerify};
 use crate::api::call::{Call, Reply, RequestError};
 use crate::api::error_counts::ErrorCounts;
 use crate::api::topics::internal_topic::check_not_internal;
@@ -39,7 +39,7 @@ struct ProduceContext<'a> {
     acks_are_valid: bool,
     transactional_id: Option<&'a str>,
     /// The error with which adding the partitions to the producer's transaction failed.
-    not_added: Option<ErrorCode>,
+    add_error: Option<ErrorCode>,
     /// Whether the client is one of the server's own components.
     is_in_process: bool,
 }
@@ -65,9 +65,9 @@ pub(crate) async fn begin(
     let version = call.version;
     let is_in_process = auth.session.is_in_process();
 
-    let not_added = verification::add_partitions(&node, version, &request).await.err();
+    let add_error = verification::add_partitions(&node, version, &request).await.err();
     let mut entries =
-        blocking(move || append(&node, version, acks.is_some(), not_added, is_in_process, request))
+        blocking(move || append(&node, version, acks.is_some(), add_error, is_in_process, request))
             .await;
 
     let response = |entries| {
@@ -76,11 +76,12 @@ pub(crate) async fn begin(
         response
     };
     match acks {
-        Some(Acks::Never) => unanswered(call, &response(entries)),
+        Some(Acks::Never) => finish_without_response(call, &response(entries)),
         Some(Acks::Durable) => Ok(Reply::Later(Box::pin(async move {
-            settle(&mut entries, deadline).await;
+            wait_until_durable(&mut entries, deadline).await;
             call.answer(&response(entries))
         }))),
+        // With an invalid `acks`, every entry is already an error.
         Some(Acks::Written) | None => Ok(Reply::Ready(call.answer(&response(entries)))),
     }
 }
@@ -103,25 +104,25 @@ fn append(
     node: &Node,
     version: i16,
     acks_are_valid: bool,
-    not_added: Option<ErrorCode>,
+    add_error: Option<ErrorCode>,
     is_in_process: bool,
     request: ProduceRequest,
 ) -> TopicAppends {
-    let refusal = refusal(&request);
+    let request_error = find_request_error(&request);
     let id = request.transactional_id;
-    let sender = ProduceContext {
+    let context = ProduceContext {
         version,
         acks_are_valid,
         transactional_id: id.as_deref(),
-        not_added,
+        add_error,
         is_in_process,
     };
 
     let of_partition = |topic: &str, data: PartitionProduceData| PartitionAppend {
         index: data.index,
-        outcome: match &refusal {
+        outcome: match &request_error {
             Some(error) => Err(error.clone()),
-            None => append_one(node, sender, topic, data),
+            None => append_one(node, context, topic, data),
         },
     };
     let of_topic = |topic: TopicProduceData| {
@@ -133,7 +134,7 @@ fn append(
 }
 
 /// Returns the error that rejects the whole request, if any.
-fn refusal(request: &ProduceRequest) -> Option<ApiError> {
+fn find_request_error(request: &ProduceRequest) -> Option<ApiError> {
     let mut data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     if request.transactional_id.is_none() && data.any(is_transactional) {
         let text = "the request contains a transactional batch but no transactional id";
@@ -148,44 +149,44 @@ fn is_transactional(data: &PartitionProduceData) -> bool {
 
 fn append_one(
     node: &Node,
-    sender: ProduceContext<'_>,
+    context: ProduceContext<'_>,
     topic: &str,
     data: PartitionProduceData,
 ) -> Result<(Arc<Partition>, Appended), ApiError> {
     check_not_internal(topic)?;
     let partition = node.partition(topic, data.index)?;
     let batches = data.records.unwrap_or_default();
-    produce_checks::check(sender.version, &batches)?;
-    if !sender.acks_are_valid {
+    produce_checks::check(context.version, &batches)?;
+    if !context.acks_are_valid {
         let text = "acks must be -1, 0 or 1";
         return Err(ApiError::new(ErrorCode::INVALID_REQUIRED_ACKS, text));
     }
 
-    let ProduceContext { version, transactional_id, not_added, .. } = sender;
-    let claim = Claim { version, transactional_id, topic, index: data.index, not_added };
-    let options = verification::options(node, claim, &partition, &batches)?;
+    let ProduceContext { version, transactional_id, add_error, .. } = context;
+    let batch = BatchToVerify { version, transactional_id, topic, index: data.index, add_error };
+    let options = verification::options(node, batch, &partition, &batches)?;
 
-    let in_order = verification::check_first_sequence(version, &partition, &batches);
-    let appended = in_order.and_then(|()| {
-        if sender.is_in_process {
+    let sequence_check = verification::check_first_sequence(version, &partition, &batches);
+    let appended = sequence_check.and_then(|()| {
+        if context.is_in_process {
             partition.append_own(batches, options)
         } else {
             partition.append(batches, options)
         }
     });
-    let appended = appended.map_err(|error| refused(&partition, error))?;
+    let appended = appended.map_err(|error| to_api_error(&partition, error))?;
     Ok((partition, appended))
 }
 
-fn refused(partition: &Partition, error: LogError) -> ApiError {
-    let has_log_start = produce_checks::tells_log_start(&error);
+fn to_api_error(partition: &Partition, error: LogError) -> ApiError {
+    let has_log_start = produce_checks::includes_log_start(&error);
     let log_start_offset = if has_log_start { partition.watermarks_now().log_start } else { -1 };
     let records = error.records().to_vec();
     ApiError { log_start_offset, records, ..error.into() }
 }
 
 /// Waits until every append is durable or has failed, or until the deadline.
-async fn settle(entries: &mut TopicAppends, deadline: Instant) {
+async fn wait_until_durable(entries: &mut TopicAppends, deadline: Instant) {
     for entry in entries.iter_mut().flat_map(|(_, entries)| entries) {
         let Ok((partition, appended)) = &entry.outcome else { continue };
         let error = match timeout_at(deadline, partition.durable(appended)).await {
@@ -202,7 +203,7 @@ async fn settle(entries: &mut TopicAppends, deadline: Instant) {
 
 /// Completes an `acks=0` request. No response is sent, so an error is reported by closing the
 /// connection.
-fn unanswered(call: Call, response: &ProduceResponse) -> Result<Reply, RequestError> {
+fn finish_without_response(call: Call, response: &ProduceResponse) -> Result<Reply, RequestError> {
     call.count(response);
     let mut failed = false;
     response.each_error(&mut |error| failed |= !error.is_ok());

@@ -16,13 +16,13 @@ pub(super) fn check(version: i16, records: &Bytes) -> Result<(), ApiError> {
     let header = match walk.next() {
         Some(Ok(batch)) => batch.header,
         Some(Err(BatchError::Magic { magic })) => {
-            return refused(&format!(
+            return invalid_record(&format!(
                 "Produce version 3 and later require record format 2, not {magic}"
             ));
         }
         // The log reports the exact error on append.
         Some(Err(_)) => return Ok(()),
-        None => return refused("the request contains no complete batch for the partition"),
+        None => return invalid_record("the request contains no complete batch for the partition"),
     };
     if header.compression() == Ok(Compression::Zstd) && version < ZSTD_SINCE {
         let text = format!(
@@ -32,12 +32,12 @@ pub(super) fn check(version: i16, records: &Bytes) -> Result<(), ApiError> {
     }
 
     if walk.next().is_some() {
-        return refused("a request may contain only one batch per partition");
+        return invalid_record("a request may contain only one batch per partition");
     }
     Ok(())
 }
 
-fn refused<T>(text: &str) -> Result<T, ApiError> {
+fn invalid_record<T>(text: &str) -> Result<T, ApiError> {
     Err(ApiError::new(ErrorCode::INVALID_RECORD, text))
 }
 
@@ -45,7 +45,7 @@ fn refused<T>(text: &str) -> Result<T, ApiError> {
 ///
 /// Apache Kafka includes the offset for errors from validating a batch's contents. It omits the
 /// offset if the partition could not accept the batch.
-pub(super) fn tells_log_start(error: &LogError) -> bool {
+pub(super) fn includes_log_start(error: &LogError) -> bool {
     !matches!(
         error.kafka_code(),
         ErrorCode::CORRUPT_MESSAGE

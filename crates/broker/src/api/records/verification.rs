@@ -27,14 +27,14 @@ const ADDS_SINCE: i16 = 12;
 
 /// The destination and transactional id of a batch to be verified.
 #[derive(Clone, Copy)]
-pub(super) struct Claim<'a> {
+pub(super) struct BatchToVerify<'a> {
     pub(super) version: i16,
     pub(super) transactional_id: Option<&'a str>,
     pub(super) topic: &'a str,
     pub(super) index: i32,
     /// The error returned by [`add_partitions`], if adding the partitions to the transaction
     /// failed.
-    pub(super) not_added: Option<ErrorCode>,
+    pub(super) add_error: Option<ErrorCode>,
 }
 
 /// Adds each partition that receives a transactional batch in this Produce request to the
@@ -46,23 +46,25 @@ pub(super) async fn add_partitions(
 ) -> Result<(), ErrorCode> {
     let id = request.transactional_id.as_ref().filter(|_| version >= ADDS_SINCE);
     let Some(id) = id else { return Ok(()) };
-    let mut first = None;
+    let mut first_producer = None;
     let mut partitions = BTreeSet::new();
     for topic in request.topic_data.iter().filter(|topic| check_not_internal(&topic.name).is_ok()) {
         for data in &topic.partition_data {
             let Some(batches) = &data.records else { continue };
             let Some(header) = transactional_header(batches) else { continue };
             let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
-            // A batch of any other producer fails its verification.
+            // Only the producer of the first valid batch gets partitions added. A batch of any other
+            // producer fails its verification.
             if node.log.partition(&topic.name, data.index).is_some()
                 && produce_checks::check(version, batches).is_ok()
-                && *first.get_or_insert(producer) == producer
+                && *first_producer.get_or_insert(producer) == producer
             {
                 partitions.insert(TopicPartition::new(topic.name.as_str(), data.index));
             }
         }
     }
-    let Some(producer) = first else { return Ok(()) };
+
+    let Some(producer) = first_producer else { return Ok(()) };
     node.coordinator.transactions().add_for_write(id, producer, partitions).await
 }
 
@@ -76,7 +78,7 @@ pub(super) fn transactional_header(batches: &Bytes) -> Option<BatchHeader> {
 /// coordinator.
 pub(super) fn options(
     node: &Node,
-    claim: Claim<'_>,
+    batch: BatchToVerify<'_>,
     partition: &Partition,
     batches: &Bytes,
 ) -> Result<AppendOptions, ApiError> {
@@ -88,9 +90,9 @@ pub(super) fn options(
     // on.
     let origin = partition.begin_verification(&header, now_ms())?;
     let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
-    let id = claim.transactional_id.unwrap_or_default();
-    let verified = node.coordinator.transactions().verify(id, producer, claim.topic, claim.index);
-    verified.map_err(|error| refusal(claim.version, claim.not_added.unwrap_or(error)))?;
+    let id = batch.transactional_id.unwrap_or_default();
+    let verified = node.coordinator.transactions().verify(id, producer, batch.topic, batch.index);
+    verified.map_err(|error| to_api_error(batch.version, batch.add_error.unwrap_or(error)))?;
     Ok(AppendOptions { now_ms: now_ms(), origin })
 }
 
@@ -108,6 +110,7 @@ pub(super) fn check_first_sequence(
     let Some(BatchHeader { producer_id, base_sequence: found @ 1.., .. }) = header else {
         return Ok(());
     };
+
     let is_known = partition.is_in_transaction(producer_id)
         || partition.producer_states().iter().any(|state| state.producer_id == producer_id);
     if is_known {
@@ -118,7 +121,7 @@ pub(super) fn check_first_sequence(
 }
 
 /// Maps a verification error to a code that producers can handle, as Apache Kafka does.
-fn refusal(version: i16, error: ErrorCode) -> ApiError {
+fn to_api_error(version: i16, error: ErrorCode) -> ApiError {
     match error {
         ErrorCode::TRANSACTION_ABORTABLE => {
             let code = if version < ABORTABLE_SINCE { ErrorCode::INVALID_TXN_STATE } else { error };

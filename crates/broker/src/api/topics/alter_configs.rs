@@ -19,18 +19,22 @@ use crate::node::Node;
 pub(crate) async fn answer(node: &Arc<Node>, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let node = Arc::clone(node);
     let responses = blocking(move || {
-        let only_check = request.validate_only;
-        request.resources.into_iter().map(|one| altered(&node, one, only_check)).collect()
+        let validate_only = request.validate_only;
+        request
+            .resources
+            .into_iter()
+            .map(|one| respond_for_resource(&node, one, validate_only))
+            .collect()
     });
     AlterConfigsResponse { responses: responses.await, ..Default::default() }
 }
 
-fn altered(
+fn respond_for_resource(
     node: &Node,
     asked: ReplacedConfigsResource,
-    only_check: bool,
+    validate_only: bool,
 ) -> ReplacedConfigsResourceResponse {
-    let error = alter(node, &asked, only_check).err();
+    let error = alter_topic(node, &asked, validate_only).err();
     ReplacedConfigsResourceResponse {
         error_code: error.as_ref().map_or(ErrorCode::NONE, |error| error.code),
         error_message: error.map(|error| error.text),
@@ -39,7 +43,11 @@ fn altered(
     }
 }
 
-fn alter(node: &Node, asked: &ReplacedConfigsResource, only_check: bool) -> Result<(), ApiError> {
+fn alter_topic(
+    node: &Node,
+    asked: &ReplacedConfigsResource,
+    validate_only: bool,
+) -> Result<(), ApiError> {
     check_type(asked.resource_type)?;
     let mut overrides = Overrides::new();
     for entry in &asked.configs {
@@ -47,11 +55,16 @@ fn alter(node: &Node, asked: &ReplacedConfigsResource, only_check: bool) -> Resu
     }
     let name = &asked.resource_name;
     // Kafka validates the name, then the settings, then the topic's existence.
-    check_given(name)?;
+    check_not_empty(name)?;
     check_name(name)?;
     TopicConfig::parse(overrides.clone())?;
     let topic = node.log.topic(name).ok_or_else(|| unknown_topic(name))?;
-    set(node, &topic, |current| replaced(name, current, overrides), only_check)
+    update_overrides(
+        node,
+        &topic,
+        |current| replace_overrides(name, current, overrides),
+        validate_only,
+    )
 }
 
 /// Rejects every resource type except topics, because only topic settings can change at run time.
@@ -65,7 +78,7 @@ pub(crate) fn check_type(kind: i8) -> Result<(), ApiError> {
 
 /// Rejects an empty topic name. Kafka gives an empty resource name a meaning only for brokers,
 /// where it selects the cluster-wide defaults.
-pub(crate) fn check_given(topic: &str) -> Result<(), ApiError> {
+pub(crate) fn check_not_empty(topic: &str) -> Result<(), ApiError> {
     if topic.is_empty() {
         return Err(ApiError::new(ErrorCode::INVALID_REQUEST, "the topic name is empty"));
     }
@@ -79,15 +92,15 @@ pub(crate) fn value(name: &str, value: Option<&String>) -> Result<String, ApiErr
     value.cloned().ok_or_else(missing)
 }
 
-/// Replaces a topic's configuration overrides with those that `change` returns. If `only_check` is
+/// Replaces a topic's configuration overrides with those that `change` returns. If `validate_only` is
 /// true, the new overrides are validated but not applied.
-pub(crate) fn set(
+pub(crate) fn update_overrides(
     node: &Node,
     topic: &TopicInfo,
     change: impl FnOnce(&TopicConfig) -> Result<Overrides, ApiError>,
-    only_check: bool,
+    validate_only: bool,
 ) -> Result<(), ApiError> {
-    if only_check {
+    if validate_only {
         node.log.check_config(&topic.name, change(&topic.config)?)?;
     } else {
         node.log.change_config(&topic.name, change)?;
@@ -100,9 +113,14 @@ pub(crate) fn set(
 ///
 /// Existing `highwater.*` settings, such as `highwater.owner` and `highwater.flush`, are kept
 /// unless `new` sets them. Kafka tools do not know these settings and would otherwise remove them.
-fn replaced(name: &str, current: &TopicConfig, mut new: Overrides) -> Result<Overrides, ApiError> {
-    let own = current.overrides().iter().filter(|(name, _)| name.starts_with("highwater."));
-    for (name, value) in own {
+fn replace_overrides(
+    name: &str,
+    current: &TopicConfig,
+    mut new: Overrides,
+) -> Result<Overrides, ApiError> {
+    let highwater_settings =
+        current.overrides().iter().filter(|(name, _)| name.starts_with("highwater."));
+    for (name, value) in highwater_settings {
         new.entry(name.clone()).or_insert_with(|| value.clone());
     }
     check_settings(name, current, &new)?;

@@ -36,9 +36,11 @@ pub(super) fn all(node: &Node) -> Vec<(&'static str, String, i8)> {
         ("fetch.max.bytes", limits.fetch_bytes.to_string(), DEFAULT),
         ("offsets.topic.num.partitions", "1".to_owned(), DEFAULT),
     ];
-    let defaults = of_coordinators(&CoordinatorConfig::default());
-    let ours = of_coordinators(&CoordinatorConfig { groups, transactions });
-    settings.extend(ours.into_iter().zip(defaults).map(|((name, value), (_, default))| {
+
+    // A coordinator setting counts as configured only if it differs from its default.
+    let defaults = coordinator_settings(&CoordinatorConfig::default());
+    let configured = coordinator_settings(&CoordinatorConfig { groups, transactions });
+    settings.extend(configured.into_iter().zip(defaults).map(|((name, value), (_, default))| {
         let source = if value == default { DEFAULT } else { BROKER };
         (name, value, source)
     }));
@@ -46,7 +48,7 @@ pub(super) fn all(node: &Node) -> Vec<(&'static str, String, i8)> {
 }
 
 /// Returns the names and values of the coordinator settings.
-fn of_coordinators(config: &CoordinatorConfig) -> [(&'static str, String); 8] {
+fn coordinator_settings(config: &CoordinatorConfig) -> [(&'static str, String); 8] {
     let CoordinatorConfig { groups, transactions } = config;
     let retention_minutes = groups.offsets_retention_ms / 60_000;
     [
@@ -63,8 +65,8 @@ fn of_coordinators(config: &CoordinatorConfig) -> [(&'static str, String); 8] {
 
 /// Returns Kafka's name for the listener's security protocol.
 fn protocol(node: &Node) -> &'static str {
-    let logs_in = node.config.access.everybody().is_none();
-    match (node.config.tls.is_some(), logs_in) {
+    let requires_login = node.config.access.everybody().is_none();
+    match (node.config.tls.is_some(), requires_login) {
         (false, false) => "PLAINTEXT",
         (false, true) => "SASL_PLAINTEXT",
         (true, false) => "SSL",

@@ -10,7 +10,7 @@ use highwater_protocol::{
     CreatePartitionsTopic, CreatePartitionsTopicResult, ErrorCode,
 };
 
-use super::creation::check_together;
+use super::creation::check_total_partitions;
 use super::internal_topic::check_not_internal;
 use crate::api_error::ApiError;
 use crate::node::Node;
@@ -21,20 +21,23 @@ pub(crate) async fn answer(
 ) -> CreatePartitionsResponse {
     let node = Arc::clone(node);
     let results = blocking(move || {
-        let only_check = request.validate_only;
-        let topics = once(request.topics);
-        let new = topics.values().flatten().filter_map(|asked| {
+        let validate_only = request.validate_only;
+        let topics = index_by_name(request.topics);
+        let added_counts = topics.values().flatten().filter_map(|asked| {
             Some(asked.count.saturating_sub(node.log.topic(&asked.name)?.partitions))
         });
-        let together = check_together(&node, new);
-        let result = |(name, topic): (_, _)| result(&node, name, topic, &together, only_check);
+        let total_check = check_total_partitions(&node, added_counts);
+        let result =
+            |(name, topic): (_, _)| result(&node, name, topic, &total_check, validate_only);
         topics.into_iter().map(result).collect()
     });
     CreatePartitionsResponse { results: results.await, ..Default::default() }
 }
 
 /// Indexes the topics by name. A topic that is listed more than once maps to None.
-fn once(topics: Vec<CreatePartitionsTopic>) -> BTreeMap<String, Option<CreatePartitionsTopic>> {
+fn index_by_name(
+    topics: Vec<CreatePartitionsTopic>,
+) -> BTreeMap<String, Option<CreatePartitionsTopic>> {
     let mut by_name = BTreeMap::new();
     for topic in topics {
         by_name.entry(topic.name.clone()).and_modify(|one| *one = None).or_insert(Some(topic));
@@ -46,14 +49,14 @@ fn result(
     node: &Node,
     name: String,
     asked: Option<CreatePartitionsTopic>,
-    together: &Result<(), ApiError>,
-    only_check: bool,
+    total_check: &Result<(), ApiError>,
+    validate_only: bool,
 ) -> CreatePartitionsTopicResult {
-    let twice = || {
+    let repeated_error = || {
         ApiError::new(ErrorCode::INVALID_REQUEST, "the request contains this topic more than once")
     };
-    let asked = together.clone().and_then(|()| asked.ok_or_else(twice));
-    let error = asked.and_then(|asked| raise(node, &asked, only_check)).err();
+    let asked = total_check.clone().and_then(|()| asked.ok_or_else(repeated_error));
+    let error = asked.and_then(|asked| add_to_topic(node, &asked, validate_only)).err();
     CreatePartitionsTopicResult {
         name,
         error_code: error.as_ref().map_or(ErrorCode::NONE, |error| error.code),
@@ -61,7 +64,11 @@ fn result(
     }
 }
 
-fn raise(node: &Node, asked: &CreatePartitionsTopic, only_check: bool) -> Result<(), ApiError> {
+fn add_to_topic(
+    node: &Node,
+    asked: &CreatePartitionsTopic,
+    validate_only: bool,
+) -> Result<(), ApiError> {
     let topic = node.log.topic(&asked.name).ok_or_else(|| ApiError::unknown_topic(&asked.name))?;
     check_not_internal(&asked.name)?;
     let most = node.config.limits.partitions_per_topic;
@@ -79,7 +86,7 @@ fn raise(node: &Node, asked: &CreatePartitionsTopic, only_check: bool) -> Result
     if let Some(assignments) = &asked.assignments {
         check_assignments(node, assignments, asked.count - topic.partitions)?;
     }
-    if !only_check {
+    if !validate_only {
         node.log.add_partitions(&asked.name, asked.count)?;
     }
     Ok(())
@@ -89,10 +96,10 @@ fn raise(node: &Node, asked: &CreatePartitionsTopic, only_check: bool) -> Result
 fn check_assignments(
     node: &Node,
     assignments: &[CreatePartitionsAssignment],
-    new: i32,
+    added_count: i32,
 ) -> Result<(), ApiError> {
     let refused = |text: &str| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, text));
-    if i32::try_from(assignments.len()) != Ok(new) {
+    if i32::try_from(assignments.len()) != Ok(added_count) {
         return refused("the request must contain exactly one assignment for each new partition");
     }
     if assignments.iter().any(|one| one.broker_ids != [node.config.node_id]) {

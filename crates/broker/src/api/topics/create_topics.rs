@@ -12,19 +12,19 @@ use highwater_protocol::{
 use uuid::Uuid;
 
 use super::config_source;
-use super::creation::{self, check_together};
+use super::creation::{self, check_total_partitions};
 use crate::api_error::ApiError;
 use crate::node::Node;
 
 pub(crate) async fn answer(node: &Arc<Node>, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let node = Arc::clone(node);
     let topics = blocking(move || {
-        let topics = once(request.topics);
-        let together =
-            check_together(&node, topics.iter().map(|(topic, _)| partitions(&node, topic)));
-        let create = |(topic, twice): &(_, _)| match &together {
-            Ok(()) => create(&node, topic, request.validate_only, *twice),
-            Err(error) => refused(topic, error.clone()),
+        let topics = mark_repeated(request.topics);
+        let total_check =
+            check_total_partitions(&node, topics.iter().map(|(topic, _)| partitions(&node, topic)));
+        let create = |(topic, is_repeated): &(_, _)| match &total_check {
+            Ok(()) => create(&node, topic, request.validate_only, *is_repeated),
+            Err(error) => error_result(topic, error.clone()),
         };
         topics.iter().map(create).collect()
     });
@@ -33,39 +33,39 @@ pub(crate) async fn answer(node: &Arc<Node>, request: CreateTopicsRequest) -> Cr
 
 /// Removes repeated topic names from a CreateTopics request. Returns each remaining topic with a
 /// flag that is true if its name was repeated.
-fn once(topics: Vec<CreatableTopic>) -> Vec<(CreatableTopic, bool)> {
-    let mut places: HashMap<String, usize> = HashMap::new();
-    let mut all: Vec<(CreatableTopic, bool)> = Vec::with_capacity(topics.len());
+fn mark_repeated(topics: Vec<CreatableTopic>) -> Vec<(CreatableTopic, bool)> {
+    let mut index_by_name: HashMap<String, usize> = HashMap::new();
+    let mut distinct: Vec<(CreatableTopic, bool)> = Vec::with_capacity(topics.len());
     for topic in topics {
-        match places.get(&topic.name).and_then(|at| all.get_mut(*at)) {
-            Some((_, twice)) => *twice = true,
+        match index_by_name.get(&topic.name).and_then(|at| distinct.get_mut(*at)) {
+            Some((_, is_repeated)) => *is_repeated = true,
             None => {
-                places.insert(topic.name.clone(), all.len());
-                all.push((topic, false));
+                index_by_name.insert(topic.name.clone(), distinct.len());
+                distinct.push((topic, false));
             }
         }
     }
-    all
+    distinct
 }
 
 fn create(
     node: &Node,
     asked: &CreatableTopic,
     validate_only: bool,
-    twice: bool,
+    is_repeated: bool,
 ) -> CreatableTopicResult {
-    let made = if twice {
+    let result = if is_repeated {
         Err(ApiError::new(
             ErrorCode::INVALID_REQUEST,
             "the request contains this topic more than once",
         ))
     } else {
-        made(node, asked, validate_only)
+        try_create(node, asked, validate_only)
     };
-    made.unwrap_or_else(|error| refused(asked, error))
+    result.unwrap_or_else(|error| error_result(asked, error))
 }
 
-fn refused(asked: &CreatableTopic, error: ApiError) -> CreatableTopicResult {
+fn error_result(asked: &CreatableTopic, error: ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: asked.name.clone(),
         error_code: error.code,
@@ -76,6 +76,7 @@ fn refused(asked: &CreatableTopic, error: ApiError) -> CreatableTopicResult {
 
 /// Returns the requested number of partitions.
 fn partitions(node: &Node, asked: &CreatableTopic) -> i32 {
+    // A manual assignment determines the count. Without one, -1 means the broker's default.
     match (asked.assignments.len(), asked.num_partitions) {
         (0, -1) => node.config.default_partitions,
         (0, count) => count,
@@ -83,7 +84,7 @@ fn partitions(node: &Node, asked: &CreatableTopic) -> i32 {
     }
 }
 
-fn made(
+fn try_create(
     node: &Node,
     asked: &CreatableTopic,
     validate_only: bool,
@@ -92,7 +93,7 @@ fn made(
     let partitions = plan.partitions;
     let configs = configs(&plan.config);
     // Kafka returns a topic id even for a validate-only request.
-    let topic_id = if validate_only { Uuid::new_v4() } else { plan.carry_out(node)?.id };
+    let topic_id = if validate_only { Uuid::new_v4() } else { plan.execute(node)?.id };
     Ok(CreatableTopicResult {
         name: asked.name.clone(),
         topic_id,

@@ -8,15 +8,15 @@ use crate::api_error::ApiError;
 use crate::node::Node;
 
 /// A validated topic that is ready to be created.
-pub(crate) struct Plan {
+pub(crate) struct TopicCreationPlan {
     name: String,
     pub(crate) partitions: i32,
     pub(crate) config: TopicConfig,
 }
 
-impl Plan {
+impl TopicCreationPlan {
     /// Creates the topic. Blocks on disk I/O.
-    pub(crate) fn carry_out(self, node: &Node) -> Result<TopicInfo, ApiError> {
+    pub(crate) fn execute(self, node: &Node) -> Result<TopicInfo, ApiError> {
         Ok(node.log.create_topic(&self.name, self.partitions, self.config)?)
     }
 }
@@ -29,11 +29,11 @@ pub(crate) fn auto_create(node: &Node, name: &str) -> Result<TopicInfo, ApiError
         replication_factor: -1,
         ..Default::default()
     };
-    plan(node, &asked)?.carry_out(node)
+    plan(node, &asked)?.execute(node)
 }
 
 /// Validates a request and applies the defaults, without creating the topic.
-pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<Plan, ApiError> {
+pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<TopicCreationPlan, ApiError> {
     check_name(&asked.name)?;
     check_not_internal(&asked.name)?;
     if node.log.topic(&asked.name).is_some() {
@@ -42,7 +42,7 @@ pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<Plan, ApiError
     check_collision(node, &asked.name)?;
     let partitions = partitions(node, asked)?;
     let config = config(node, asked)?;
-    Ok(Plan { name: asked.name.clone(), partitions, config })
+    Ok(TopicCreationPlan { name: asked.name.clone(), partitions, config })
 }
 
 /// Rejects a request that creates more partitions in total than one topic may have, as Apache Kafka
@@ -50,16 +50,16 @@ pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<Plan, ApiError
 ///
 /// `counts` has the number of new partitions for each topic. A count that is itself out of range is
 /// left out of the total.
-pub(crate) fn check_together(
+pub(crate) fn check_total_partitions(
     node: &Node,
     counts: impl Iterator<Item = i32>,
 ) -> Result<(), ApiError> {
     let most = node.config.limits.partitions_per_topic;
-    let all: i64 = counts.filter(|count| (1..=most).contains(count)).map(i64::from).sum();
-    if all <= most.into() {
+    let total: i64 = counts.filter(|count| (1..=most).contains(count)).map(i64::from).sum();
+    if total <= most.into() {
         return Ok(());
     }
-    let text = format!("a request can create at most {most} partitions, not {all}");
+    let text = format!("a request can create at most {most} partitions, not {total}");
     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, text))
 }
 
@@ -69,9 +69,9 @@ fn check_collision(node: &Node, name: &str) -> Result<(), ApiError> {
     if !name.contains(['.', '_']) {
         return Ok(());
     }
-    let written = |byte: u8| if byte == b'.' { b'_' } else { byte };
-    let same = |other: &str| other.bytes().map(written).eq(name.bytes().map(written));
-    let other = node.log.find_topic(|topic| same(&topic.name));
+    let normalize = |byte: u8| if byte == b'.' { b'_' } else { byte };
+    let collides = |other: &str| other.bytes().map(normalize).eq(name.bytes().map(normalize));
+    let other = node.log.find_topic(|topic| collides(&topic.name));
     other.map_or(Ok(()), |other| {
         let text = format!(
             "{name} collides with topic {}: the names differ only in dots and underscores",
@@ -83,9 +83,10 @@ fn check_collision(node: &Node, name: &str) -> Result<(), ApiError> {
 
 fn partitions(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
     if !asked.assignments.is_empty() {
-        return assigned(node, asked);
+        return count_assigned_partitions(node, asked);
     }
 
+    // For both the replication factor and the partition count, -1 means the broker's default.
     if !matches!(asked.replication_factor, 1 | -1) {
         let text = format!(
             "replication factor {} is invalid: the cluster has one broker",
@@ -104,7 +105,7 @@ fn partitions(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
 
 /// Validates a manual assignment and returns its partition count. Partitions must be numbered from
 /// 0 without gaps, with this broker as the only replica.
-fn assigned(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
+fn count_assigned_partitions(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
     let refused = |text: &str| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, text));
     if asked.num_partitions != -1 || asked.replication_factor != -1 {
         let text =

@@ -14,12 +14,15 @@ use crate::node::Node;
 pub(crate) async fn answer(node: &Arc<Node>, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let coordinator = node.coordinator.clone();
     let node = Arc::clone(node);
+    // Older versions list names, and newer ones list names or ids. Convert both to the newer form.
     let by_name = |name| DeleteTopicState { name: Some(name), ..Default::default() };
     let states = request.topic_names.into_iter().map(by_name).chain(request.topics);
     let states: Vec<_> = states.collect();
     let responses =
         blocking(move || states.into_iter().map(|state| delete(&node, state)).collect());
     let responses: Vec<DeletableTopicResult> = responses.await;
+
+    // Remove the offsets that groups committed for the deleted topics.
     for deleted in responses.iter().filter(|response| response.error_code.is_ok()) {
         coordinator.groups().topic_deleted(deleted.name.as_deref().unwrap_or_default()).await;
     }
@@ -27,7 +30,7 @@ pub(crate) async fn answer(node: &Arc<Node>, request: DeleteTopicsRequest) -> De
 }
 
 fn delete(node: &Node, state: DeleteTopicState) -> DeletableTopicResult {
-    match deleted(node, &state) {
+    match try_delete(node, &state) {
         Ok(deleted) => deleted,
         Err(error) => DeletableTopicResult {
             name: state.name,
@@ -38,7 +41,7 @@ fn delete(node: &Node, state: DeleteTopicState) -> DeletableTopicResult {
     }
 }
 
-fn deleted(node: &Node, state: &DeleteTopicState) -> Result<DeletableTopicResult, ApiError> {
+fn try_delete(node: &Node, state: &DeleteTopicState) -> Result<DeletableTopicResult, ApiError> {
     let topic = match (&state.name, state.topic_id.is_nil()) {
         (Some(name), true) => node.log.topic(name),
         (None, false) => node.log.topic_by_id(state.topic_id),
@@ -49,13 +52,13 @@ fn deleted(node: &Node, state: &DeleteTopicState) -> Result<DeletableTopicResult
             ));
         }
     };
-    let topic = topic.ok_or_else(|| unknown(state))?;
+    let topic = topic.ok_or_else(|| unknown_topic_error(state))?;
     check_not_internal(&topic.name)?;
     node.log.delete_topic(&topic.name)?;
     Ok(DeletableTopicResult { name: Some(topic.name), topic_id: topic.id, ..Default::default() })
 }
 
-fn unknown(state: &DeleteTopicState) -> ApiError {
+fn unknown_topic_error(state: &DeleteTopicState) -> ApiError {
     match &state.name {
         Some(name) => ApiError::unknown_topic(name),
         None => ApiError::new(

@@ -11,7 +11,7 @@ use highwater_protocol::{
 use super::{broker_settings, config_source};
 use crate::api_error::ApiError;
 use crate::auth::topics::TOPIC_RESOURCE;
-use crate::dedup_names::once;
+use crate::dedup_names::dedup_by_key;
 use crate::node::Node;
 
 /// Kafka's resource type code for a broker.
@@ -23,12 +23,16 @@ const STRING: i8 = 2;
 pub(crate) fn answer(node: &Arc<Node>, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let synonyms = request.include_synonyms;
     let mut resources = request.resources;
-    once(&mut resources, |asked| (asked.resource_type, asked.resource_name.clone()));
-    let results = resources.into_iter().map(|asked| described(node, asked, synonyms));
+    dedup_by_key(&mut resources, |asked| (asked.resource_type, asked.resource_name.clone()));
+    let results = resources.into_iter().map(|asked| describe_resource(node, asked, synonyms));
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }
 }
 
-fn described(node: &Node, asked: DescribeConfigsResource, synonyms: bool) -> DescribeConfigsResult {
+fn describe_resource(
+    node: &Node,
+    asked: DescribeConfigsResource,
+    synonyms: bool,
+) -> DescribeConfigsResult {
     let (error_code, error_message, mut configs) = match settings(node, &asked) {
         Ok(settings) => (ErrorCode::NONE, None, settings),
         Err(error) => (error.code, Some(error.text), Vec::new()),
@@ -57,11 +61,11 @@ fn settings(
         TOPIC_RESOURCE => {
             let name = &asked.resource_name;
             let topic = node.log.topic(name).ok_or_else(|| unknown_topic(name))?;
-            Ok(topic.config.entries().into_iter().map(of_topic).collect())
+            Ok(topic.config.entries().into_iter().map(describe_topic_setting).collect())
         }
         BROKER => {
             check_broker(node, &asked.resource_name)?;
-            Ok(broker_settings::all(node).into_iter().map(of_broker).collect())
+            Ok(broker_settings::all(node).into_iter().map(describe_broker_setting).collect())
         }
         other => {
             let text = format!("resource type {other} has no settings on this broker");
@@ -86,19 +90,20 @@ fn check_broker(node: &Node, name: &str) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::INVALID_REQUEST, text))
 }
 
-fn of_topic(entry: ConfigEntry) -> DescribeConfigsResourceResult {
+fn describe_topic_setting(entry: ConfigEntry) -> DescribeConfigsResourceResult {
     let synonym = |value: &str, source| DescribeConfigsSynonym {
         name: entry.name.clone(),
         value: Some(value.to_owned()),
         source,
     };
-    let set = entry.overridden.then(|| synonym(&entry.value, config_source::TOPIC));
+    // The synonyms are the setting's values in order of precedence: the override, then the default.
+    let topic_override = entry.overridden.then(|| synonym(&entry.value, config_source::TOPIC));
     let default = entry.default.map(|value| synonym(value, config_source::DEFAULT));
     DescribeConfigsResourceResult {
         read_only: false,
-        config_source: config_source::of_topic(&entry),
+        config_source: config_source::describe_topic_setting(&entry),
         is_sensitive: false,
-        synonyms: set.into_iter().chain(default).collect(),
+        synonyms: topic_override.into_iter().chain(default).collect(),
         config_type: type_of(entry.kind),
         documentation: None,
         value: Some(entry.value),
@@ -106,7 +111,9 @@ fn of_topic(entry: ConfigEntry) -> DescribeConfigsResourceResult {
     }
 }
 
-fn of_broker((name, value, source): (&str, String, i8)) -> DescribeConfigsResourceResult {
+fn describe_broker_setting(
+    (name, value, source): (&str, String, i8),
+) -> DescribeConfigsResourceResult {
     DescribeConfigsResourceResult {
         name: name.to_owned(),
         read_only: true,

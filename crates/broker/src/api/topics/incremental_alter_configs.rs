@@ -10,7 +10,7 @@ use highwater_protocol::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-use super::alter_configs::{check_given, check_type, set, value};
+use super::alter_configs::{check_not_empty, check_type, update_overrides, value};
 use super::describe_configs::unknown_topic;
 use super::internal_topic::check_settings;
 use crate::api_error::ApiError;
@@ -22,18 +22,22 @@ pub(crate) async fn answer(
 ) -> IncrementalAlterConfigsResponse {
     let node = Arc::clone(node);
     let responses = blocking(move || {
-        let only_check = request.validate_only;
-        request.resources.into_iter().map(|one| altered(&node, one, only_check)).collect()
+        let validate_only = request.validate_only;
+        request
+            .resources
+            .into_iter()
+            .map(|one| respond_for_resource(&node, one, validate_only))
+            .collect()
     });
     IncrementalAlterConfigsResponse { responses: responses.await, ..Default::default() }
 }
 
-fn altered(
+fn respond_for_resource(
     node: &Node,
     asked: AlterConfigsResource,
-    only_check: bool,
+    validate_only: bool,
 ) -> AlterConfigsResourceResponse {
-    let error = alter(node, &asked, only_check).err();
+    let error = alter_topic(node, &asked, validate_only).err();
     AlterConfigsResourceResponse {
         error_code: error.as_ref().map_or(ErrorCode::NONE, |error| error.code),
         error_message: error.map(|error| error.text),
@@ -42,30 +46,38 @@ fn altered(
     }
 }
 
-fn alter(node: &Node, asked: &AlterConfigsResource, only_check: bool) -> Result<(), ApiError> {
+fn alter_topic(
+    node: &Node,
+    asked: &AlterConfigsResource,
+    validate_only: bool,
+) -> Result<(), ApiError> {
     check_type(asked.resource_type)?;
     let name = &asked.resource_name;
-    let mut named = HashSet::new();
-    if let Some(twice) = asked.configs.iter().find(|change| !named.insert(&change.name)) {
-        let text = format!("setting {} is specified more than once", twice.name);
+    let mut seen = HashSet::new();
+    if let Some(repeated) = asked.configs.iter().find(|change| !seen.insert(&change.name)) {
+        let text = format!("setting {} is specified more than once", repeated.name);
         return Err(ApiError::new(ErrorCode::INVALID_REQUEST, text));
     }
     // Kafka validates the operations, then the name, then the settings, then the topic's existence.
     asked.configs.iter().try_for_each(check_operation)?;
-    check_given(name)?;
+    check_not_empty(name)?;
     let Some(topic) = node.log.topic(name) else {
-        changed(asked, &TopicConfig::default())?;
+        // Report an invalid setting before the missing topic.
+        build_overrides(asked, &TopicConfig::default())?;
         return Err(unknown_topic(name));
     };
-    set(node, &topic, |current| changed(asked, current), only_check)
+    update_overrides(node, &topic, |current| build_overrides(asked, current), validate_only)
 }
 
 /// Applies the requested setting changes to a copy of the topic's overrides, validates the result
 /// and returns it.
-fn changed(asked: &AlterConfigsResource, current: &TopicConfig) -> Result<Overrides, ApiError> {
+fn build_overrides(
+    asked: &AlterConfigsResource,
+    current: &TopicConfig,
+) -> Result<Overrides, ApiError> {
     let mut overrides = current.overrides().clone();
     for change in &asked.configs {
-        apply(change, &mut overrides, current)?;
+        apply_operation(change, &mut overrides, current)?;
     }
     check_name(&asked.resource_name)?;
     TopicConfig::parse(overrides.clone())?;
@@ -75,7 +87,7 @@ fn changed(asked: &AlterConfigsResource, current: &TopicConfig) -> Result<Overri
 
 /// Applies one set, delete, append or subtract operation to `overrides`. If a list setting has no
 /// override yet, append and subtract start from its value in `current`.
-fn apply(
+fn apply_operation(
     change: &AlterableConfig,
     overrides: &mut Overrides,
     current: &TopicConfig,
@@ -83,16 +95,19 @@ fn apply(
     let name = &change.name;
     let value = || value(name, change.value.as_ref());
     match change.config_operation {
+        // SET
         0 => {
             overrides.insert(name.clone(), value()?);
         }
+        // DELETE
         1 => {
             overrides.remove(name);
         }
+        // APPEND (2) or SUBTRACT (3)
         operation @ (2 | 3) => {
-            let changed = value()?;
+            let items = value()?;
             let mut list = list(name, overrides, current);
-            for item in changed.split(',').map(str::trim) {
+            for item in items.split(',').map(str::trim) {
                 match list.iter().position(|known| known == item) {
                     // Appending an existing item leaves it in its position.
                     None if operation == 2 => list.push(item.to_owned()),
@@ -111,8 +126,9 @@ fn apply(
 fn check_operation(change: &AlterableConfig) -> Result<(), ApiError> {
     let AlterableConfig { name, value, config_operation } = change;
     let is_list = |entry: ConfigEntry| entry.name == *name && entry.kind == ConfigKind::List;
-    let is_of_list = matches!(config_operation, 2 | 3) && value.is_some();
-    if is_of_list && !TopicConfig::default().entries().into_iter().any(is_list) {
+    // 2 is APPEND and 3 is SUBTRACT.
+    let is_list_operation = matches!(config_operation, 2 | 3) && value.is_some();
+    if is_list_operation && !TopicConfig::default().entries().into_iter().any(is_list) {
         return Err(invalid(format!("setting {name} is not a list")));
     }
     Ok(())
@@ -120,9 +136,9 @@ fn check_operation(change: &AlterableConfig) -> Result<(), ApiError> {
 
 /// Returns the items of a list setting.
 fn list(name: &str, overrides: &Overrides, current: &TopicConfig) -> Vec<String> {
-    let in_force = current.entries().into_iter().find(|entry| entry.name == name);
-    let in_force = in_force.map(|entry| entry.value).unwrap_or_default();
-    let items = overrides.get(name).unwrap_or(&in_force).split(',');
+    let effective = current.entries().into_iter().find(|entry| entry.name == name);
+    let effective = effective.map(|entry| entry.value).unwrap_or_default();
+    let items = overrides.get(name).unwrap_or(&effective).split(',');
     items.map(|item| item.trim().to_owned()).filter(|item| !item.is_empty()).collect()
 }
 

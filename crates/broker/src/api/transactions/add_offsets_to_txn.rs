@@ -20,7 +20,7 @@ pub(crate) async fn answer(
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
     let error = add(node, request).await.err().unwrap_or_default();
-    let error_code = producer_fenced::as_known_to(version, FENCED_SINCE, error);
+    let error_code = producer_fenced::for_client_version(version, FENCED_SINCE, error);
     AddOffsetsToTxnResponse { error_code, ..Default::default() }
 }
 

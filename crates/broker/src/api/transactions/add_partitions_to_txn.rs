@@ -22,8 +22,8 @@ pub(crate) async fn answer(
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
     let topics = request.v3_and_below_topics;
-    if let Some(refused) = refused(node, &topics) {
-        return refused;
+    if let Some(response) = reject_invalid_partitions(node, &topics) {
+        return response;
     }
     let producer = Producer {
         id: request.v3_and_below_producer_id,
@@ -32,13 +32,16 @@ pub(crate) async fn answer(
     let id = request.v3_and_below_transactional_id;
     let added = node.coordinator.transactions().add_partitions(&id, producer, partitions(&topics));
     let error = added.await.err().unwrap_or_default();
-    let error = producer_fenced::as_known_to(version, FENCED_SINCE, error);
+    let error = producer_fenced::for_client_version(version, FENCED_SINCE, error);
     partition_results(&topics, |_, _| error)
 }
 
 /// Returns an error response if any partition cannot be added. The other partitions then get
 /// `OPERATION_NOT_ATTEMPTED`.
-fn refused(node: &Node, topics: &[AddPartitionsToTxnTopic]) -> Option<AddPartitionsToTxnResponse> {
+fn reject_invalid_partitions(
+    node: &Node,
+    topics: &[AddPartitionsToTxnTopic],
+) -> Option<AddPartitionsToTxnResponse> {
     let fails = |topic: &AddPartitionsToTxnTopic| {
         topic.partitions.iter().any(|index| !check(node, &topic.name, *index).is_ok())
     };

@@ -19,16 +19,18 @@ pub(crate) async fn answer(
 ) -> DescribeProducersResponse {
     let node = Arc::clone(node);
     let mut topics = request.topics;
-    let mut named = HashSet::new();
+    // Describe each partition once, even if the request repeats it.
+    let mut seen = HashSet::new();
     for DescribeProducersTopic { name, partition_indexes } in &mut topics {
-        partition_indexes.retain(|index| named.insert((name.clone(), *index)));
+        partition_indexes.retain(|index| seen.insert((name.clone(), *index)));
     }
     // Reading the producer state blocks while the partition is being written to.
-    let topics = blocking(move || topics.into_iter().map(|topic| of_topic(&node, topic)).collect());
+    let topics =
+        blocking(move || topics.into_iter().map(|topic| describe_topic(&node, topic)).collect());
     DescribeProducersResponse { topics: topics.await, ..Default::default() }
 }
 
-fn of_topic(node: &Node, asked: DescribeProducersTopic) -> DescribedProducersTopic {
+fn describe_topic(node: &Node, asked: DescribeProducersTopic) -> DescribedProducersTopic {
     let of_partition = |index: i32| match producers(node, &asked.name, index) {
         Ok(active_producers) => DescribedProducersPartition {
             partition_index: index,
@@ -52,10 +54,10 @@ fn producers(node: &Node, topic: &str, index: i32) -> Result<Vec<ActiveProducer>
     if let Some(error) = partition.fault() {
         return Err(error.into());
     }
-    Ok(partition.producer_states().into_iter().map(active).collect())
+    Ok(partition.producer_states().into_iter().map(to_active_producer).collect())
 }
 
-fn active(state: ProducerState) -> ActiveProducer {
+fn to_active_producer(state: ProducerState) -> ActiveProducer {
     ActiveProducer {
         producer_id: state.producer_id,
         producer_epoch: state.producer_epoch.into(),

@@ -6,7 +6,7 @@ use highwater_protocol::{
     TransactionTopic,
 };
 
-use crate::dedup_names::once;
+use crate::dedup_names::dedup_by_key;
 use crate::node::Node;
 
 pub(crate) async fn answer(
@@ -15,21 +15,21 @@ pub(crate) async fn answer(
 ) -> DescribeTransactionsResponse {
     node.coordinator.transactions().loaded().await;
     let mut ids = request.transactional_ids;
-    once(&mut ids, String::clone);
+    dedup_by_key(&mut ids, String::clone);
     let described = ids.into_iter().map(|id| describe(node, id));
     DescribeTransactionsResponse { transaction_states: described.collect(), ..Default::default() }
 }
 
 fn describe(node: &Node, transactional_id: String) -> DescribedTransaction {
     match node.coordinator.transactions().describe(&transactional_id) {
-        Ok(stands) => DescribedTransaction {
+        Ok(metadata) => DescribedTransaction {
             transactional_id,
-            transaction_state: stands.state.name().to_owned(),
-            transaction_timeout_ms: stands.timeout_ms,
-            transaction_start_time_ms: stands.start_ms,
-            producer_id: stands.producer.id,
-            producer_epoch: stands.producer.epoch,
-            topics: topics(&stands),
+            transaction_state: metadata.state.name().to_owned(),
+            transaction_timeout_ms: metadata.timeout_ms,
+            transaction_start_time_ms: metadata.start_ms,
+            producer_id: metadata.producer.id,
+            producer_epoch: metadata.producer.epoch,
+            topics: group_by_topic(&metadata),
             ..Default::default()
         },
         Err(error_code) => {
@@ -39,14 +39,14 @@ fn describe(node: &Node, transactional_id: String) -> DescribedTransaction {
 }
 
 /// Groups the transaction's partitions by topic. Relies on the partitions being sorted.
-fn topics(stands: &TransactionMetadata) -> Vec<TransactionTopic> {
+fn group_by_topic(metadata: &TransactionMetadata) -> Vec<TransactionTopic> {
     let mut topics = Vec::<TransactionTopic>::new();
-    for one in &stands.partitions {
-        match topics.last_mut().filter(|last| *last.topic == *one.topic) {
-            Some(last) => last.partitions.push(one.partition),
+    for added in &metadata.partitions {
+        match topics.last_mut().filter(|last| *last.topic == *added.topic) {
+            Some(last) => last.partitions.push(added.partition),
             None => topics.push(TransactionTopic {
-                topic: one.topic.to_string(),
-                partitions: vec![one.partition],
+                topic: added.topic.to_string(),
+                partitions: vec![added.partition],
             }),
         }
     }

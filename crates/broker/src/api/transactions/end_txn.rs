@@ -31,6 +31,6 @@ pub(crate) async fn answer(node: &Node, version: i16, request: EndTxnRequest) ->
     }
 
     let error = transactions.end(id, producer, result).await.err().unwrap_or_default();
-    let error_code = producer_fenced::as_known_to(version, FENCED_SINCE, error);
+    let error_code = producer_fenced::for_client_version(version, FENCED_SINCE, error);
     EndTxnResponse { error_code, ..Default::default() }
 }

@@ -25,7 +25,7 @@ pub(crate) async fn answer(
             ..Default::default()
         },
         Err(error) => InitProducerIdResponse {
-            error_code: producer_fenced::as_known_to(version, FENCED_SINCE, error),
+            error_code: producer_fenced::for_client_version(version, FENCED_SINCE, error),
             producer_epoch: -1,
             ..Default::default()
         },
@@ -33,15 +33,15 @@ pub(crate) async fn answer(
 }
 
 async fn init(node: &Node, request: InitProducerIdRequest) -> Result<Producer, ErrorCode> {
-    let resumes = resumed(request.producer_id, request.producer_epoch)?;
+    let existing = existing_producer(request.producer_id, request.producer_epoch)?;
     let id = request.transactional_id;
     let timeout_ms = request.transaction_timeout_ms;
-    node.coordinator.transactions().init_producer_id(id, timeout_ms, resumes).await
+    node.coordinator.transactions().init_producer_id(id, timeout_ms, existing).await
 }
 
 /// Returns the producer id and epoch that an existing producer sent to request a new epoch
 /// (KIP-360). Returns `None` for a new producer.
-fn resumed(id: i64, epoch: i16) -> Result<Option<Producer>, ErrorCode> {
+fn existing_producer(id: i64, epoch: i16) -> Result<Option<Producer>, ErrorCode> {
     match (id, i64::from(epoch)) {
         (NONE, NONE) => Ok(None),
         (NONE, _) | (_, NONE) => Err(ErrorCode::INVALID_REQUEST),

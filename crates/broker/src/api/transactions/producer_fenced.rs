@@ -7,7 +7,7 @@ use highwater_protocol::ErrorCode;
 ///
 /// Older clients do not know `PRODUCER_FENCED`, which KIP-588 added. They treat
 /// `INVALID_PRODUCER_EPOCH` as meaning that they were fenced.
-pub(super) fn as_known_to(version: i16, since: i16, error: ErrorCode) -> ErrorCode {
+pub(super) fn for_client_version(version: i16, since: i16, error: ErrorCode) -> ErrorCode {
     if error == ErrorCode::PRODUCER_FENCED && version < since {
         return ErrorCode::INVALID_PRODUCER_EPOCH;
     }

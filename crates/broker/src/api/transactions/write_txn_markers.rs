@@ -16,12 +16,12 @@ pub(crate) async fn answer(
 ) -> WriteTxnMarkersResponse {
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
-        markers.push(of_producer(node, marker).await);
+        markers.push(write_producer_markers(node, marker).await);
     }
     WriteTxnMarkersResponse { markers }
 }
 
-async fn of_producer(node: &Node, asked: WritableTxnMarker) -> WritableTxnMarkerResult {
+async fn write_producer_markers(node: &Node, asked: WritableTxnMarker) -> WritableTxnMarkerResult {
     let marker = EndMarker {
         producer_id: asked.producer_id,
         producer_epoch: asked.producer_epoch,
@@ -30,12 +30,12 @@ async fn of_producer(node: &Node, asked: WritableTxnMarker) -> WritableTxnMarker
     };
     let mut topics = Vec::with_capacity(asked.topics.len());
     for topic in asked.topics {
-        topics.push(of_topic(node, marker, topic).await);
+        topics.push(write_topic_markers(node, marker, topic).await);
     }
     WritableTxnMarkerResult { producer_id: asked.producer_id, topics }
 }
 
-async fn of_topic(
+async fn write_topic_markers(
     node: &Node,
     marker: EndMarker,
     asked: WritableTxnMarkerTopic,

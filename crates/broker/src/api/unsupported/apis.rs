@@ -12,6 +12,7 @@ pub(super) struct Api {
     pub(super) name: &'static str,
     /// The newest version of the API whose wire format is known.
     pub(super) newest: i16,
+    /// The first version with compact lengths and tagged fields (KIP-482).
     pub(super) flexible_from: i16,
     pub(super) error: Error,
     pub(super) steps: &'static [Step],
@@ -39,11 +40,12 @@ const NO_API: Error =
 const NO_SCRAM: Error =
     Error { message: "Highwater manages passwords with `highwater user`", ..NO_API };
 
+/// Writes a throttle time of 0 ms.
 const THROTTLE: Step = Zero(4);
 const NULL_STRUCT: Step = Literal(&[0xff]);
 /// Writes the value of an authorized-operations field that means "not computed" (`i32::MIN`).
 const NO_OPERATIONS: Step = Literal(&[0x80, 0, 0, 0]);
-/// The step that skips an ACL or an ACL filter in a request.
+/// The step that skips an ACL or an ACL filter in a request. `Since(0, …)` only groups steps.
 const ACL: Step =
     Since(0, &[Skip(1), SkipString, Since(1, &[Skip(1)]), SkipString, SkipString, Skip(2)]);
 

@@ -49,19 +49,20 @@ pub(super) enum Step {
 ///
 /// Returns `None` if the request is malformed or the response would be too large.
 pub(super) fn respond(api: &Api, version: i16, request: &[u8]) -> Option<Vec<u8>> {
-    let mut codec = Codec { api, version, flexible: false, request, out: Vec::new(), entries: 0 };
-    // The client id is never a compact string.
-    codec.run(&[Step::Echo(4), Step::SkipString])?;
-    codec.flexible = version >= api.flexible_from;
-    codec.skip_tags()?;
-    codec.put_tags();
-    codec.run(api.steps)?;
-    codec.put_tags();
-    let length = i32::try_from(codec.out.len()).ok()?;
-    Some([&length.to_be_bytes()[..], &codec.out].concat())
+    let mut builder =
+        ResponseBuilder { api, version, flexible: false, request, out: Vec::new(), entries: 0 };
+    // Copy the correlation id and skip the client id, which is never a compact string.
+    builder.run(&[Step::Echo(4), Step::SkipString])?;
+    builder.flexible = version >= api.flexible_from;
+    builder.skip_tags()?;
+    builder.put_tags();
+    builder.run(api.steps)?;
+    builder.put_tags();
+    let length = i32::try_from(builder.out.len()).ok()?;
+    Some([&length.to_be_bytes()[..], &builder.out].concat())
 }
 
-struct Codec<'a> {
+struct ResponseBuilder<'a> {
     api: &'a Api,
     version: i16,
     flexible: bool,
@@ -71,7 +72,7 @@ struct Codec<'a> {
     entries: usize,
 }
 
-impl<'a> Codec<'a> {
+impl<'a> ResponseBuilder<'a> {
     fn run(&mut self, steps: &[Step]) -> Option<()> {
         steps.iter().try_for_each(|step| self.step(*step))?;
         (self.out.len() <= MAX_RESPONSE_BYTES).then_some(())
@@ -109,13 +110,14 @@ impl<'a> Codec<'a> {
             }
             Step::ForEachValue(steps) => (0..self.length(4)?).try_for_each(|_| self.run(steps))?,
             Step::Array(steps) => {
+                // The count precedes the entries but is known only afterwards, so it is inserted before them.
                 let start = self.out.len();
-                let outer = std::mem::take(&mut self.entries);
+                let outer_entries = std::mem::take(&mut self.entries);
                 self.run(steps)?;
                 let entries = self.out.split_off(start);
                 self.put_length(self.entries, 4)?;
                 self.out.extend(entries);
-                self.entries = outer;
+                self.entries = outer_entries;
             }
             Step::Entry(steps) => {
                 self.run(steps)?;
@@ -180,6 +182,8 @@ impl<'a> Codec<'a> {
             self.out.extend(length.to_be_bytes().get(4 - width..)?);
             return Some(());
         }
+
+        // A compact length is a varint of the length plus 1, because 0 means null.
         let mut rest = length + 1;
         while rest >= 0x80 {
             self.out.push(rest.to_le_bytes()[0] | 0x80);
@@ -195,6 +199,7 @@ impl<'a> Codec<'a> {
         Some(())
     }
 
+    /// Writes an empty list of tagged fields, in flexible versions.
     fn put_tags(&mut self) {
         if self.flexible {
             self.out.push(0);

@@ -16,7 +16,7 @@ use crate::counters;
 
 /// Returns true if the broker does not implement this API but can build an error response for this
 /// version of it.
-pub(super) fn is_answered(key: i16, version: i16) -> bool {
+pub(super) fn has_error_response(key: i16, version: i16) -> bool {
     find(key, version).is_some()
 }
 
@@ -24,6 +24,7 @@ pub(super) fn is_answered(key: i16, version: i16) -> bool {
 /// implements the API or does not know its response format.
 pub(super) fn answer(frame: &[u8]) -> Option<Result<Reply, RequestError>> {
     let began = Instant::now();
+    // Every request starts with a 2-byte API key and a 2-byte version.
     let [k0, k1, v0, v1, rest @ ..] = frame else { return None };
     let version = i16::from_be_bytes([*v0, *v1]);
     let api = find(i16::from_be_bytes([*k0, *k1]), version)?;
