@@ -24,25 +24,25 @@ use crate::state_topic::writer::{NotWritten, Write};
 const CLASSIC: &str = "classic";
 /// The first DescribeGroups version that reports a missing group as `GROUP_ID_NOT_FOUND`
 /// (KIP-1043).
-const KNOWS_MISSING_GROUPS: i16 = 6;
+const GROUP_NOT_FOUND_SINCE: i16 = 6;
 
 /// A planned deletion of a group's committed offsets, and optionally of the group itself.
 #[derive(Debug, Default)]
-struct Forget {
+struct GroupDeletion {
     /// Whether to delete the group itself, which must have no members.
     group: bool,
     offsets: Vec<(String, i32)>,
 }
 
 /// A case-insensitive name filter. An empty filter matches every name.
-struct Filter(HashSet<String>);
+struct NameFilter(HashSet<String>);
 
-impl Filter {
+impl NameFilter {
     fn of(names: &[String]) -> Self {
         Self(names.iter().map(|name| name.to_ascii_lowercase()).collect())
     }
 
-    fn wants(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.0.is_empty() || self.0.contains(&name.to_ascii_lowercase())
     }
 }
@@ -55,8 +55,8 @@ impl GroupRegistry {
             return DescribedGroup { error_code, group_id, ..Default::default() };
         }
         match state.slots.get(&group_id) {
-            Some(slot) => described(group_id, &slot.group),
-            None => missing(version, group_id),
+            Some(slot) => describe_group(group_id, &slot.group),
+            None => describe_missing_group(version, group_id),
         }
     }
 
@@ -67,27 +67,27 @@ impl GroupRegistry {
     pub fn list(&self, request: &ListGroupsRequest) -> Result<Vec<ListedGroup>, ErrorCode> {
         let state = self.state.lock();
         state.check_ready()?;
-        let types = Filter::of(&request.types_filter);
-        let states = Filter::of(&request.states_filter);
-        if !types.wants(CLASSIC) {
+        let types = NameFilter::of(&request.types_filter);
+        let states = NameFilter::of(&request.states_filter);
+        if !types.matches_name(CLASSIC) {
             return Ok(Vec::new());
         }
         let groups = state.slots.iter();
-        let groups = groups.filter(|(_, slot)| states.wants(slot.group.state.name()));
+        let groups = groups.filter(|(_, slot)| states.matches_name(slot.group.state.name()));
         Ok(groups.map(|(group_id, slot)| listed(group_id, &slot.group)).collect())
     }
 
     /// Deletes a group and its offsets. Responds once the deletion is durable.
     pub fn delete(self: &Arc<Self>, group_id: String) -> Pending<ErrorCode> {
         let (sender, waiting) = Pending::channel();
-        let all = |slot: &Slot| match slot.group.state {
+        let choose_everything = |slot: &Slot| match slot.group.state {
             GroupState::Empty => {
-                Ok((Forget { group: true, offsets: slot.offsets.keys() }, ErrorCode::NONE))
+                Ok((GroupDeletion { group: true, offsets: slot.offsets.keys() }, ErrorCode::NONE))
             }
             GroupState::Dead => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             _ => Err(ErrorCode::NON_EMPTY_GROUP),
         };
-        self.forget(group_id, all, |deleted| {
+        self.submit_deletion(group_id, choose_everything, |deleted| {
             let _ = sender.send(deleted.unwrap_or_else(|error| error));
         });
         waiting
@@ -110,7 +110,7 @@ impl GroupRegistry {
         let log = self.log.clone();
         let exists = move |topic: &str, partition| log.partition(topic, partition).is_some();
         let choose = move |slot: &Slot| choose_offsets(slot, topics, exists);
-        self.forget(group_id, choose, |deleted| {
+        self.submit_deletion(group_id, choose, |deleted| {
             let response = deleted.unwrap_or_else(|error_code| OffsetDeleteResponse {
                 error_code,
                 ..Default::default()
@@ -123,23 +123,23 @@ impl GroupRegistry {
     /// Deletes every group's committed offsets for a deleted topic, and waits until the tombstones
     /// are written.
     pub async fn topic_deleted(self: &Arc<Self>, topic: &str) {
-        self.settled().await;
-        let mut going = Vec::new();
-        for group_id in self.having(|slot| slot.offsets.has_topic(topic)) {
+        self.wait_for_earlier_writes().await;
+        let mut deletions = Vec::new();
+        for group_id in self.find_groups(|slot| slot.offsets.has_topic(topic)) {
             let (sender, waiting) = Pending::channel();
             let deleted = topic.to_owned();
             let choose = move |slot: &Slot| {
                 let mut offsets = slot.offsets.keys();
                 offsets.retain(|(topic, _)| *topic == deleted);
-                Ok((Forget { group: false, offsets }, ()))
+                Ok((GroupDeletion { group: false, offsets }, ()))
             };
-            self.forget(group_id, choose, |gone| {
+            self.submit_deletion(group_id, choose, |gone| {
                 let _ = sender.send(gone);
             });
-            going.push(waiting);
+            deletions.push(waiting);
         }
 
-        for waiting in going {
+        for waiting in deletions {
             if let Some(Err(error)) = waiting.answer().await {
                 tracing::warn!(topic, %error, "could not remove the committed offsets of a deleted topic; they remain until they expire");
             }
@@ -147,16 +147,17 @@ impl GroupRegistry {
     }
 
     /// Waits until all previously submitted writes have been applied.
-    async fn settled(&self) {
+    async fn wait_for_earlier_writes(&self) {
         let (sender, waiting) = Pending::channel();
         let done = Box::new(|_| {
             let _ = sender.send(());
         });
+        // An empty `Late` write stores nothing, and completes only after all earlier writes.
         self.write_queue.submit(Write::Late(Box::new(Vec::new)), done);
         waiting.answer().await;
     }
 
-    fn having(&self, wanted: impl Fn(&Slot) -> bool) -> Vec<String> {
+    fn find_groups(&self, wanted: impl Fn(&Slot) -> bool) -> Vec<String> {
         let state = self.state.lock();
         let groups = state.slots.iter().filter(|(_, slot)| wanted(slot));
         groups.map(|(group_id, _)| group_id.clone()).collect()
@@ -166,18 +167,20 @@ impl GroupRegistry {
     pub(crate) fn expire(self: &Arc<Self>) {
         let retention_ms = self.settings.offsets_retention_ms;
         let clock = self.clock;
-        for group_id in self.having(|slot| slot.has_expired(retention_ms, clock.now())) {
+        for group_id in self.find_groups(|slot| slot.has_expired(retention_ms, clock.now())) {
             let choose = move |slot: &Slot| Ok((slot.expired(retention_ms, clock.now()), ()));
             // If the write fails, the next expiry check retries it.
-            self.forget(group_id, choose, |_| {});
+            self.submit_deletion(group_id, choose, |_| {});
         }
     }
 
     /// Deletes expired offsets and groups every `retention_check_interval_ms`. Never returns.
-    pub(super) async fn keep_expiring(self: Arc<Self>) {
-        let every = u64::try_from(self.settings.retention_check_interval_ms).unwrap_or(1).max(1);
-        let mut rounds = tokio::time::interval(std::time::Duration::from_millis(every));
+    pub(super) async fn run_expiry(self: Arc<Self>) {
+        let interval_ms =
+            u64::try_from(self.settings.retention_check_interval_ms).unwrap_or(1).max(1);
+        let mut rounds = tokio::time::interval(std::time::Duration::from_millis(interval_ms));
         rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        // The first tick is immediate.
         rounds.tick().await;
         loop {
             rounds.tick().await;
@@ -191,16 +194,18 @@ impl GroupRegistry {
     /// `choose` runs after all earlier writes are applied. The in-memory state is updated once the
     /// tombstones are durable. Until then, a group that is being deleted is in state `Dead`, so
     /// JoinGroup requests get a retriable error.
-    fn forget<T: Send + 'static>(
+    fn submit_deletion<T: Send + 'static>(
         self: &Arc<Self>,
         group_id: String,
-        choose: impl FnOnce(&Slot) -> Result<(Forget, T), ErrorCode> + Send + 'static,
+        choose: impl FnOnce(&Slot) -> Result<(GroupDeletion, T), ErrorCode> + Send + 'static,
         done: impl FnOnce(Result<T, ErrorCode>) + Send + 'static,
     ) {
         if let Err(error) = self.state.lock().check_ready() {
             return done(Err(error));
         }
 
+        // The write queue calls two closures: the first builds the tombstones, and the second receives
+        // the result of the write. `chosen` passes the selection from the first to the second.
         let chosen = Arc::new(Mutex::new(None));
         let choosing = {
             let groups = Arc::clone(self);
@@ -210,7 +215,7 @@ impl GroupRegistry {
                 let choice = groups.choose(&group_id, choose);
                 let records = choice
                     .as_ref()
-                    .map_or_else(|_| Vec::new(), |(forget, _)| forget.tombstones(&group_id));
+                    .map_or_else(|_| Vec::new(), |(deletion, _)| deletion.tombstones(&group_id));
                 *chosen.lock() = Some(choice);
                 records
             }
@@ -220,9 +225,9 @@ impl GroupRegistry {
             let choice = chosen.lock().take();
             let answer = match choice.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
                 Err(error) => Err(error),
-                Ok((forget, answer)) => {
+                Ok((deletion, answer)) => {
                     let written = written.map(|_| ()).map_err(|error| error.kafka_code());
-                    groups.forgotten(&group_id, &forget, written).map(|()| answer)
+                    groups.apply_deletion(&group_id, &deletion, written).map(|()| answer)
                 }
             };
             done(answer);
@@ -230,43 +235,45 @@ impl GroupRegistry {
         self.write_queue.submit(Write::Late(Box::new(choosing)), Box::new(written));
     }
 
+    /// Runs `choose` on a group, and marks the group as `Dead` if it is selected for deletion.
     fn choose<T>(
         &self,
         group_id: &str,
-        choose: impl FnOnce(&Slot) -> Result<(Forget, T), ErrorCode>,
-    ) -> Result<(Forget, T), ErrorCode> {
+        choose: impl FnOnce(&Slot) -> Result<(GroupDeletion, T), ErrorCode>,
+    ) -> Result<(GroupDeletion, T), ErrorCode> {
         let mut state = self.state.lock();
         let slot = state.slots.get_mut(group_id).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?;
-        let (forget, answer) = choose(slot)?;
-        if forget.group {
+        let (deletion, answer) = choose(slot)?;
+        if deletion.group {
             slot.group.state = GroupState::Dead;
         }
-        Ok((forget, answer))
+        Ok((deletion, answer))
     }
 
-    fn forgotten(
+    /// Applies a deletion in memory. If its write failed, reverts a `Dead` group to `Empty` instead.
+    fn apply_deletion(
         self: &Arc<Self>,
         group_id: &str,
-        forget: &Forget,
+        deletion: &GroupDeletion,
         written: Result<(), ErrorCode>,
     ) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
         let slot = state.slots.get_mut(group_id).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?;
         if let Err(error) = written {
-            if forget.group {
+            if deletion.group {
                 slot.group.state = GroupState::Empty;
             }
             return Err(error);
         }
 
-        for (topic, partition) in &forget.offsets {
+        for (topic, partition) in &deletion.offsets {
             slot.offsets.remove(topic, *partition);
         }
 
-        if forget.group {
-            state.forget(group_id);
+        if deletion.group {
+            state.remove_group(group_id);
         } else {
-            self.settle(&mut state, group_id);
+            self.refresh_group(&mut state, group_id);
         }
         Ok(())
     }
@@ -280,21 +287,21 @@ impl Slot {
 
     /// Selects the group's expired offsets for deletion. Also selects the group itself if it has no
     /// members and no offsets would remain.
-    fn expired(&self, retention_ms: i64, now: Now) -> Forget {
+    fn expired(&self, retention_ms: i64, now: Now) -> GroupDeletion {
         let offsets = expiry::expired(&self.group, &self.offsets, retention_ms, now);
         let group = self.group.is_unused()
             && offsets.len() == self.offsets.len()
             && !self.offsets.has_open_transactions();
-        Forget { group, offsets }
+        GroupDeletion { group, offsets }
     }
 }
 
-impl Forget {
+impl GroupDeletion {
     fn tombstones(&self, group_id: &str) -> Vec<crate::StateRecord> {
         let offsets = self.offsets.iter();
-        let offsets =
-            offsets.map(|(topic, partition)| record::of_offset(group_id, topic, *partition, None));
-        let group = self.group.then(|| record::of_group(group_id, None));
+        let offsets = offsets
+            .map(|(topic, partition)| record::offset_record(group_id, topic, *partition, None));
+        let group = self.group.then(|| record::group_record(group_id, None));
         offsets.chain(group).collect()
     }
 }
@@ -303,7 +310,7 @@ fn choose_offsets(
     slot: &Slot,
     topics: Vec<OffsetDeleteRequestTopic>,
     exists: impl Fn(&str, i32) -> bool,
-) -> Result<(Forget, OffsetDeleteResponse), ErrorCode> {
+) -> Result<(GroupDeletion, OffsetDeleteResponse), ErrorCode> {
     match slot.group.state {
         GroupState::Dead => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
         GroupState::Empty => {}
@@ -312,7 +319,7 @@ fn choose_offsets(
         _ => {}
     }
 
-    let mut forget = Forget::default();
+    let mut deletion = GroupDeletion::default();
     let mut response = OffsetDeleteResponse::default();
     for OffsetDeleteRequestTopic { name, partitions } in topics {
         let is_subscribed = slot.group.is_subscribed(&name);
@@ -326,19 +333,19 @@ fn choose_offsets(
             } else {
                 ErrorCode::NONE
             };
-            let is_there = slot.offsets.get(&name, partition_index).is_some()
+            let has_offset = slot.offsets.get(&name, partition_index).is_some()
                 || slot.offsets.has_pending(&name, partition_index);
-            if error_code.is_ok() && is_there {
-                forget.offsets.push((name.clone(), partition_index));
+            if error_code.is_ok() && has_offset {
+                deletion.offsets.push((name.clone(), partition_index));
             }
             answers.push(OffsetDeleteResponsePartition { partition_index, error_code });
         }
         response.topics.push(OffsetDeleteResponseTopic { name, partitions: answers });
     }
-    Ok((forget, response))
+    Ok((deletion, response))
 }
 
-fn described(group_id: String, group: &Group) -> DescribedGroup {
+fn describe_group(group_id: String, group: &Group) -> DescribedGroup {
     // The protocol is certain only in a stable group.
     let protocol = group.protocol.as_deref().filter(|_| group.state == GroupState::Stable);
     DescribedGroup {
@@ -364,9 +371,9 @@ fn described_member(member: &Member, protocol: Option<&str>) -> DescribedGroupMe
 
 /// Builds the DescribeGroups entry for a group that does not exist. Its state is `Dead`. From
 /// version 6, the entry also has the error `GROUP_ID_NOT_FOUND`.
-fn missing(version: i16, group_id: String) -> DescribedGroup {
+fn describe_missing_group(version: i16, group_id: String) -> DescribedGroup {
     let group_state = GroupState::Dead.name().to_owned();
-    if version < KNOWS_MISSING_GROUPS {
+    if version < GROUP_NOT_FOUND_SINCE {
         return DescribedGroup { group_id, group_state, ..Default::default() };
     }
     DescribedGroup {

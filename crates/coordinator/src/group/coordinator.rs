@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_log::Log;
 
-use super::loading::Loaded;
+use super::loading::LoadedGroups;
 use super::registry::GroupRegistry;
 use super::settings::GroupSettings;
 use crate::clock::Clock;
@@ -26,7 +26,7 @@ impl GroupCoordinator {
         let is_new = groups.topic.existing().is_none();
         if is_new {
             // Without a topic there is nothing to load.
-            groups.install(Loaded::default());
+            groups.install(LoadedGroups::default());
         }
 
         let loading = Arc::clone(&groups);
@@ -40,8 +40,8 @@ impl GroupCoordinator {
         let tasks = Tasks::new();
         let spawner = tasks.spawner();
         spawner.spawn(writing);
-        spawner.spawn(Arc::clone(&groups).keep_time());
-        spawner.spawn(Arc::clone(&groups).keep_expiring());
+        spawner.spawn(Arc::clone(&groups).run_timers());
+        spawner.spawn(Arc::clone(&groups).run_expiry());
         Self { groups, tasks }
     }
 

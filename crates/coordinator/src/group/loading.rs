@@ -21,26 +21,26 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The groups and committed offsets that were read from `__consumer_offsets`.
 #[derive(Debug, Default)]
-pub(crate) struct Loaded {
+pub(crate) struct LoadedGroups {
     groups: BTreeMap<String, GroupMetadataValue>,
     offsets: BTreeMap<String, Offsets>,
     /// Maps a producer id to the groups for which its open transaction has committed offsets.
     open: HashMap<i64, BTreeSet<String>>,
 }
 
-impl Loaded {
+impl LoadedGroups {
     /// Reads all groups and offsets from the state topic. Blocks on disk I/O.
     pub(crate) fn read(topic: &StateTopic) -> Result<Self, CoordinatorError> {
         let mut loaded = Self::default();
-        topic.read_back(|entry| loaded.take(entry))?;
+        topic.read_back(|entry| loaded.apply_entry(entry))?;
         Ok(loaded)
     }
 
-    fn take(&mut self, entry: StateEntry) -> Result<(), String> {
+    fn apply_entry(&mut self, entry: StateEntry) -> Result<(), String> {
         match entry {
             StateEntry::Record { offset, record, transaction } => {
                 let record = record::read(record, offset).map_err(|error| error.to_string())?;
-                self.take_record(record, transaction);
+                self.apply_record(record, transaction);
             }
             StateEntry::Marker { producer_id, committed } => {
                 for group_id in self.open.remove(&producer_id).unwrap_or_default() {
@@ -53,7 +53,7 @@ impl Loaded {
         Ok(())
     }
 
-    fn take_record(&mut self, record: GroupRecord, transaction: Option<i64>) {
+    fn apply_record(&mut self, record: GroupRecord, transaction: Option<i64>) {
         match record {
             GroupRecord::Group { group, value: Some(value) } => {
                 self.groups.insert(group, value);
@@ -86,7 +86,7 @@ impl GroupRegistry {
     pub(crate) async fn load(self: &Arc<Self>) {
         loop {
             let topic = self.topic.clone();
-            match spawn_blocking(move || Loaded::read(&topic)).await {
+            match spawn_blocking(move || LoadedGroups::read(&topic)).await {
                 Ok(Ok(loaded)) => return self.install(loaded),
                 Ok(Err(error)) => {
                     tracing::error!(code = error.code(), %error, "could not load consumer groups; retrying");
@@ -100,7 +100,7 @@ impl GroupRegistry {
 
     /// Installs the loaded state and starts serving requests. Each member starts with a full
     /// session timeout.
-    pub(super) fn install(self: &Arc<Self>, loaded: Loaded) {
+    pub(super) fn install(self: &Arc<Self>, loaded: LoadedGroups) {
         let now = self.clock.now();
         let mut state = self.state.lock();
         for (group_id, value) in loaded.groups {
@@ -118,11 +118,11 @@ impl GroupRegistry {
 
         state.open = loaded.open;
         let names: Vec<String> = state.slots.keys().cloned().collect();
-        names.iter().for_each(|group_id| self.settle(&mut state, group_id));
+        names.iter().for_each(|group_id| self.refresh_group(&mut state, group_id));
         state.phase = Phase::Ready;
         counters::groups(&state);
         drop(state);
-        self.alarm.notify_one();
+        self.timer_wakeup.notify_one();
         if !names.is_empty() {
             tracing::info!(groups = names.len(), "loaded consumer groups");
         }

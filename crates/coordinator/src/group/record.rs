@@ -31,7 +31,7 @@ pub(crate) enum GroupRecord {
 }
 
 /// Builds an offset's record, or its tombstone if `committed` is `None`.
-pub(super) fn of_offset(
+pub(super) fn offset_record(
     group: &str,
     topic: &str,
     partition: i32,
@@ -47,7 +47,7 @@ pub(super) fn of_offset(
 }
 
 /// Builds a group's record, or its tombstone if `value` is `None`.
-pub(super) fn of_group(group: &str, value: Option<&GroupMetadataValue>) -> StateRecord {
+pub(super) fn group_record(group: &str, value: Option<&GroupMetadataValue>) -> StateRecord {
     let key = GroupMetadataKey { group: group.to_owned() };
     let value = value.map(|value| value.to_stored(GROUP_VALUE));
     StateRecord { key: key.to_stored(GROUP_KEY), value }
@@ -57,6 +57,7 @@ pub(super) fn of_group(group: &str, value: Option<&GroupMetadataValue>) -> State
 pub(crate) fn read(record: StateRecord, record_offset: i64) -> Result<GroupRecord, DecodeError> {
     let StateRecord { key, value } = record;
     match stored_version(&key) {
+        // The key's version is also the record type. Versions 0 and 1 are offsets.
         Some(0 | OFFSET_KEY) => {
             let OffsetCommitKey { group, topic, partition } = Stored::from_stored(key)?;
             let committed = value.map(|value| committed(value, record_offset)).transpose()?;
@@ -96,11 +97,11 @@ mod tests {
     /// `OffsetCommitValue` version 3. An offset with an expiry time uses value version 1.
     #[test]
     fn offset_record_matches_kafka_encoding() {
-        let record = of_offset("g", "t", 3, Some(&offset(None)));
+        let record = offset_record("g", "t", 3, Some(&offset(None)));
         assert_eq!(record.key, [0, 1, 0, 1, b'g', 0, 1, b't', 0, 0, 0, 3].as_slice());
         let value = [0, 3, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 2, 0, 1, b'm', 0, 0, 0, 0, 0, 0, 0, 1];
         assert_eq!(record.value.unwrap(), value.as_slice());
-        let record = of_offset("g", "t", 3, Some(&offset(Some(258))));
+        let record = offset_record("g", "t", 3, Some(&offset(Some(258))));
         let value = [
             0, 1, 0, 0, 0, 0, 0, 0, 0, 5, 0, 1, b'm', 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 1,
             2,
@@ -118,7 +119,7 @@ mod tests {
             current_state_timestamp: 2,
             ..Default::default()
         };
-        let record = of_group("g", Some(&value));
+        let record = group_record("g", Some(&value));
         assert_eq!(record.key, [0, 2, 0, 1, b'g'].as_slice());
         let bytes = [
             0, 3, 0, 1, b'c', 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0,
@@ -131,13 +132,13 @@ mod tests {
     fn records_round_trip() {
         for expire_ms in [None, Some(7)] {
             let committed = offset(expire_ms);
-            let read = read(of_offset("g", "t", 3, Some(&committed)), 9).unwrap();
+            let read = read(offset_record("g", "t", 3, Some(&committed)), 9).unwrap();
             let group = "g".to_owned();
             let topic = "t".to_owned();
             let committed = Some(committed);
             assert_eq!(read, GroupRecord::Offset { group, topic, partition: 3, committed });
         }
-        let gone = read(of_group("g", None), 1).unwrap();
+        let gone = read(group_record("g", None), 1).unwrap();
         assert_eq!(gone, GroupRecord::Group { group: "g".to_owned(), value: None });
         // ConsumerGroupMetadataKey of KIP-848.
         let foreign = StateRecord { key: vec![0, 3, 0, 1, b'g'].into(), value: None };

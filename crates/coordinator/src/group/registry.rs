@@ -34,7 +34,7 @@ pub struct GroupRegistry {
     pub(crate) write_queue: WriteQueue,
     pub(crate) state: Mutex<State>,
     /// Wakes the timer task when a group's deadline moves earlier.
-    pub(crate) alarm: Notify,
+    pub(crate) timer_wakeup: Notify,
 }
 
 /// The registry's mutable state.
@@ -94,6 +94,7 @@ pub(crate) struct Slot {
     pub(crate) is_stored: bool,
     /// The resource use that is currently counted for this group in [`State::total`].
     counted: ResourceUsage,
+    /// The deadline under which the group is in the timer queue.
     due: Option<i64>,
 }
 
@@ -108,7 +109,7 @@ impl Slot {
         }
     }
 
-    fn extent(&self, group_id: &str) -> ResourceUsage {
+    fn usage(&self, group_id: &str) -> ResourceUsage {
         ResourceUsage {
             bytes: self.group.memory() + self.offsets.bytes() + group_id.len(),
             members: self.group.members.len(),
@@ -156,13 +157,13 @@ impl State {
     /// from memory if it is unused.
     ///
     /// Returns the group's next deadline if that is now earlier than the scheduled one.
-    fn settle(&mut self, group_id: &str) -> Option<i64> {
+    fn refresh_group(&mut self, group_id: &str) -> Option<i64> {
         let slot = self.slots.get_mut(group_id)?;
-        let extent = slot.extent(group_id);
-        self.total.replace(slot.counted, extent);
-        slot.counted = extent;
+        let usage = slot.usage(group_id);
+        self.total.replace(slot.counted, usage);
+        slot.counted = usage;
         if slot.is_unused() {
-            self.forget(group_id);
+            self.remove_group(group_id);
             return None;
         }
 
@@ -177,7 +178,7 @@ impl State {
     }
 
     /// Removes a group from memory.
-    pub(crate) fn forget(&mut self, group_id: &str) {
+    pub(crate) fn remove_group(&mut self, group_id: &str) {
         let Some(slot) = self.slots.remove(group_id) else { return };
         self.total.replace(slot.counted, ResourceUsage::default());
         if let Some(due) = slot.due {
@@ -213,7 +214,7 @@ impl GroupRegistry {
             clock,
             write_queue,
             state: Mutex::default(),
-            alarm: Notify::new(),
+            timer_wakeup: Notify::new(),
         };
         (Arc::new(groups), writer)
     }
@@ -246,11 +247,11 @@ impl GroupRegistry {
         let mut step = Step { settings, now, effects: Effects::default() };
         let answer = run(&mut slot.group, &mut step);
         slot.is_stored |= !step.effects.stores.is_empty();
-        self.carry_out(state, group_id, step.effects);
+        self.apply_effects(state, group_id, step.effects);
         Some(answer)
     }
 
-    fn carry_out(self: &Arc<Self>, state: &mut State, group_id: &str, effects: Effects) {
+    fn apply_effects(self: &Arc<Self>, state: &mut State, group_id: &str, effects: Effects) {
         for (ticket, answer) in effects.joined {
             if let Some(waiting) = state.joins.remove(&ticket) {
                 // The client may have closed its connection.
@@ -268,19 +269,20 @@ impl GroupRegistry {
             self.store(group_id, store);
         }
         counters::rebalances(effects.generations);
-        self.settle(state, group_id);
+        self.refresh_group(state, group_id);
     }
 
-    pub(crate) fn settle(&self, state: &mut State, group_id: &str) {
-        if state.settle(group_id).is_some() {
-            self.alarm.notify_one();
+    /// Updates the totals, the timer and the metrics after a group has changed.
+    pub(crate) fn refresh_group(&self, state: &mut State, group_id: &str) {
+        if state.refresh_group(group_id).is_some() {
+            self.timer_wakeup.notify_one();
         }
         counters::groups(state);
     }
 
     fn store(self: &Arc<Self>, group_id: &str, store: Store) {
         let Store { value, purpose } = store;
-        let record = record::of_group(group_id, Some(&value));
+        let record = record::group_record(group_id, Some(&value));
         let groups = Arc::clone(self);
         let group_id = group_id.to_owned();
         let done =
@@ -304,29 +306,29 @@ impl GroupRegistry {
     }
 
     /// Runs the timer loop that processes group timeouts. Never returns.
-    pub(super) async fn keep_time(self: Arc<Self>) {
+    pub(super) async fn run_timers(self: Arc<Self>) {
         loop {
-            let next = self.pass();
-            let rung = self.alarm.notified();
+            let next = self.handle_timeouts();
+            let woken = self.timer_wakeup.notified();
             match next {
                 Some(tick) => tokio::select! {
                     () = tokio::time::sleep_until(self.clock.instant(tick)) => {}
-                    () = rung => {}
+                    () = woken => {}
                 },
-                None => rung.await,
+                None => woken.await,
             }
         }
     }
 
     /// Handles the expired timeouts of all groups. Returns the next deadline, in milliseconds on
     /// the monotonic clock.
-    fn pass(self: &Arc<Self>) -> Option<i64> {
+    fn handle_timeouts(self: &Arc<Self>) -> Option<i64> {
         let mut state = self.state.lock();
         if state.phase != Phase::Ready {
             return None;
         }
         while let Some(group_id) = state.take_due(self.clock.now()) {
-            self.step(&mut state, &group_id, |group, step| group.pass(step));
+            self.step(&mut state, &group_id, |group, step| group.handle_timeouts(step));
         }
         state.due.first().map(|(tick, _)| *tick)
     }

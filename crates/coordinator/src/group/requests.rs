@@ -17,18 +17,18 @@ use crate::state_topic::is_storable;
 
 /// The first JoinGroup version in which a new member first receives only a member id, and must then
 /// join again with that id (KIP-394).
-const RETURNS_WITH_ID: i16 = 4;
+const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// The first JoinGroup version whose response can tell the group leader not to compute new
 /// assignments (KIP-814).
-const SKIPS_ASSIGNMENT: i16 = 9;
+const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 /// First SyncGroup version that must include the protocol type and name (KIP-559).
-const NAMES_PROTOCOL: i16 = 5;
+const PROTOCOL_REQUIRED_SINCE: i16 = 5;
 /// Maximum length in bytes of the client id or instance id at the start of a member id. A hyphen
 /// and a UUID (37 bytes) follow, and the result must fit the 32,767-byte limit of a stored string.
-const LONGEST_NAME: usize = 32_000;
+const MAX_NAME_BYTES: usize = 32_000;
 /// Maximum number of protocols that a member may offer. The limit bounds the cost of finding a
 /// protocol that all members support.
-const MOST_PROTOCOLS: usize = 100;
+const MAX_PROTOCOLS: usize = 100;
 
 impl GroupRegistry {
     /// Handles JoinGroup. Responds once all members have joined.
@@ -49,9 +49,11 @@ impl GroupRegistry {
         }
 
         let group_id = request.group_id.clone();
-        let named = request.group_instance_id.as_ref().unwrap_or(&caller.client_id);
-        let named = &named[..named.floor_char_boundary(LONGEST_NAME)];
-        let fresh_id = format!("{named}-{}", Uuid::new_v4());
+        let prefix = request.group_instance_id.as_ref().unwrap_or(&caller.client_id);
+        let prefix = &prefix[..prefix.floor_char_boundary(MAX_NAME_BYTES)];
+        let fresh_id = format!("{prefix}-{}", Uuid::new_v4());
+
+        // Create the group if it does not exist.
         state.slot(&group_id, self.clock.now());
         let (sender, waiting) = Pending::channel();
         let join = Join {
@@ -59,8 +61,8 @@ impl GroupRegistry {
             ticket: state.join_ticket(sender),
             request,
             caller,
-            returns_with_id: version >= RETURNS_WITH_ID,
-            skips_assignment: version >= SKIPS_ASSIGNMENT,
+            requires_member_id: version >= MEMBER_ID_REQUIRED_SINCE,
+            skips_assignment: version >= SKIP_ASSIGNMENT_SINCE,
         };
         self.step(&mut state, &group_id, |group, step| group.join(join, step));
         waiting
@@ -69,13 +71,13 @@ impl GroupRegistry {
     fn check_join(&self, state: &State, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
         state.check_ready()?;
         let settings = &self.settings;
-        let sessions = settings.min_session_timeout_ms..=settings.max_session_timeout_ms;
+        let allowed_timeouts = settings.min_session_timeout_ms..=settings.max_session_timeout_ms;
         if request.group_id.is_empty() {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
 
         check_names(request)?;
-        if !sessions.contains(&request.session_timeout_ms) {
+        if !allowed_timeouts.contains(&request.session_timeout_ms) {
             return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
         }
 
@@ -111,19 +113,19 @@ impl GroupRegistry {
         version: i16,
         request: SyncGroupRequest,
     ) -> Pending<SyncGroupResponse> {
-        let nameless = request.protocol_type.is_none() || request.protocol_name.is_none();
-        if version >= NAMES_PROTOCOL && nameless {
+        let lacks_protocol = request.protocol_type.is_none() || request.protocol_name.is_none();
+        if version >= PROTOCOL_REQUIRED_SINCE && lacks_protocol {
             let error_code = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
             return Pending::ready(SyncGroupResponse { error_code, ..Default::default() });
         }
 
         let mut state = self.state.lock();
-        let known = state.check_ready().and_then(|()| match &request.group_id {
+        let checked = state.check_ready().and_then(|()| match &request.group_id {
             id if id.is_empty() => Err(ErrorCode::INVALID_GROUP_ID),
             id if state.slots.contains_key(id) => Ok(()),
             _ => Err(ErrorCode::UNKNOWN_MEMBER_ID),
         });
-        if let Err(error_code) = known {
+        if let Err(error_code) = checked {
             return Pending::ready(SyncGroupResponse { error_code, ..Default::default() });
         }
 
@@ -159,19 +161,20 @@ impl GroupRegistry {
     /// Handles LeaveGroup.
     pub fn leave(self: &Arc<Self>, request: LeaveGroupRequest) -> LeaveGroupResponse {
         let mut state = self.state.lock();
-        let named = if request.group_id.is_empty() {
+        let checked = if request.group_id.is_empty() {
             Err(ErrorCode::INVALID_GROUP_ID)
         } else {
             state.check_ready()
         };
         // Each lookup can scan all members, so reject a list longer than any group.
-        let many = request.members.len() > self.settings.max_size;
-        let named = named.and(if many { Err(ErrorCode::INVALID_REQUEST) } else { Ok(()) });
-        if let Err(error_code) = named {
+        let has_too_many = request.members.len() > self.settings.max_size;
+        let checked =
+            checked.and(if has_too_many { Err(ErrorCode::INVALID_REQUEST) } else { Ok(()) });
+        if let Err(error_code) = checked {
             return LeaveGroupResponse { error_code, ..Default::default() };
         }
         if !state.slots.contains_key(&request.group_id) {
-            let members = request.members.into_iter().map(unknown).collect();
+            let members = request.members.into_iter().map(unknown_member).collect();
             return LeaveGroupResponse { members, ..Default::default() };
         }
 
@@ -188,14 +191,14 @@ impl GroupRegistry {
 fn check_names(request: &JoinGroupRequest) -> Result<(), ErrorCode> {
     let protocols = &request.protocols;
     let instance_id = request.group_instance_id.as_ref();
-    let fit = instance_id.is_none_or(|name| name.len() <= LONGEST_NAME)
+    let fit = instance_id.is_none_or(|name| name.len() <= MAX_NAME_BYTES)
         && is_storable(&request.protocol_type)
-        && protocols.len() <= MOST_PROTOCOLS
+        && protocols.len() <= MAX_PROTOCOLS
         && protocols.iter().all(|protocol| is_storable(&protocol.name));
     if fit { Ok(()) } else { Err(ErrorCode::INVALID_REQUEST) }
 }
 
-fn unknown(member: MemberIdentity) -> MemberResponse {
+fn unknown_member(member: MemberIdentity) -> MemberResponse {
     let MemberIdentity { member_id, group_instance_id, .. } = member;
     MemberResponse { member_id, group_instance_id, error_code: ErrorCode::UNKNOWN_MEMBER_ID }
 }

@@ -161,6 +161,7 @@ impl StateTopic {
     ) -> Result<Bytes, CoordinatorError> {
         let mut batch = BatchBuilder::new(Compression::None);
         if let Some(Transaction { producer_id, producer_epoch }) = transaction {
+            // The coordinator's batches have no sequence number (-1).
             batch = batch.producer(producer_id, producer_epoch, -1).transactional();
         }
         for record in records {
@@ -171,57 +172,58 @@ impl StateTopic {
         })
     }
 
-    /// Reads the whole state topic and calls `take` for each entry, oldest first. Only one chunk of
+    /// Reads the whole state topic and calls `visit` for each entry, oldest first. Only one chunk of
     /// the topic is in memory at a time. Blocks on disk I/O.
     ///
     /// # Errors
     /// Returns the log's error if a read fails. Otherwise returns [`CoordinatorError::Unreadable`]
-    /// for the first record that `take` rejects.
+    /// for the first record that `visit` rejects.
     pub(crate) fn read_back(
         &self,
-        mut take: impl FnMut(StateEntry) -> Result<(), String>,
+        mut visit: impl FnMut(StateEntry) -> Result<(), String>,
     ) -> Result<(), CoordinatorError> {
-        let mut broken = None;
-        let mut take = |offset, entry| {
-            if let Err(reason) = take(entry) {
-                broken.get_or_insert_with(|| self.unreadable(offset, &reason));
+        let mut first_error = None;
+        let mut visit = |offset, entry| {
+            if let Err(reason) = visit(entry) {
+                first_error.get_or_insert_with(|| self.unreadable(offset, &reason));
             }
         };
         let Some(partition) = self.existing() else { return Ok(()) };
-        let marks = partition.watermarks_now();
-        let mut offset = marks.log_start;
-        while offset < marks.high_watermark {
+        let watermarks = partition.watermarks_now();
+        let mut offset = watermarks.log_start;
+        while offset < watermarks.high_watermark {
+            // `true`: return the first batch even if it exceeds `CHUNK`.
             let bytes = partition.read(offset, CHUNK, true, Visible::HighWatermark)?;
             let from = offset;
             for batch in batches(bytes) {
                 let batch = batch.map_err(|error| self.unreadable(offset, &error))?;
                 offset = batch.header.next_offset();
-                self.take_batch(&batch, &mut take)?;
+                self.visit_batch(&batch, &mut visit)?;
             }
             if offset == from {
                 return Err(self.unreadable(offset, &"no batch starts at this offset"));
             }
         }
-        broken.map_or(Ok(()), Err)
+        first_error.map_or(Ok(()), Err)
     }
 
-    fn take_batch(
+    fn visit_batch(
         &self,
         batch: &Batch,
-        take: &mut impl FnMut(i64, StateEntry),
+        visit: &mut impl FnMut(i64, StateEntry),
     ) -> Result<(), CoordinatorError> {
         let header = &batch.header;
         let broken = |error| self.unreadable(header.base_offset, &error);
         for record in batch.records(DECOMPRESSED_MAX).map_err(broken)? {
             let record = record.map_err(broken)?;
             if header.is_control() {
-                take_marker(header.producer_id, &record, take);
+                visit_marker(header.producer_id, &record, visit);
                 continue;
             }
             let Record { offset, key: Some(key), value, .. } = record else { continue };
             let transaction = header.is_transactional().then_some(header.producer_id);
             let record = StateRecord { key, value };
-            take(offset, StateEntry::Record { offset, record, transaction });
+            visit(offset, StateEntry::Record { offset, record, transaction });
         }
         Ok(())
     }
@@ -231,13 +233,13 @@ impl StateTopic {
     }
 }
 
-fn take_marker(producer_id: i64, record: &Record, take: &mut impl FnMut(i64, StateEntry)) {
+fn visit_marker(producer_id: i64, record: &Record, visit: &mut impl FnMut(i64, StateEntry)) {
     let committed = match record.key.as_deref().and_then(Marker::parse) {
         Some(Marker::Commit) => true,
         Some(Marker::Abort) => false,
         Some(Marker::Other(_)) | None => return,
     };
-    take(record.offset, StateEntry::Marker { producer_id, committed });
+    visit(record.offset, StateEntry::Marker { producer_id, committed });
 }
 
 impl Written {

@@ -19,7 +19,7 @@ use crate::{Clock, CoordinatorError, Now};
 const BATCH_BYTES: usize = 512 << 10;
 /// Maximum bytes in the write queue. While the queue is larger, offset commits get a retriable
 /// error.
-const WAITING_BYTES: usize = 64 << 20;
+const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// Approximate memory overhead in bytes of a queued write, excluding its records.
 const ENTRY_BYTES: usize = 256;
 
@@ -63,7 +63,7 @@ pub(crate) enum NotWritten {
 #[derive(Debug)]
 pub(crate) struct WriteQueue {
     entries: UnboundedSender<(Entry, usize)>,
-    waiting: Arc<AtomicUsize>,
+    queued_bytes: Arc<AtomicUsize>,
 }
 
 /// The receiving end of the write queue, which must be run as a task.
@@ -71,7 +71,7 @@ pub(crate) struct Writer {
     topic: StateTopic,
     clock: Clock,
     entries: UnboundedReceiver<(Entry, usize)>,
-    waiting: Arc<AtomicUsize>,
+    queued_bytes: Arc<AtomicUsize>,
 }
 
 /// A batch being assembled from queued entries.
@@ -104,21 +104,21 @@ impl From<CoordinatorError> for NotWritten {
 /// Creates the write queue of a topic, and the writer that drains it.
 pub(crate) fn write_queue(topic: StateTopic, clock: Clock) -> (WriteQueue, Writer) {
     let (sender, entries) = unbounded_channel();
-    let waiting = Arc::new(AtomicUsize::new(0));
-    let write_queue = WriteQueue { entries: sender, waiting: Arc::clone(&waiting) };
-    (write_queue, Writer { topic, clock, entries, waiting })
+    let queued_bytes = Arc::new(AtomicUsize::new(0));
+    let write_queue = WriteQueue { entries: sender, queued_bytes: Arc::clone(&queued_bytes) };
+    (write_queue, Writer { topic, clock, entries, queued_bytes })
 }
 
 impl WriteQueue {
     /// Returns true if the queue exceeds its byte limit.
     pub(crate) fn is_full(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > WAITING_BYTES
+        self.queued_bytes.load(Ordering::Relaxed) > MAX_QUEUED_BYTES
     }
 
     /// Enqueues a write. Writes are applied in the order of these calls.
     pub(crate) fn submit(&self, write: Write, done: Done) {
         let bytes = ENTRY_BYTES + write.bytes();
-        self.waiting.fetch_add(bytes, Ordering::Relaxed);
+        self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         // Sending fails only after shutdown, when no caller waits.
         let _ = self.entries.send((Entry { write, done }, bytes));
     }
@@ -139,10 +139,10 @@ impl Writer {
         while let Some(first) = self.entries.recv().await {
             let mut next = Some(first);
             while let Some((entry, bytes)) = next.take() {
-                self.waiting.fetch_sub(bytes, Ordering::Relaxed);
-                let (batches, left) = self.gather(entry);
+                self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+                let (batches, deferred) = self.gather(entry);
                 self.write(batches).await;
-                next = left;
+                next = deferred;
             }
         }
     }
@@ -160,7 +160,7 @@ impl Writer {
                     return (batches, Some((entry, size)));
                 }
                 Ok((entry, size)) => {
-                    self.waiting.fetch_sub(size, Ordering::Relaxed);
+                    self.queued_bytes.fetch_sub(size, Ordering::Relaxed);
                     bytes += ENTRY_BYTES + add(&mut batches, entry);
                 }
                 Err(_) => break,
@@ -186,7 +186,7 @@ impl Writer {
             Err(_) => done.iter().map(|_| Err(LogError::Closed.into())).collect(),
         };
         for (written, done) in written.into_iter().zip(done) {
-            settle(self.topic.name(), written, done).await;
+            complete_writes(self.topic.name(), written, done).await;
         }
     }
 }
@@ -218,15 +218,16 @@ fn add(batches: &mut Vec<Batch>, entry: Entry) -> usize {
 }
 
 fn add_records(batches: &mut Vec<Batch>, records: Vec<StateRecord>, done: Done) -> usize {
+    // Extend the last batch if it is non-transactional and has room.
     let more = size(&records);
     if let Some(Batch {
-        content: Content::Records { records: together, transaction: None, bytes },
-        done: others,
+        content: Content::Records { records: batched, transaction: None, bytes },
+        done: callbacks,
     }) = batches.last_mut()
         && *bytes + more <= BATCH_BYTES
     {
-        others.push((i64::try_from(together.len()).unwrap_or(i64::MAX), done));
-        together.extend(records);
+        callbacks.push((i64::try_from(batched.len()).unwrap_or(i64::MAX), done));
+        batched.extend(records);
         *bytes += more;
         return more;
     }
@@ -236,6 +237,7 @@ fn add_records(batches: &mut Vec<Batch>, records: Vec<StateRecord>, done: Done) 
 }
 
 fn size(records: &[StateRecord]) -> usize {
+    // 32 bytes is an allowance for the record's framing.
     let one = |record: &StateRecord| {
         record.key.len() + record.value.as_ref().map_or(0, bytes::Bytes::len) + 32
     };
@@ -257,20 +259,20 @@ impl Content {
 }
 
 /// Waits until a batch is durable, then calls its callbacks with the result.
-async fn settle(
+async fn complete_writes(
     topic: &str,
     written: Result<Option<Written>, CoordinatorError>,
     done: Vec<(i64, Done)>,
 ) {
-    let safe = match written {
+    let outcome = match written {
         Ok(None) => Ok(-1),
         Ok(Some(written)) => written.durable().await.map(|()| written.first_offset()),
         Err(error) => Err(error),
     };
-    if let Err(error) = &safe {
+    if let Err(error) = &outcome {
         tracing::warn!(topic, code = error.code(), %error, "could not write coordinator state; clients will retry");
     }
-    for (place, done) in done {
-        done(safe.clone().map(|first| first.saturating_add(place)).map_err(NotWritten::from));
+    for (index, done) in done {
+        done(outcome.clone().map(|first| first.saturating_add(index)).map_err(NotWritten::from));
     }
 }

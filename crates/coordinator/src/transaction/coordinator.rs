@@ -37,7 +37,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The delay before [`TransactionCoordinator::add_for_write`] retries after
 /// `CONCURRENT_TRANSACTIONS`.
-const JOIN_BACKOFF: Duration = Duration::from_millis(5);
+const ADD_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// Maximum time that a request waits at startup for the transaction state to load. After this time,
 /// the request gets a retriable error.
@@ -79,6 +79,7 @@ pub struct TransactionCoordinator {
     pub(crate) tasks: Arc<Tasks>,
 }
 
+/// The state that the coordinator's handles and background tasks share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) log: Log,
@@ -204,6 +205,7 @@ impl TransactionCoordinator {
         producer: Producer,
         mut partitions: BTreeSet<TopicPartition>,
     ) -> Result<(), ErrorCode> {
+        // Skip the partitions that are already in the transaction.
         partitions.retain(|one| {
             self.verify(transactional_id, producer, &one.topic, one.partition).is_err()
         });
@@ -214,7 +216,7 @@ impl TransactionCoordinator {
         loop {
             match self.add_partitions(transactional_id, producer, partitions.clone()).await {
                 Err(ErrorCode::CONCURRENT_TRANSACTIONS) if Instant::now() < deadline => {
-                    sleep(JOIN_BACKOFF).await;
+                    sleep(ADD_RETRY_DELAY).await;
                 }
                 outcome => return outcome,
             }
@@ -319,8 +321,8 @@ impl Entry {
         loop {
             // Create the future before the check, so that no notification is missed.
             let completed = self.completed.notified();
-            let ending = |stands: &TransactionMetadata| stands.state.ending().is_some();
-            if !self.slot.lock().stands().is_some_and(ending) {
+            let ending = |metadata: &TransactionMetadata| metadata.state.ending().is_some();
+            if !self.slot.lock().metadata().is_some_and(ending) {
                 return;
             }
             completed.await;
@@ -338,8 +340,8 @@ impl Shared {
     }
 
     fn check_timeout(&self, timeout_ms: i32) -> Result<(), ErrorCode> {
-        let most = i64::try_from(self.config.max_timeout.as_millis()).unwrap_or(i64::MAX);
-        if timeout_ms > 0 && i64::from(timeout_ms) <= most {
+        let max_ms = i64::try_from(self.config.max_timeout.as_millis()).unwrap_or(i64::MAX);
+        if timeout_ms > 0 && i64::from(timeout_ms) <= max_ms {
             return Ok(());
         }
         Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT)
@@ -347,7 +349,7 @@ impl Shared {
 
     /// Allocates a producer id. Blocks on disk I/O.
     fn new_producer_id(&self) -> Result<i64, ErrorCode> {
-        self.log.next_producer_id().map_err(|error| refused(&error.into()))
+        self.log.next_producer_id().map_err(|error| log_storage_error(&error.into()))
     }
 
     /// Looks up an existing transactional id.
@@ -374,7 +376,7 @@ impl Shared {
         Err(ErrorCode::POLICY_VIOLATION)
     }
 
-    fn find_or_make(&self, transactional_id: &str) -> Result<Arc<Entry>, ErrorCode> {
+    fn find_or_create(&self, transactional_id: &str) -> Result<Arc<Entry>, ErrorCode> {
         let mut ids = self.ids.lock();
         let ids = ids.as_mut().ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
         if let Some(entry) = ids.get(transactional_id) {
@@ -398,7 +400,7 @@ impl Shared {
 
     async fn init(self: Arc<Self>, id: String, init: Init) -> Result<Producer, ErrorCode> {
         loop {
-            let entry = self.find_or_make(&id)?;
+            let entry = self.find_or_create(&id)?;
             let ids = Arc::clone(&self);
             let plan = move |slot: &mut TransactionalId| {
                 if slot.is_forgotten() {
@@ -409,11 +411,12 @@ impl Shared {
             let written = self.change(Arc::clone(&entry), plan).await;
             self.drop_unused(&entry);
             // The id was removed after the lookup, so look it up again.
-            let Some(stands) = written? else { continue };
-            if stands.state == TransactionState::Empty {
-                return Ok(stands.producer);
+            let Some(metadata) = written? else { continue };
+            if metadata.state == TransactionState::Empty {
+                return Ok(metadata.producer);
             }
 
+            // The previous producer's transaction is being aborted. The client retries afterwards.
             counters::fenced();
             self.complete_later(&entry);
             return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
@@ -450,16 +453,18 @@ impl Shared {
         let mut slot = entry.slot.lock();
         let was_open = slot.is_open();
         match durable {
-            Ok(()) => slot.written(),
+            Ok(()) => slot.apply_change(),
             Err(error) => {
-                slot.lost();
-                return Err(refused(&error));
+                slot.discard_change();
+                return Err(log_storage_error(&error));
             }
         }
-        counters::moved(was_open, slot.is_open());
+        counters::update_open_gauge(was_open, slot.is_open());
         Ok(Some(next))
     }
 
+    /// Runs `plan` and appends the state that it returns, without waiting for an fsync. Blocks on
+    /// disk I/O.
     pub(super) fn plan_and_append(
         &self,
         entry: &Entry,
@@ -469,7 +474,7 @@ impl Shared {
         match self.append(record::record(&entry.transactional_id, &next)) {
             Ok(written) => Ok(Some((next, written))),
             Err(error) => {
-                entry.slot.lock().lost();
+                entry.slot.lock().discard_change();
                 Err(error)
             }
         }
@@ -480,13 +485,13 @@ impl Shared {
         if record.value.as_ref().is_some_and(|value| value.len() > MAX_STATE_BYTES) {
             return Err(ErrorCode::POLICY_VIOLATION);
         }
-        self.topic.append(&[record], None, now_ms()).map_err(|error| refused(&error))
+        self.topic.append(&[record], None, now_ms()).map_err(|error| log_storage_error(&error))
     }
 }
 
 /// Logs a storage error and returns its Kafka error code. The details are logged because the client
 /// receives only the code.
-pub(crate) fn refused(error: &CoordinatorError) -> ErrorCode {
+pub(crate) fn log_storage_error(error: &CoordinatorError) -> ErrorCode {
     tracing::error!(code = error.code(), %error, "could not store a transaction state change");
     error.kafka_code()
 }

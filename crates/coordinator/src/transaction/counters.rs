@@ -19,7 +19,7 @@ pub(crate) fn describe() {
 }
 
 /// Updates the gauge of open transactions after a state change.
-pub(super) fn moved(was_open: bool, is_open: bool) {
+pub(super) fn update_open_gauge(was_open: bool, is_open: bool) {
     match (was_open, is_open) {
         (false, true) => gauge!("highwater_kafka_transactions_open").increment(1.0),
         (true, false) => gauge!("highwater_kafka_transactions_open").decrement(1.0),

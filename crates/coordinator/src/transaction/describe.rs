@@ -32,13 +32,13 @@ impl TransactionFilter {
     ///
     /// An id without a transaction has start time -1, so it passes the duration filter, as in
     /// Apache Kafka.
-    fn wants(&self, stands: &TransactionMetadata, now_ms: i64) -> bool {
-        let state = self.states.is_empty() || self.states.contains(stands.state.name());
-        let producer =
-            self.producer_ids.is_empty() || self.producer_ids.contains(&stands.producer.id);
-        let long = self.running_longer_ms < 0
-            || now_ms.saturating_sub(stands.start_ms) > self.running_longer_ms;
-        state && producer && long
+    fn accepts(&self, metadata: &TransactionMetadata, now_ms: i64) -> bool {
+        let matches_state = self.states.is_empty() || self.states.contains(metadata.state.name());
+        let matches_producer =
+            self.producer_ids.is_empty() || self.producer_ids.contains(&metadata.producer.id);
+        let matches_duration = self.running_longer_ms < 0
+            || now_ms.saturating_sub(metadata.start_ms) > self.running_longer_ms;
+        matches_state && matches_producer && matches_duration
     }
 }
 
@@ -58,8 +58,9 @@ impl TransactionCoordinator {
             .iter()
             .filter_map(|(id, entry)| {
                 let slot = entry.slot.lock();
-                let stands = slot.stands().filter(|stands| filter.wants(stands, now_ms))?;
-                Some((id.clone(), stands.producer.id, stands.state))
+                let metadata =
+                    slot.metadata().filter(|metadata| filter.accepts(metadata, now_ms))?;
+                Some((id.clone(), metadata.producer.id, metadata.state))
             })
             .collect();
         listed.sort_unstable_by(|(one, ..), (other, ..)| one.cmp(other));
@@ -77,6 +78,6 @@ impl TransactionCoordinator {
             other => other,
         })?;
         let slot = entry.slot.lock();
-        slot.stands().cloned().ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)
+        slot.metadata().cloned().ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)
     }
 }

@@ -9,15 +9,15 @@ use highwater_log::now_ms;
 use highwater_net::Backoff;
 use tokio::time::sleep;
 
-use super::coordinator::{Entry, Ids, Shared, refused};
+use super::coordinator::{Entry, Ids, Shared, log_storage_error};
 use super::counters;
-use super::record::{self, Logged};
+use super::record::{self, TransactionLogRecord};
 use super::transactional_id::TransactionalId;
 use crate::blocking::blocking;
 use crate::{CoordinatorError, StateEntry};
 
 /// Maximum number of tombstones per batch.
-const FORGOTTEN_AT_ONCE: usize = 1000;
+const TOMBSTONES_PER_BATCH: usize = 1000;
 
 impl Shared {
     /// Loads the transaction state, then periodically aborts timed-out transactions and expires
@@ -35,7 +35,7 @@ impl Shared {
         loop {
             let shared = Arc::clone(self);
             match blocking(move || shared.read_back()).await {
-                Ok(ids) => return self.take_up(ids),
+                Ok(ids) => return self.install_ids(ids),
                 Err(error) => {
                     let code = error.code();
                     tracing::error!(code, %error, "transactions are unavailable because their state cannot be read");
@@ -50,7 +50,9 @@ impl Shared {
         let mut ids = Ids::new();
         self.topic.read_back(|entry| {
             let StateEntry::Record { record, .. } = entry else { return Ok(()) };
-            let Some(Logged { transactional_id: id, metadata }) = record::parse(&record)? else {
+            let Some(TransactionLogRecord { transactional_id: id, metadata }) =
+                record::parse(&record)?
+            else {
                 return Ok(());
             };
             match metadata.map(TransactionalId::stored) {
@@ -64,12 +66,12 @@ impl Shared {
 
     /// Makes the loaded transactional ids available to requests, and resumes each commit or abort
     /// whose markers may not all be written.
-    fn take_up(self: &Arc<Self>, ids: Ids) {
+    fn install_ids(self: &Arc<Self>, ids: Ids) {
         let mut ending = Vec::new();
         for entry in ids.values() {
             let slot = entry.slot.lock();
-            counters::moved(false, slot.is_open());
-            if slot.stands().is_some_and(|stands| stands.state.ending().is_some()) {
+            counters::update_open_gauge(false, slot.is_open());
+            if slot.metadata().is_some_and(|metadata| metadata.state.ending().is_some()) {
                 ending.push(Arc::clone(entry));
             }
         }
@@ -95,8 +97,8 @@ impl Shared {
             let (timed_out, expired) = {
                 let mut slot = entry.slot.lock();
                 bytes += entry.transactional_id.len() + slot.bytes();
-                let stands = slot.stands();
-                let timed_out = stands.is_some_and(|stands| stands.is_timed_out(now_ms));
+                let metadata = slot.metadata();
+                let timed_out = metadata.is_some_and(|metadata| metadata.is_timed_out(now_ms));
                 (timed_out, slot.expire(since_ms))
             };
             if expired {
@@ -107,8 +109,8 @@ impl Shared {
         }
 
         self.bytes.store(bytes, Ordering::Relaxed);
-        for some in idle.chunks(FORGOTTEN_AT_ONCE) {
-            self.forget(some).await;
+        for batch in idle.chunks(TOMBSTONES_PER_BATCH) {
+            self.delete_ids(batch).await;
         }
         counters::ids(self.ids.lock().as_ref().map_or(0, Ids::len));
     }
@@ -129,7 +131,7 @@ impl Shared {
 
     /// Deletes idle transactional ids. Writes their tombstones, and removes the ids from memory
     /// once the tombstones are durable.
-    async fn forget(self: &Arc<Self>, idle: &[Arc<Entry>]) {
+    async fn delete_ids(self: &Arc<Self>, idle: &[Arc<Entry>]) {
         let records: Vec<_> =
             idle.iter().map(|entry| record::tombstone(&entry.transactional_id)).collect();
         let shared = Arc::clone(self);
@@ -139,17 +141,17 @@ impl Shared {
             Err(error) => Err(error),
         };
         if let Err(error) = &stored {
-            refused(error);
+            log_storage_error(error);
         }
 
         let mut ids = self.ids.lock();
         for entry in idle {
             let mut slot = entry.slot.lock();
             if stored.is_err() {
-                slot.lost();
+                slot.discard_change();
                 continue;
             }
-            slot.written();
+            slot.apply_change();
             if let Some(ids) = ids.as_mut() {
                 ids.remove(&entry.transactional_id);
             }

@@ -22,10 +22,10 @@ use crate::blocking::blocking;
 use crate::group::registry::CONSUMER_OFFSETS;
 
 /// Number of failed attempts after which a warning is logged.
-const QUIET_ROUNDS: u32 = 5;
+const WARN_AFTER_ATTEMPTS: u32 = 5;
 
 /// The result of appending a marker to one partition.
-enum Marked {
+enum MarkerAppend {
     Written(Arc<Partition>, Appended),
     /// The partition needs no marker.
     Needless,
@@ -52,17 +52,17 @@ impl Shared {
     async fn complete(self: Arc<Self>, entry: &Arc<Entry>) {
         let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
         loop {
-            let Some(stands) = entry.slot.lock().stands().cloned() else { return };
-            let Some(result) = stands.state.ending() else { return };
-            let mut failure = self.mark_all(entry, &stands, result.into()).await;
+            let Some(metadata) = entry.slot.lock().metadata().cloned() else { return };
+            let Some(result) = metadata.state.ending() else { return };
+            let mut failure = self.mark_all(entry, &metadata, result.into()).await;
             if failure.is_none() {
-                match self.note_complete(entry).await {
+                match self.append_completion(entry).await {
                     Ok(()) => return,
                     Err(error) => failure = Some(error),
                 }
             }
 
-            if let Some(reason) = failure.filter(|_| backoff.attempts() == QUIET_ROUNDS) {
+            if let Some(reason) = failure.filter(|_| backoff.attempts() == WARN_AFTER_ATTEMPTS) {
                 let transactional_id = &entry.transactional_id;
                 tracing::warn!(
                     transactional_id,
@@ -79,27 +79,33 @@ impl Shared {
     async fn mark_all(
         self: &Arc<Self>,
         entry: &Arc<Entry>,
-        stands: &TransactionMetadata,
+        metadata: &TransactionMetadata,
         kind: MarkerKind,
     ) -> Option<String> {
         let marker = EndMarker {
-            producer_id: stands.producer.id,
-            producer_epoch: stands.producer.epoch,
+            producer_id: metadata.producer.id,
+            producer_epoch: metadata.producer.epoch,
             kind,
             coordinator_epoch: self.epoch(),
         };
-        let (offsets, partitions): (Vec<_>, Vec<_>) =
-            stands.partitions.iter().cloned().partition(|one| &*one.topic == CONSUMER_OFFSETS);
+
+        // The marker for `__consumer_offsets` must go through the group coordinator.
+        let (offsets, partitions): (Vec<_>, Vec<_>) = metadata
+            .partitions
+            .iter()
+            .cloned()
+            .partition(|topic_partition| &*topic_partition.topic == CONSUMER_OFFSETS);
         let shared = Arc::clone(self);
         let marked = blocking(move || {
-            let mark = |one: TopicPartition| {
-                let marked = shared.mark(&one, marker);
-                (one, marked)
+            let mark = |topic_partition: TopicPartition| {
+                let marked = shared.mark(&topic_partition, marker);
+                (topic_partition, marked)
             };
             partitions.into_iter().map(mark).collect::<Vec<_>>()
         });
         let mut failure = None;
-        for (partition, marked) in join_all(marked.await.into_iter().map(settled)).await {
+        for (partition, marked) in join_all(marked.await.into_iter().map(wait_until_durable)).await
+        {
             match marked {
                 Ok(()) => entry.slot.lock().marked(&partition),
                 Err(reason) => failure = Some(reason),
@@ -124,6 +130,7 @@ impl Shared {
     /// coordinator then applies or discards the offsets that the transaction committed.
     async fn end_offsets(&self, marker: EndMarker) -> Result<(), CoordinatorError> {
         match self.groups.end_transaction(marker).await {
+            // Retry with the partition's coordinator epoch. `append` explains why that is safe.
             Err(CoordinatorError::Log(LogError::CoordinatorFenced { current, .. })) => {
                 let marker = EndMarker { coordinator_epoch: current, ..marker };
                 self.groups.end_transaction(marker).await
@@ -134,14 +141,15 @@ impl Shared {
     }
 
     /// Appends a marker to one partition. Blocks on disk I/O.
-    fn mark(&self, one: &TopicPartition, marker: EndMarker) -> Marked {
-        let Some(partition) = self.log.partition(&one.topic, one.partition) else {
-            return Marked::Needless;
+    fn mark(&self, topic_partition: &TopicPartition, marker: EndMarker) -> MarkerAppend {
+        let Some(partition) = self.log.partition(&topic_partition.topic, topic_partition.partition)
+        else {
+            return MarkerAppend::Needless;
         };
         match append(&partition, marker) {
-            Ok(appended) => Marked::Written(partition, appended),
-            Err(error) if is_needless(&error) => Marked::Needless,
-            Err(error) => Marked::Failed(error.to_string()),
+            Ok(appended) => MarkerAppend::Written(partition, appended),
+            Err(error) if is_needless(&error) => MarkerAppend::Needless,
+            Err(error) => MarkerAppend::Failed(error.to_string()),
         }
     }
 
@@ -150,7 +158,7 @@ impl Shared {
     /// If a crash loses the record, the transaction's markers are only written again. The
     /// producer's next state change comes later in the same log, so its fsync also covers this
     /// record.
-    async fn note_complete(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), String> {
+    async fn append_completion(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), String> {
         let shared = Arc::clone(self);
         let noted = Arc::clone(entry);
         let plan = |slot: &mut TransactionalId| Ok(slot.complete(now_ms()));
@@ -158,8 +166,8 @@ impl Shared {
         written.map_err(|error| error.to_string())?;
         let mut slot = entry.slot.lock();
         let was_open = slot.is_open();
-        slot.written();
-        crate::transaction::counters::moved(was_open, slot.is_open());
+        slot.apply_change();
+        crate::transaction::counters::update_open_gauge(was_open, slot.is_open());
         drop(slot);
         entry.completed.notify_waiters();
         Ok(())
@@ -192,14 +200,16 @@ fn append(partition: &Partition, marker: EndMarker) -> Result<Appended, LogError
 }
 
 /// Waits until a marker is durable.
-async fn settled((one, marked): (TopicPartition, Marked)) -> (TopicPartition, Result<(), String>) {
+async fn wait_until_durable(
+    (topic_partition, marked): (TopicPartition, MarkerAppend),
+) -> (TopicPartition, Result<(), String>) {
     let outcome = match marked {
-        Marked::Written(partition, appended) => match partition.durable(&appended).await {
+        MarkerAppend::Written(partition, appended) => match partition.durable(&appended).await {
             Ok(()) | Err(LogError::UnknownPartition { .. }) => Ok(()),
             Err(error) => Err(error.to_string()),
         },
-        Marked::Needless => Ok(()),
-        Marked::Failed(reason) => Err(reason),
+        MarkerAppend::Needless => Ok(()),
+        MarkerAppend::Failed(reason) => Err(reason),
     };
-    (one, outcome)
+    (topic_partition, outcome)
 }

@@ -57,7 +57,7 @@ pub enum TransactionState {
 
 /// Transaction state names that a ListTransactions filter may contain, although Apache Kafka never
 /// reports these states.
-const UNSEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
+const UNREPORTED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 impl TransactionState {
     const ALL: [Self; 6] = [
@@ -83,7 +83,7 @@ impl TransactionState {
 
     /// Returns true if Kafka has a state with this name.
     pub(super) fn is_known(name: &str) -> bool {
-        UNSEEN.contains(&name) || Self::ALL.iter().any(|state| state.name() == name)
+        UNREPORTED_STATES.contains(&name) || Self::ALL.iter().any(|state| state.name() == name)
     }
 
     pub(super) fn from_id(id: i8) -> Option<Self> {
@@ -185,7 +185,7 @@ impl TransactionMetadata {
             TransactionState::Ongoing => Ok(self.fenced(init.now_ms)),
             TransactionState::Empty
             | TransactionState::CompleteCommit
-            | TransactionState::CompleteAbort => self.given(init, new_id),
+            | TransactionState::CompleteAbort => self.assign_epoch(init, new_id),
         }
     }
 
@@ -199,32 +199,34 @@ impl TransactionMetadata {
             || (producer.id == self.previous_id && producer.epoch >= LAST_EPOCH)
     }
 
-    fn given(
+    /// Returns the `Empty` state with the epoch to give to the producer, when no transaction is open.
+    fn assign_epoch(
         &self,
         init: Init,
         new_id: impl FnOnce() -> Result<i64, ErrorCode>,
     ) -> Result<Self, ErrorCode> {
         let current = self.producer;
-        let raised = self.clone().empty(init);
-        let resumed = init.resumes.map(|producer| producer.epoch);
-        if current.epoch >= LAST_EPOCH && resumed.is_none_or(|epoch| epoch == current.epoch) {
+        let emptied = self.clone().empty(init);
+        let resumed_epoch = init.resumes.map(|producer| producer.epoch);
+        // The producer id has run out of epochs. Replace it, unless the request has an older epoch.
+        if current.epoch >= LAST_EPOCH && resumed_epoch.is_none_or(|epoch| epoch == current.epoch) {
             return Ok(Self {
                 producer: Producer { id: new_id()?, epoch: 0 },
                 previous_id: current.id,
-                last_epoch: resumed.unwrap_or(NO_EPOCH),
-                ..raised
+                last_epoch: resumed_epoch.unwrap_or(NO_EPOCH),
+                ..emptied
             });
         }
 
         let next = Producer { epoch: current.epoch.saturating_add(1), ..current };
-        match resumed {
-            None => Ok(Self { producer: next, last_epoch: NO_EPOCH, ..raised }),
+        match resumed_epoch {
+            None => Ok(Self { producer: next, last_epoch: NO_EPOCH, ..emptied }),
             Some(epoch) if epoch == current.epoch => {
-                Ok(Self { producer: next, last_epoch: epoch, ..raised })
+                Ok(Self { producer: next, last_epoch: epoch, ..emptied })
             }
             // A retry: the epoch was already raised, but the response was lost.
             Some(epoch) if epoch == self.last_epoch => {
-                Ok(Self { previous_id: self.previous_id, ..raised })
+                Ok(Self { previous_id: self.previous_id, ..emptied })
             }
             Some(_) => Err(ErrorCode::PRODUCER_FENCED),
         }
@@ -357,6 +359,7 @@ impl TransactionMetadata {
     /// request from that producer is then a retry.
     fn was_ended_by(&self, producer: Producer) -> bool {
         let next = self.next_producer();
+        // Ending a transaction raises the epoch by 1, or switches to a new id after the last epoch.
         let follows = if producer.epoch == LAST_EPOCH {
             producer.id == self.previous_id && next.id != producer.id && next.epoch == 0
         } else {

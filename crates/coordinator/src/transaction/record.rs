@@ -27,7 +27,7 @@ pub(super) const MAX_STATE_BYTES: usize = 1_000_000;
 
 /// A decoded record of `__transaction_state`.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Logged {
+pub(crate) struct TransactionLogRecord {
     pub(crate) transactional_id: String,
     /// The id's state; `None` for a tombstone.
     pub(crate) metadata: Option<TransactionMetadata>,
@@ -48,6 +48,7 @@ pub(crate) fn record(transactional_id: &str, metadata: &TransactionMetadata) -> 
         transaction_start_timestamp_ms: metadata.start_ms,
         ..TransactionLogValue::default()
     };
+    // The previous id matters only if it is set and differs from the current one.
     let is_replaced = ![-1, metadata.producer.id].contains(&metadata.previous_id);
     let version =
         if is_replaced || metadata.next_id.is_some() { VERSION_WITH_IDS } else { VERSION };
@@ -80,7 +81,7 @@ fn by_topic(partitions: &BTreeSet<TopicPartition>) -> Vec<TransactionLogPartitio
 ///
 /// # Errors
 /// Returns a description of the defect.
-pub(crate) fn parse(record: &StateRecord) -> Result<Option<Logged>, String> {
+pub(crate) fn parse(record: &StateRecord) -> Result<Option<TransactionLogRecord>, String> {
     let newest = *TransactionLogKey::VERSIONS.end();
     if stored_version(&record.key).is_none_or(|version| version > newest) {
         return Ok(None);
@@ -88,7 +89,7 @@ pub(crate) fn parse(record: &StateRecord) -> Result<Option<Logged>, String> {
     let key = TransactionLogKey::from_stored(record.key.clone());
     let transactional_id = key.map_err(|error| error.to_string())?.transactional_id;
     let metadata = record.value.clone().map(metadata).transpose()?;
-    Ok(Some(Logged { transactional_id, metadata }))
+    Ok(Some(TransactionLogRecord { transactional_id, metadata }))
 }
 
 fn metadata(value: Bytes) -> Result<TransactionMetadata, String> {
@@ -179,18 +180,20 @@ mod tests {
 
     #[test]
     fn records_round_trip() {
-        let stands = ongoing();
+        let open = ongoing();
         let empty = TransactionMetadata {
             state: TransactionState::Empty,
             partitions: BTreeSet::new(),
-            ..stands.clone()
+            ..open.clone()
         };
-        for metadata in [stands, empty] {
-            let logged =
-                Logged { transactional_id: "tx".to_owned(), metadata: Some(metadata.clone()) };
+        for metadata in [open, empty] {
+            let logged = TransactionLogRecord {
+                transactional_id: "tx".to_owned(),
+                metadata: Some(metadata.clone()),
+            };
             assert_eq!(parse(&record("tx", &metadata)), Ok(Some(logged)));
         }
-        let gone = Logged { transactional_id: "tx".to_owned(), metadata: None };
+        let gone = TransactionLogRecord { transactional_id: "tx".to_owned(), metadata: None };
         assert_eq!(parse(&tombstone("tx")), Ok(Some(gone)));
     }
 

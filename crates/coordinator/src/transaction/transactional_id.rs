@@ -1,8 +1,8 @@
 //! The in-memory state of a transactional id: its durable metadata and the change being written.
 //!
 //! Only one change can be pending, and concurrent requests get a retriable error. A change is
-//! applied once it is durable ([`TransactionalId::written`]), and discarded if its write fails
-//! ([`TransactionalId::lost`]).
+//! applied once it is durable ([`TransactionalId::apply_change`]), and discarded if its write fails
+//! ([`TransactionalId::discard_change`]).
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ enum Change {
 #[derive(Default, Debug)]
 pub(crate) struct TransactionalId {
     /// The current metadata; `None` until a producer owns the id.
-    stands: Option<TransactionMetadata>,
+    metadata: Option<TransactionMetadata>,
     change: Option<Change>,
     forgotten: bool,
 }
@@ -29,12 +29,12 @@ pub(crate) struct TransactionalId {
 impl TransactionalId {
     /// Creates the state from metadata loaded from the topic.
     pub(crate) fn stored(metadata: TransactionMetadata) -> Self {
-        Self { stands: Some(metadata), ..Self::default() }
+        Self { metadata: Some(metadata), ..Self::default() }
     }
 
     /// Returns the current metadata, if a producer owns the id.
-    pub(super) fn stands(&self) -> Option<&TransactionMetadata> {
-        self.stands.as_ref()
+    pub(super) fn metadata(&self) -> Option<&TransactionMetadata> {
+        self.metadata.as_ref()
     }
 
     /// Returns the approximate memory use in bytes.
@@ -43,7 +43,7 @@ impl TransactionalId {
             Some(Change::To(next)) => next.bytes(),
             Some(Change::Forget) | None => 0,
         };
-        size_of::<Self>() + self.stands.as_ref().map_or(0, TransactionMetadata::bytes) + planned
+        size_of::<Self>() + self.metadata.as_ref().map_or(0, TransactionMetadata::bytes) + planned
     }
 
     /// Returns true if this entry was removed from the coordinator's map of transactional ids. The
@@ -54,7 +54,7 @@ impl TransactionalId {
 
     /// Returns true if the id has no producer and no pending change.
     pub(crate) fn is_unused(&self) -> bool {
-        self.stands.is_none() && self.change.is_none()
+        self.metadata.is_none() && self.change.is_none()
     }
 
     pub(super) fn init(
@@ -62,10 +62,10 @@ impl TransactionalId {
         init: Init,
         new_id: impl FnOnce() -> Result<i64, ErrorCode>,
     ) -> Result<TransactionMetadata, ErrorCode> {
-        self.check_quiet()?;
-        let next = match &self.stands {
+        self.check_no_pending_change()?;
+        let next = match &self.metadata {
             None => TransactionMetadata::first(new_id()?, init),
-            Some(stands) => stands.init(init, new_id)?,
+            Some(metadata) => metadata.init(init, new_id)?,
         };
         Ok(self.begin(next))
     }
@@ -78,7 +78,7 @@ impl TransactionalId {
         partitions: BTreeSet<TopicPartition>,
         now_ms: i64,
     ) -> Result<Option<TransactionMetadata>, ErrorCode> {
-        let next = self.of(producer)?.add(partitions, now_ms)?;
+        let next = self.metadata_for_change(producer)?.add(partitions, now_ms)?;
         Ok(next.map(|next| self.begin(next)))
     }
 
@@ -90,7 +90,7 @@ impl TransactionalId {
         result: TransactionResult,
         now_ms: i64,
     ) -> Result<Option<TransactionMetadata>, ErrorCode> {
-        let next = self.of(producer)?.end(result, now_ms)?;
+        let next = self.metadata_for_change(producer)?.end(result, now_ms)?;
         Ok(next.map(|next| self.begin(next)))
     }
 
@@ -103,8 +103,8 @@ impl TransactionalId {
         now_ms: i64,
         new_id: impl FnOnce() -> Result<i64, ErrorCode>,
     ) -> Result<(Producer, Option<TransactionMetadata>), ErrorCode> {
-        let current = self.stands.as_ref().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
-        self.check_quiet()?;
+        let current = self.metadata.as_ref().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
+        self.check_no_pending_change()?;
         let next = current.end_and_bump(producer, result, now_ms, new_id)?;
         let next_producer = next.as_ref().unwrap_or(current).next_producer();
         Ok((next_producer, next.map(|next| self.begin(next))))
@@ -113,32 +113,33 @@ impl TransactionalId {
     /// If the open transaction has timed out, returns the state to write that aborts it and fences
     /// its producer. That state becomes the pending change.
     pub(super) fn time_out(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
-        let stands = self.stands.as_ref().filter(|_| self.change.is_none())?;
-        let next = stands.is_timed_out(now_ms).then(|| stands.fenced(now_ms))?;
+        let metadata = self.metadata.as_ref().filter(|_| self.change.is_none())?;
+        let next = metadata.is_timed_out(now_ms).then(|| metadata.fenced(now_ms))?;
         Some(self.begin(next))
     }
 
     /// Returns the completed state to write for a transaction whose markers are all written. That
     /// state becomes the pending change.
     pub(super) fn complete(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
-        let stands = self.stands.as_ref().filter(|_| self.change.is_none())?;
-        let next = stands.complete(now_ms)?;
+        let metadata = self.metadata.as_ref().filter(|_| self.change.is_none())?;
+        let next = metadata.complete(now_ms)?;
         Some(self.begin(next))
     }
 
     /// Removes a partition from the set of partitions that still need the transaction's commit or
     /// abort marker.
     pub(super) fn marked(&mut self, partition: &TopicPartition) {
-        if let Some(stands) = self.stands.as_mut().filter(|stands| stands.state.ending().is_some())
+        if let Some(metadata) =
+            self.metadata.as_mut().filter(|metadata| metadata.state.ending().is_some())
         {
-            stands.partitions.remove(partition);
+            metadata.partitions.remove(partition);
         }
     }
 
     /// Starts deleting the transactional id if it has been idle since `since_ms`. Returns true if
     /// the caller must now write the id's tombstone.
     pub(crate) fn expire(&mut self, since_ms: i64) -> bool {
-        let idle = self.stands.as_ref().is_some_and(|stands| stands.is_idle(since_ms));
+        let idle = self.metadata.as_ref().is_some_and(|metadata| metadata.is_idle(since_ms));
         if !idle || self.change.is_some() {
             return false;
         }
@@ -147,11 +148,11 @@ impl TransactionalId {
     }
 
     /// Applies the pending change, which is now durable.
-    pub(crate) fn written(&mut self) {
+    pub(crate) fn apply_change(&mut self) {
         match self.change.take() {
-            Some(Change::To(next)) => self.stands = Some(*next),
+            Some(Change::To(next)) => self.metadata = Some(*next),
             Some(Change::Forget) => {
-                self.stands = None;
+                self.metadata = None;
                 self.forgotten = true;
             }
             None => {}
@@ -159,7 +160,7 @@ impl TransactionalId {
     }
 
     /// Discards the pending change after its write failed.
-    pub(super) fn lost(&mut self) {
+    pub(super) fn discard_change(&mut self) {
         self.change = None;
     }
 
@@ -176,25 +177,26 @@ impl TransactionalId {
         producer: Producer,
         partition: &TopicPartition,
     ) -> Result<(), ErrorCode> {
-        let stands = self.stands.as_ref().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
-        stands.verify(producer, partition)
+        let metadata = self.metadata.as_ref().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
+        metadata.verify(producer, partition)
     }
 
     /// Returns the metadata if `producer` owns the id and no change is pending.
-    fn of(&self, producer: Producer) -> Result<&TransactionMetadata, ErrorCode> {
-        let stands = self.stands.as_ref().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
-        stands.check_producer(producer)?;
-        self.check_quiet()?;
-        Ok(stands)
+    fn metadata_for_change(&self, producer: Producer) -> Result<&TransactionMetadata, ErrorCode> {
+        let metadata = self.metadata.as_ref().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
+        metadata.check_producer(producer)?;
+        self.check_no_pending_change()?;
+        Ok(metadata)
     }
 
-    fn check_quiet(&self) -> Result<(), ErrorCode> {
+    fn check_no_pending_change(&self) -> Result<(), ErrorCode> {
         match self.change {
             None => Ok(()),
             Some(_) => Err(ErrorCode::CONCURRENT_TRANSACTIONS),
         }
     }
 
+    /// Makes `next` the pending change, and returns it for writing.
     fn begin(&mut self, next: TransactionMetadata) -> TransactionMetadata {
         self.change = Some(Change::To(Box::new(next.clone())));
         next
@@ -202,8 +204,8 @@ impl TransactionalId {
 
     /// Returns true if a transaction is open or ending.
     pub(super) fn is_open(&self) -> bool {
-        self.stands.as_ref().is_some_and(|stands| {
-            stands.state == TransactionState::Ongoing || stands.state.ending().is_some()
+        self.metadata.as_ref().is_some_and(|metadata| {
+            metadata.state == TransactionState::Ongoing || metadata.state.ending().is_some()
         })
     }
 }

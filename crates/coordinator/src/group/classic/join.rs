@@ -20,7 +20,7 @@ pub(crate) struct Join {
     pub(crate) fresh_id: String,
     /// Whether a new member first receives only a member id, and must then send JoinGroup again
     /// with that id (KIP-394).
-    pub(crate) returns_with_id: bool,
+    pub(crate) requires_member_id: bool,
     /// Whether the client supports the response field `skip_assignment`, which tells a group leader
     /// not to compute new assignments (KIP-814).
     pub(crate) skips_assignment: bool,
@@ -41,7 +41,7 @@ impl Group {
         {
             self.remove_refused(&join, step);
             step.effects.refuse_join(ticket, ErrorCode::GROUP_MAX_SIZE_REACHED, "");
-        } else if !self.can_agree(request) {
+        } else if !self.has_common_protocol(request) {
             let error = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
             step.effects.refuse_join(ticket, error, &request.member_id);
         } else if request.member_id.is_empty() {
@@ -49,7 +49,7 @@ impl Group {
         } else {
             self.join_known(join, step);
         }
-        self.end_join(step);
+        self.check_join_deadline(step);
     }
 
     /// Returns true if the member may join without exceeding the group's maximum size.
@@ -63,11 +63,11 @@ impl Group {
             GroupState::PreparingRebalance => {
                 let waiting = self.members.values().filter(|member| member.joining.is_some());
                 member.is_some_and(|member| member.joining.is_some())
-                    || waiting.count() + self.fresh_pending(member_id) < settings.max_size
+                    || waiting.count() + self.count_unused_ids(member_id) < settings.max_size
             }
             GroupState::CompletingRebalance | GroupState::Stable => {
                 member.is_some()
-                    || self.members.len() + self.fresh_pending(member_id) < settings.max_size
+                    || self.members.len() + self.count_unused_ids(member_id) < settings.max_size
             }
         }
     }
@@ -76,19 +76,21 @@ impl Group {
     ///
     /// These ids count only when a client asks for another id, which it does with an empty
     /// `member_id`.
-    fn fresh_pending(&self, member_id: &str) -> usize {
+    fn count_unused_ids(&self, member_id: &str) -> usize {
         if member_id.is_empty() { self.pending.len() } else { 0 }
     }
 
+    /// Removes a member, or its issued member id, after a size limit rejected its JoinGroup request.
     fn remove_refused(&mut self, join: &Join, step: &mut Step<'_>) {
         let member_id = &join.request.member_id;
         if self.check_member(member_id, join.request.group_instance_id.as_deref()).is_ok() {
             self.remove_member(member_id, step);
-            self.members_left(step);
+            self.rebalance_after_removal(step);
         }
         self.pending.remove(member_id);
     }
 
+    /// Handles a JoinGroup request without a member id.
     fn join_new(&mut self, join: Join, step: &mut Step<'_>) {
         if let Some(instance_id) = &join.request.group_instance_id {
             let former = self.static_member(instance_id).map(|member| member.id.clone());
@@ -96,7 +98,7 @@ impl Group {
                 Some(former) => self.replace_static(&former, join, step),
                 None => self.add(join.fresh_id.clone(), join, step),
             }
-        } else if join.returns_with_id {
+        } else if join.requires_member_id {
             let until = step.now.tick_ms + i64::from(join.request.session_timeout_ms);
             self.pending.insert(join.fresh_id.clone(), until);
             step.effects.refuse_join(join.ticket, ErrorCode::MEMBER_ID_REQUIRED, &join.fresh_id);
@@ -105,6 +107,7 @@ impl Group {
         }
     }
 
+    /// Handles a JoinGroup request with a member id.
     fn join_known(&mut self, join: Join, step: &mut Step<'_>) {
         let member_id = join.request.member_id.clone();
         if join.request.group_instance_id.is_none() && self.pending.contains_key(&member_id) {
@@ -116,16 +119,16 @@ impl Group {
             return step.effects.refuse_join(join.ticket, error, &member_id);
         }
 
-        let same = self.members.get(&member_id).map(|member| &member.protocols)
+        let has_same_protocols = self.members.get(&member_id).map(|member| &member.protocols)
             == Some(&join.request.protocols);
         match self.state {
             // The member may have missed the earlier response.
-            GroupState::CompletingRebalance if same => {
+            GroupState::CompletingRebalance if has_same_protocols => {
                 step.effects.joined.push((join.ticket, self.joined(&member_id)));
             }
             // An unchanged follower can fetch its current assignment. A rejoining leader has seen a
             // change, such as more partitions, and wants a rebalance.
-            GroupState::Stable if same && !self.is_leader(&member_id) => {
+            GroupState::Stable if has_same_protocols && !self.is_leader(&member_id) => {
                 step.effects.joined.push((join.ticket, self.joined(&member_id)));
             }
             GroupState::PreparingRebalance
@@ -144,6 +147,7 @@ impl Group {
         let Some(member) = self.members.get_mut(member_id) else { return };
         member.update(&join.request);
         member.caller.clone_from(&join.caller);
+        // The new request replaces one that is still waiting.
         if let Some(before) = member.joining.replace(join.ticket) {
             step.effects.refuse_join(before, ErrorCode::REBALANCE_IN_PROGRESS, member_id);
         }
@@ -157,7 +161,7 @@ impl Group {
         if self.members.is_empty() {
             self.protocol_type = Some(join.request.protocol_type);
         }
-        self.joined_meanwhile |= self.initial_delay_left_ms.is_some();
+        self.joined_during_delay |= self.initial_delay_left_ms.is_some();
         self.members.insert(id, member);
         self.elect_any_leader();
         self.rebalance_or_complete(step);
@@ -215,7 +219,7 @@ impl Group {
     /// Starts a rebalance, in which every member must rejoin.
     pub(super) fn prepare_rebalance(&mut self, step: &mut Step<'_>) {
         if self.state == GroupState::CompletingRebalance {
-            self.hand_out_error(ErrorCode::REBALANCE_IN_PROGRESS, step);
+            self.fail_waiting_syncs(ErrorCode::REBALANCE_IN_PROGRESS, step);
         }
 
         self.unsynced.clear();
@@ -223,23 +227,24 @@ impl Group {
         let is_initial = self.state == GroupState::Empty;
         self.move_to(GroupState::PreparingRebalance, step.now);
         if is_initial {
+            // Wait for more members. The delay can be extended up to the rebalance timeout.
             let delay = step.settings.initial_rebalance_delay_ms;
-            let most = i32::try_from(self.patience_ms()).unwrap_or(i32::MAX);
-            self.initial_delay_left_ms = Some(most.saturating_sub(delay).max(0));
-            self.joined_meanwhile = false;
+            let max_delay = i32::try_from(self.max_rebalance_timeout_ms()).unwrap_or(i32::MAX);
+            self.initial_delay_left_ms = Some(max_delay.saturating_sub(delay).max(0));
+            self.joined_during_delay = false;
             self.join_deadline = Some(step.now.tick_ms + i64::from(delay));
         } else {
-            self.join_deadline = Some(step.now.tick_ms + self.patience_ms());
+            self.join_deadline = Some(step.now.tick_ms + self.max_rebalance_timeout_ms());
             self.complete_if_all_joined(step);
         }
     }
 
     pub(super) fn complete_if_all_joined(&mut self, step: &mut Step<'_>) {
-        let all =
+        let have_all_joined =
             self.pending.is_empty() && self.members.values().all(|member| member.joining.is_some());
         if self.state == GroupState::PreparingRebalance
             && self.initial_delay_left_ms.is_none()
-            && all
+            && have_all_joined
         {
             self.complete_join(step);
         }
@@ -253,10 +258,14 @@ impl Group {
     pub(super) fn complete_join(&mut self, step: &mut Step<'_>) {
         self.join_deadline = None;
         self.initial_delay_left_ms = None;
-        let left_behind =
+        let is_absent_dynamic_member =
             |member: &&Member| member.joining.is_none() && member.instance_id.is_none();
-        let gone: Vec<_> =
-            self.members.values().filter(left_behind).map(|member| member.id.clone()).collect();
+        let gone: Vec<_> = self
+            .members
+            .values()
+            .filter(is_absent_dynamic_member)
+            .map(|member| member.id.clone())
+            .collect();
         gone.iter().for_each(|member_id| self.remove(member_id));
         if self.members.is_empty() {
             return self.become_empty(step);
@@ -265,7 +274,7 @@ impl Group {
         if !self.elect_joined_leader() {
             // Only static members remain and none has rejoined, so wait for them or for their
             // sessions to expire.
-            self.join_deadline = Some(step.now.tick_ms + self.patience_ms().max(1));
+            self.join_deadline = Some(step.now.tick_ms + self.max_rebalance_timeout_ms().max(1));
             return;
         }
         self.begin_generation(step);
@@ -278,7 +287,7 @@ impl Group {
         self.move_to(GroupState::CompletingRebalance, step.now);
         step.effects.generations += 1;
         self.unsynced = self.members.keys().cloned().collect();
-        self.sync_deadline = Some(step.now.tick_ms + self.patience_ms());
+        self.sync_deadline = Some(step.now.tick_ms + self.max_rebalance_timeout_ms());
         let waiting: Vec<_> = self
             .members
             .values_mut()

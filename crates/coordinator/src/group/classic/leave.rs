@@ -14,16 +14,16 @@ impl Group {
         if self.state == GroupState::Dead {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
-        let mut left = false;
+        let mut has_removed = false;
         let mut answers = Vec::with_capacity(members.len());
         for member in members {
             let error_code = self.leave_one(&member, step);
-            left |= error_code.is_ok();
+            has_removed |= error_code.is_ok();
             let MemberIdentity { member_id, group_instance_id, .. } = member;
             answers.push(MemberResponse { member_id, group_instance_id, error_code });
         }
-        if left {
-            self.members_left(step);
+        if has_removed {
+            self.rebalance_after_removal(step);
         }
         Ok(answers)
     }
@@ -47,7 +47,7 @@ impl Group {
     }
 
     /// Starts or completes a rebalance after members were removed.
-    pub(super) fn members_left(&mut self, step: &mut Step<'_>) {
+    pub(super) fn rebalance_after_removal(&mut self, step: &mut Step<'_>) {
         if !matches!(self.state, GroupState::Empty | GroupState::Dead) {
             self.rebalance_or_complete(step);
         }

@@ -79,6 +79,7 @@ impl Member {
             instance_id: stored.group_instance_id,
             caller: Caller { client_id, client_host },
             rebalance_timeout_ms: match stored.rebalance_timeout {
+                // The record has no rebalance timeout.
                 -1 => stored.session_timeout,
                 given => given,
             },
@@ -123,7 +124,7 @@ impl Member {
     ///
     /// Always returns false for a new member, because its client may have disconnected without the
     /// coordinator noticing (KAFKA-7610).
-    pub(super) fn is_heard_of(&self) -> bool {
+    pub(super) fn is_awaiting_response(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 

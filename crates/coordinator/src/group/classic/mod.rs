@@ -76,7 +76,7 @@ pub(crate) struct Group {
     /// members keep joining. `None` if the group is not in that initial delay.
     pub(crate) initial_delay_left_ms: Option<i32>,
     /// Whether a member has joined since the initial rebalance delay was started or last extended.
-    pub(crate) joined_meanwhile: bool,
+    pub(crate) joined_during_delay: bool,
 }
 
 /// The settings and time for one call of the group state machine, and the responses and writes that
@@ -144,7 +144,7 @@ impl Group {
             join_deadline: None,
             sync_deadline: None,
             initial_delay_left_ms: None,
-            joined_meanwhile: false,
+            joined_during_delay: false,
         }
     }
 
@@ -307,9 +307,13 @@ impl Group {
         if self.state == GroupState::Dead {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
+        // A client outside the group sends generation -1. It may commit while the group is empty.
         if generation < 0 && self.state == GroupState::Empty {
             return Ok(());
         }
+
+        // A client that claims membership must be in the current generation. Any other client may
+        // commit to a group with members only in a transaction.
         if generation >= 0 || !member_id.is_empty() || instance_id.is_some() {
             self.check_generation(generation, member_id, instance_id)?;
         } else if !in_transaction && self.state != GroupState::Empty {
@@ -338,8 +342,9 @@ impl Group {
     }
 
     fn elect_any_leader(&mut self) {
-        let known = self.leader.as_ref().is_some_and(|leader| self.members.contains_key(leader));
-        if !known {
+        let has_leader =
+            self.leader.as_ref().is_some_and(|leader| self.members.contains_key(leader));
+        if !has_leader {
             self.leader = self.members.keys().next().cloned();
         }
     }
@@ -364,12 +369,12 @@ impl Group {
     }
 
     /// Returns the group's rebalance timeout: the longest rebalance timeout of any member.
-    fn patience_ms(&self) -> i64 {
+    fn max_rebalance_timeout_ms(&self) -> i64 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).into()
     }
 
     /// Returns the member list for the leader's JoinGroup response.
-    fn for_leader(&self) -> Vec<JoinGroupResponseMember> {
+    fn members_for_leader(&self) -> Vec<JoinGroupResponseMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let shown = |member: &Member| JoinGroupResponseMember {
             member_id: member.id.clone(),
@@ -387,14 +392,14 @@ impl Group {
             protocol_name: self.protocol.clone(),
             leader: self.leader.clone().unwrap_or_default(),
             member_id: member_id.to_owned(),
-            members: if self.is_leader(member_id) { self.for_leader() } else { Vec::new() },
+            members: if self.is_leader(member_id) { self.members_for_leader() } else { Vec::new() },
             ..Default::default()
         }
     }
 
     /// Returns true if the request matches the group's protocol type and offers a protocol that all
     /// members support.
-    fn can_agree(&self, request: &highwater_protocol::JoinGroupRequest) -> bool {
+    fn has_common_protocol(&self, request: &highwater_protocol::JoinGroupRequest) -> bool {
         if request.protocol_type.is_empty() || request.protocols.is_empty() {
             return false;
         }
@@ -415,8 +420,8 @@ impl Group {
     fn choose_protocol(&self) -> Option<String> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let mut known = member.protocols.iter().map(|protocol| protocol.name.as_str());
-            let vote = known.find(|name| self.all_support(name))?;
+            let mut offered = member.protocols.iter().map(|protocol| protocol.name.as_str());
+            let vote = offered.find(|name| self.all_support(name))?;
             *votes.entry(vote).or_default() += 1;
         }
         let most = votes.values().max()?;

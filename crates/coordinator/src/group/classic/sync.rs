@@ -23,8 +23,8 @@ impl Group {
                 }
             }
             GroupState::Stable => {
-                self.has_synced(member_id);
-                step.effects.synced.push((ticket, self.assigned(member_id)));
+                self.mark_synced(member_id);
+                step.effects.synced.push((ticket, self.sync_response(member_id)));
             }
             GroupState::PreparingRebalance | GroupState::Empty | GroupState::Dead => {
                 step.effects.refuse_sync(ticket, ErrorCode::REBALANCE_IN_PROGRESS);
@@ -38,8 +38,8 @@ impl Group {
         }
         let instance_id = request.group_instance_id.as_deref();
         self.check_generation(request.generation_id, &request.member_id, instance_id)?;
-        let differ = |asked: &Option<String>, ours: &Option<String>| {
-            asked.is_some() && ours.is_some() && asked != ours
+        let differ = |asked: &Option<String>, current: &Option<String>| {
+            asked.is_some() && current.is_some() && asked != current
         };
         if differ(&request.protocol_type, &self.protocol_type)
             || differ(&request.protocol_name, &self.protocol)
@@ -55,10 +55,10 @@ impl Group {
         {
             step.effects.refuse_sync(before, ErrorCode::REBALANCE_IN_PROGRESS);
         }
-        self.has_synced(member_id);
+        self.mark_synced(member_id);
     }
 
-    fn has_synced(&mut self, member_id: &str) {
+    fn mark_synced(&mut self, member_id: &str) {
         self.unsynced.remove(member_id);
         if self.unsynced.is_empty() {
             self.sync_deadline = None;
@@ -71,12 +71,12 @@ impl Group {
             .filter(|given| self.members.contains_key(&given.member_id))
             .map(|given| (given.member_id, given.assignment))
             .collect();
-        let assigned: usize = assignments.values().map(Bytes::len).sum();
+        let assignment_bytes: usize = assignments.values().map(Bytes::len).sum();
         let metadata: usize =
             self.members.values().map(|member| protocols_size(&member.protocols)).sum();
-        if assigned + metadata > step.settings.max_group_bytes {
+        if assignment_bytes + metadata > step.settings.max_group_bytes {
             // Assignments that are too large to store must not be distributed.
-            self.hand_out_error(ErrorCode::UNKNOWN_SERVER_ERROR, step);
+            self.fail_waiting_syncs(ErrorCode::UNKNOWN_SERVER_ERROR, step);
             return self.prepare_rebalance(step);
         }
 
@@ -85,7 +85,7 @@ impl Group {
         step.effects.stores.push(Store { value, purpose });
     }
 
-    fn assigned(&self, member_id: &str) -> SyncGroupResponse {
+    fn sync_response(&self, member_id: &str) -> SyncGroupResponse {
         let member = self.members.get(member_id);
         SyncGroupResponse {
             protocol_type: self.protocol_type.clone(),
@@ -110,9 +110,9 @@ impl Group {
                     return;
                 }
                 match stored {
-                    Ok(()) => self.hand_out(assignments, step),
+                    Ok(()) => self.distribute_assignments(assignments, step),
                     Err(error) => {
-                        self.hand_out_error(error, step);
+                        self.fail_waiting_syncs(error, step);
                         self.prepare_rebalance(step);
                     }
                 }
@@ -126,18 +126,22 @@ impl Group {
         }
     }
 
-    fn hand_out(&mut self, mut assignments: BTreeMap<String, Bytes>, step: &mut Step<'_>) {
+    fn distribute_assignments(
+        &mut self,
+        mut assignments: BTreeMap<String, Bytes>,
+        step: &mut Step<'_>,
+    ) {
         for member in self.members.values_mut() {
             member.assignment = assignments.remove(&member.id).unwrap_or_default();
         }
         for (member_id, ticket) in self.take_syncing() {
-            step.effects.synced.push((ticket, self.assigned(&member_id)));
+            step.effects.synced.push((ticket, self.sync_response(&member_id)));
             self.renew(&member_id, step.now);
         }
         self.move_to(GroupState::Stable, step.now);
     }
 
-    pub(super) fn hand_out_error(&mut self, error: ErrorCode, step: &mut Step<'_>) {
+    pub(super) fn fail_waiting_syncs(&mut self, error: ErrorCode, step: &mut Step<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
         }

@@ -81,7 +81,7 @@ impl Stage {
             request,
             caller: Caller::default(),
             ticket,
-            returns_with_id: version >= 4,
+            requires_member_id: version >= 4,
             skips_assignment: version >= 9,
         };
         self.step(|group, step| group.join(join, step));
@@ -135,7 +135,7 @@ impl Stage {
         let until = self.now.tick_ms + ms;
         while let Some(due) = self.group.next_deadline().filter(|due| *due <= until) {
             self.go_to(due.max(self.now.tick_ms));
-            self.step(|group, step| group.pass(step));
+            self.step(|group, step| group.handle_timeouts(step));
         }
         self.go_to(until);
     }

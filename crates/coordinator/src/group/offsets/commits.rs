@@ -20,7 +20,7 @@ use crate::state_topic::{StateRecord, Transaction};
 use crate::{CoordinatorError, Now};
 
 /// First OffsetCommit version that returns `GROUP_ID_NOT_FOUND`.
-const KNOWS_MISSING_GROUPS: i16 = 9;
+const GROUP_NOT_FOUND_SINCE: i16 = 9;
 
 /// A callback that checks that a producer's transaction is still open. It runs when an offset
 /// commit arrives, and again just before the offsets are appended to the log.
@@ -44,7 +44,7 @@ pub struct TransactionalCommit {
 }
 
 /// Validated offsets to write, and the response to send if the write succeeds.
-struct Commit {
+struct ValidatedCommit {
     offsets: Vec<(String, i32, CommittedOffset)>,
     answers: Vec<OffsetCommitResponseTopic>,
 }
@@ -56,8 +56,9 @@ impl GroupRegistry {
         version: i16,
         request: OffsetCommitRequest,
     ) -> Pending<OffsetCommitResponse> {
-        if !self.has_any(&request.topics) {
-            return Pending::ready(response(self.refused(request.topics, ErrorCode::NONE)));
+        if !self.has_existing_partition(&request.topics) {
+            // No partition exists, so each gets `UNKNOWN_TOPIC_OR_PARTITION`.
+            return Pending::ready(response(self.error_entries(request.topics, ErrorCode::NONE)));
         }
 
         let mut state = self.state.lock();
@@ -66,12 +67,13 @@ impl GroupRegistry {
         let commit = checked.map(|()| {
             let now = self.clock.now();
             let retention = request.retention_time_ms;
+            // A negative retention time means the broker's default.
             let expire_ms = (retention >= 0).then(|| now.wall_ms.saturating_add(retention));
             self.prepare(&state, &request.group_id, request.topics, expire_ms, now)
         });
         let commit = match commit {
             Ok(commit) => commit,
-            Err(error) => return Pending::ready(response(self.refused(topics, error))),
+            Err(error) => return Pending::ready(response(self.error_entries(topics, error))),
         };
         let (sender, waiting) = Pending::channel();
         let answer = move |topics| drop(sender.send(response(topics)));
@@ -95,7 +97,7 @@ impl GroupRegistry {
             }
             // A commit from outside any generation creates a group without members.
             None if generation < 0 => self.check_new_group(state, &request.group_id)?,
-            None if version >= KNOWS_MISSING_GROUPS => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            None if version >= GROUP_NOT_FOUND_SINCE => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => return Err(ErrorCode::ILLEGAL_GENERATION),
         }
         self.check_space(state)
@@ -122,8 +124,8 @@ impl GroupRegistry {
         commit: TransactionalCommit,
         still_open: StillOpen,
     ) -> Pending<Vec<OffsetCommitResponseTopic>> {
-        if !self.has_any(&commit.topics) {
-            return Pending::ready(self.refused(commit.topics, ErrorCode::NONE));
+        if !self.has_existing_partition(&commit.topics) {
+            return Pending::ready(self.error_entries(commit.topics, ErrorCode::NONE));
         }
 
         // Apache Kafka checks the producer before the group.
@@ -131,7 +133,7 @@ impl GroupRegistry {
         let state = self.state.lock();
         let checked = state.check_ready().and(open);
         if let Err(error) = checked.and_then(|()| self.check_transactional(&state, &commit)) {
-            return Pending::ready(self.refused(commit.topics, error));
+            return Pending::ready(self.error_entries(commit.topics, error));
         }
 
         let TransactionalCommit { group_id, transaction, topics, .. } = commit;
@@ -163,7 +165,7 @@ impl GroupRegistry {
     }
 
     /// Returns true if at least one partition in an offset commit request exists.
-    fn has_any(&self, topics: &[OffsetCommitRequestTopic]) -> bool {
+    fn has_existing_partition(&self, topics: &[OffsetCommitRequestTopic]) -> bool {
         let exists = |topic: &OffsetCommitRequestTopic,
                       partition: &OffsetCommitRequestPartition| {
             self.log.partition(&topic.name, partition.partition_index).is_some()
@@ -173,7 +175,7 @@ impl GroupRegistry {
 
     /// Builds a response with `error` for every existing partition, and
     /// `UNKNOWN_TOPIC_OR_PARTITION` for the others.
-    fn refused(
+    fn error_entries(
         &self,
         topics: Vec<OffsetCommitRequestTopic>,
         error: ErrorCode,
@@ -200,22 +202,24 @@ impl GroupRegistry {
         topics: Vec<OffsetCommitRequestTopic>,
         expire_ms: Option<i64>,
         now: Now,
-    ) -> Commit {
+    ) -> ValidatedCommit {
         let slot = state.slots.get(group_id);
         let mut room =
             self.settings.max_offsets.saturating_sub(slot.map_or(0, |slot| slot.offsets.len()));
-        let mut commit = Commit { offsets: Vec::new(), answers: Vec::with_capacity(topics.len()) };
+        let mut commit =
+            ValidatedCommit { offsets: Vec::new(), answers: Vec::with_capacity(topics.len()) };
         for OffsetCommitRequestTopic { name, partitions } in topics {
             let mut answers = Vec::with_capacity(partitions.len());
             for partition in partitions {
                 let partition_index = partition.partition_index;
-                let known =
+                let has_offset =
                     slot.is_some_and(|slot| slot.offsets.get(&name, partition_index).is_some());
                 let exists = self.log.partition(&name, partition_index).is_some();
-                let error_code = self.check_offset(&partition, exists, known || room > 0);
+                let error_code = self.check_offset(&partition, exists, has_offset || room > 0);
                 answers.push(OffsetCommitResponsePartition { partition_index, error_code });
                 if error_code.is_ok() {
-                    room -= usize::from(!known);
+                    // Only a partition's first offset counts toward `max_offsets`.
+                    room -= usize::from(!has_offset);
                     let offset = committed(partition, expire_ms, now);
                     commit.offsets.push((name.clone(), partition_index, offset));
                 }
@@ -246,17 +250,17 @@ impl GroupRegistry {
     fn submit(
         self: &Arc<Self>,
         group_id: String,
-        commit: Commit,
+        commit: ValidatedCommit,
         transaction: Option<(Transaction, StillOpen)>,
         answer: impl FnOnce(Vec<OffsetCommitResponseTopic>) + Send + 'static,
     ) {
-        let Commit { offsets, mut answers } = commit;
+        let ValidatedCommit { offsets, mut answers } = commit;
         if offsets.is_empty() {
             return answer(answers);
         }
 
         let record = |(topic, partition, offset): &(String, i32, CommittedOffset)| {
-            record::of_offset(&group_id, topic, *partition, Some(offset))
+            record::offset_record(&group_id, topic, *partition, Some(offset))
         };
         let records: Vec<StateRecord> = offsets.iter().map(record).collect();
         let producer_id = transaction.as_ref().map(|(transaction, _)| transaction.producer_id);
@@ -303,7 +307,7 @@ impl GroupRegistry {
         if let Some(producer_id) = producer_id {
             state.open.entry(producer_id).or_default().insert(group_id.to_owned());
         }
-        self.settle(&mut state, group_id);
+        self.refresh_group(&mut state, group_id);
     }
 
     /// Writes a transaction's commit or abort marker to `__consumer_offsets`. Once the marker is
@@ -345,7 +349,7 @@ impl GroupRegistry {
             if let Some(slot) = state.slots.get_mut(&group_id) {
                 slot.offsets.end_transaction(producer_id, committed);
             }
-            self.settle(&mut state, &group_id);
+            self.refresh_group(&mut state, &group_id);
         }
     }
 
@@ -362,14 +366,17 @@ impl GroupRegistry {
             return OffsetFetchResponseGroup { group_id, error_code, ..Default::default() };
         }
         let slot = state.slots.get(&group_id);
-        let asked = asked.topics.unwrap_or_else(|| slot.map_or_else(Vec::new, all));
-        let topics = asked.into_iter().map(|topic| found(slot, topic, require_stable)).collect();
+        let asked = asked.topics.unwrap_or_else(|| slot.map_or_else(Vec::new, all_partitions));
+        let topics = asked
+            .into_iter()
+            .map(|topic| fetch_topic_offsets(slot, topic, require_stable))
+            .collect();
         OffsetFetchResponseGroup { group_id, topics, ..Default::default() }
     }
 }
 
 /// Lists every partition that has a committed offset.
-fn all(slot: &Slot) -> Vec<OffsetFetchRequestTopic> {
+fn all_partitions(slot: &Slot) -> Vec<OffsetFetchRequestTopic> {
     let topics = slot.offsets.topics();
     let topics = topics.map(|(topic, partitions)| OffsetFetchRequestTopic {
         name: topic.clone(),
@@ -378,7 +385,7 @@ fn all(slot: &Slot) -> Vec<OffsetFetchRequestTopic> {
     topics.collect()
 }
 
-fn found(
+fn fetch_topic_offsets(
     slot: Option<&Slot>,
     asked: OffsetFetchRequestTopic,
     require_stable: bool,
@@ -421,6 +428,7 @@ fn committed(
         metadata: partition.committed_metadata.unwrap_or_default(),
         commit_ms: now.wall_ms,
         expire_ms,
+        // Set once the record is written.
         record_offset: -1,
     }
 }

@@ -5,7 +5,7 @@ use crate::clock::Now;
 use crate::group::classic::{Group, GroupState};
 
 /// The start of an offset's retention period.
-enum Since {
+enum RetentionStart {
     /// The time at which the group became empty.
     Moment(i64),
     /// The time of the offset's commit.
@@ -19,11 +19,12 @@ pub(crate) fn expired(
     retention_ms: i64,
     now: Now,
 ) -> Vec<(String, i32)> {
-    let Some(since) = since(group) else { return Vec::new() };
+    let Some(start) = retention_start(group) else { return Vec::new() };
     let mut expired = Vec::new();
     for (topic, partitions) in offsets.topics().filter(|(topic, _)| !group.is_subscribed(topic)) {
         for (partition, offset) in partitions {
-            if is_over(&since, offset, retention_ms, now) && !offsets.has_pending(topic, *partition)
+            if has_expired(&start, offset, retention_ms, now)
+                && !offsets.has_pending(topic, *partition)
             {
                 expired.push((topic.clone(), *partition));
             }
@@ -36,21 +37,28 @@ pub(crate) fn expired(
 ///
 /// Returns `None` if no offset may expire now, for example because the group is rebalancing or its
 /// subscriptions are unknown.
-fn since(group: &Group) -> Option<Since> {
+fn retention_start(group: &Group) -> Option<RetentionStart> {
     match group.state {
         // No member has ever joined, so the group only stores offsets.
-        _ if group.protocol_type.is_none() => Some(Since::Commit),
-        GroupState::Empty => Some(group.since_ms.map_or(Since::Commit, Since::Moment)),
-        GroupState::Stable if group.subscribed.is_some() => Some(Since::Commit),
+        _ if group.protocol_type.is_none() => Some(RetentionStart::Commit),
+        GroupState::Empty => {
+            Some(group.since_ms.map_or(RetentionStart::Commit, RetentionStart::Moment))
+        }
+        GroupState::Stable if group.subscribed.is_some() => Some(RetentionStart::Commit),
         _ => None,
     }
 }
 
-fn is_over(since: &Since, offset: &CommittedOffset, retention_ms: i64, now: Now) -> bool {
-    let until = match (offset.expire_ms, since) {
+fn has_expired(
+    start: &RetentionStart,
+    offset: &CommittedOffset,
+    retention_ms: i64,
+    now: Now,
+) -> bool {
+    let until = match (offset.expire_ms, start) {
         (Some(expire_ms), _) => expire_ms,
-        (None, Since::Moment(moment)) => moment.saturating_add(retention_ms),
-        (None, Since::Commit) => offset.commit_ms.saturating_add(retention_ms),
+        (None, RetentionStart::Moment(moment)) => moment.saturating_add(retention_ms),
+        (None, RetentionStart::Commit) => offset.commit_ms.saturating_add(retention_ms),
     };
     now.wall_ms >= until
 }

@@ -95,10 +95,10 @@ impl Offsets {
 
     /// Returns true if an open transaction has an offset for this partition.
     pub(crate) fn has_pending(&self, topic: &str, partition: i32) -> bool {
-        let of = |topics: &ByPartition| {
+        let has_partition = |topics: &ByPartition| {
             topics.get(topic).is_some_and(|partitions| partitions.contains_key(&partition))
         };
-        self.pending.values().any(of)
+        self.pending.values().any(has_partition)
     }
 
     /// Returns true if the topic has a committed or pending offset.
@@ -168,6 +168,7 @@ impl Offsets {
         for (topic, partitions) in self.pending.remove(&producer_id).unwrap_or_default() {
             for (partition, offset) in partitions {
                 self.bytes -= size(&topic, &offset);
+                // A commit that is later in the log wins, even if it took effect first.
                 let newest = self.get(&topic, partition).map_or(-1, |other| other.record_offset);
                 if committed && offset.record_offset > newest {
                     self.put(&topic, partition, offset);

@@ -257,12 +257,12 @@ impl World {
     fn settle(&mut self, stored: bool) {
         let Some(writing) = self.writing.take() else { return };
         if !stored {
-            self.id.lost();
+            self.id.discard_change();
             return;
         }
 
         self.disk = Some(writing.next.clone());
-        self.id.written();
+        self.id.apply_change();
         match writing.answer {
             Answer::Init if writing.next.state == TransactionState::Empty => {
                 self.instances.push(writing.next.producer);
@@ -285,13 +285,13 @@ impl World {
     }
 
     fn ending(&self) -> Option<(Producer, TransactionResult)> {
-        let stands = self.id.stands()?;
-        Some((stands.producer, stands.state.ending()?))
+        let metadata = self.id.metadata()?;
+        Some((metadata.producer, metadata.state.ending()?))
     }
 
     fn mark(&mut self, at: i32) {
         let Some((producer, result)) = self.ending() else { return };
-        if !self.id.stands().unwrap().partitions.contains(&partition(at)) {
+        if !self.id.metadata().unwrap().partitions.contains(&partition(at)) {
             return;
         }
         let log = &mut self.partitions[at as usize];
@@ -305,9 +305,9 @@ impl World {
 
     /// Completes the transaction without waiting for the record to be durable.
     fn complete(&mut self) {
-        if self.ending().is_some() && self.id.stands().unwrap().partitions.is_empty() {
+        if self.ending().is_some() && self.id.metadata().unwrap().partitions.is_empty() {
             let next = self.id.complete(self.now).unwrap();
-            self.id.written();
+            self.id.apply_change();
             // A crash may or may not keep the completion record, so test both. Later changes follow
             // it in the log.
             if self.now % 2 == 0 {
@@ -321,7 +321,7 @@ impl World {
             self.writing = Some(Writing { next, answer: Answer::None });
         } else if self.id.expire(self.now - EXPIRATION) {
             assert!(open_anywhere(&self.partitions).is_none(), "forgotten with a transaction open");
-            self.id.written();
+            self.id.apply_change();
             assert!(self.id.is_forgotten());
             self.id = TransactionalId::default();
             self.disk = None;
@@ -363,7 +363,7 @@ impl World {
         }
         self.complete();
         self.check();
-        if self.id.stands().is_some_and(|stands| stands.state != TransactionState::Ongoing) {
+        if self.id.metadata().is_some_and(|metadata| metadata.state != TransactionState::Ongoing) {
             assert_eq!(open_anywhere(&self.partitions), None);
         }
     }
@@ -431,10 +431,10 @@ fn at_epoch(epoch: i16) -> TransactionMetadata {
 
 #[test]
 fn each_init_raises_the_epoch_and_fences_the_one_before() {
-    let stands = at_epoch(4);
-    let next = stands.init(init(None), no_id).unwrap();
+    let metadata = at_epoch(4);
+    let next = metadata.init(init(None), no_id).unwrap();
     assert_eq!(next.producer, Producer { id: 7, epoch: 5 });
-    assert_eq!(next.check_producer(stands.producer), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(next.check_producer(metadata.producer), Err(ErrorCode::PRODUCER_FENCED));
     let stranger = Producer { id: 8, epoch: 5 };
     assert_eq!(next.check_producer(stranger), Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
 }
@@ -493,12 +493,12 @@ fn each_state_answers_as_kafka_does() {
         (State::CompleteAbort, invalid, Ok(false), Ok(true)),
     ];
     for (state, commit, abort, add) in cells {
-        let stands = TransactionMetadata { state, ..at_epoch(1) };
+        let metadata = TransactionMetadata { state, ..at_epoch(1) };
         let writes = |next: Result<Option<_>, ErrorCode>| next.map(|next| next.is_some());
-        assert_eq!(writes(stands.end(Commit, 1)), commit, "commit in {state:?}");
-        assert_eq!(writes(stands.end(Abort, 1)), abort, "abort in {state:?}");
-        assert_eq!(writes(stands.add([partition(0)].into(), 1)), add, "add in {state:?}");
-        let init = stands.init(init(None), no_id).map(|next| next.state);
+        assert_eq!(writes(metadata.end(Commit, 1)), commit, "commit in {state:?}");
+        assert_eq!(writes(metadata.end(Abort, 1)), abort, "abort in {state:?}");
+        assert_eq!(writes(metadata.add([partition(0)].into(), 1)), add, "add in {state:?}");
+        let init = metadata.init(init(None), no_id).map(|next| next.state);
         let expected = match state {
             State::PrepareCommit | State::PrepareAbort => Err(ErrorCode::CONCURRENT_TRANSACTIONS),
             State::Ongoing => Ok(State::PrepareAbort),
