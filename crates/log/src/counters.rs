@@ -100,7 +100,7 @@ pub(crate) fn clean_failed() {
 
 /// Sets two compaction gauges: the highest uncompacted fraction of any partition, and the number of
 /// partitions that cannot be compacted.
-pub(crate) fn looked_for_dirt(greatest_ratio: f64, uncleanable: u32) {
+pub(crate) fn set_compaction_gauges(greatest_ratio: f64, uncleanable: u32) {
     gauge!(DIRTIEST).set(greatest_ratio);
     gauge!(UNCLEANABLE).set(f64::from(uncleanable));
 }

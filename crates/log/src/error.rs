@@ -406,6 +406,7 @@ impl LogError {
     }
 }
 
+/// Formats the process ID as a suffix for a message, if it is known.
 fn numbered(process: Option<u32>) -> String {
     process.map_or_else(String::new, |process| format!(" (PID {process})"))
 }

@@ -46,22 +46,26 @@ fn epochs(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let Ok(mut epochs) = LeaderEpochs::parse(text) else { return };
     assert_eq!(LeaderEpochs::parse(&epochs.to_text()).as_ref(), Ok(&epochs));
-    let _ = (epochs.end(3, 50), epochs.earliest(10), epochs.passes(20));
-    epochs.cut_start(30);
+    let _ = (epochs.end(3, 50), epochs.earliest(10), epochs.starts_after(20));
+    epochs.truncate_from_start(30);
     epochs.begin(40);
     assert_eq!(LeaderEpochs::parse(&epochs.to_text()).as_ref(), Ok(&epochs), "after a change");
 }
 
 /// Decodes the input as a producer snapshot, both unchanged and with a corrected checksum.
 fn producers(input: &[u8]) {
-    let mut mended = input.to_vec();
-    if let Some((head, body)) = mended.split_at_mut_checked(6) {
+    // The header is a 2-byte version and a 4-byte CRC of the rest.
+    let mut with_valid_crc = input.to_vec();
+    if let Some((head, body)) = with_valid_crc.split_at_mut_checked(6) {
         head[2..].copy_from_slice(&crc_fast::crc32_iscsi(body).to_be_bytes());
     }
-    for bytes in [input, &mended] {
+    for bytes in [input, &with_valid_crc] {
         let Some(producers) = snapshot::decode(bytes) else { continue };
         let again = snapshot::decode(&snapshot::encode(&producers));
-        assert_eq!(again.map(|again| again.kept().len()), Some(producers.kept().len()));
+        assert_eq!(
+            again.map(|again| again.snapshot_entries().len()),
+            Some(producers.snapshot_entries().len())
+        );
     }
 }
 
@@ -137,7 +141,7 @@ fn segment(input: &[u8]) {
             least = position + header.size() as u64;
         }
         assert!(least <= input.len() as u64);
-        let _ = scan.holds_batch(least, 0);
+        let _ = scan.has_valid_batch(least, 0);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Retention by time and size, and DeleteRecords: the log start offset advances, then whole
 //! segments are deleted.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -47,7 +49,7 @@ impl Partition {
     /// Returns the first offset that outlives the retention time at present.
     fn extension(&self) -> Option<i64> {
         let from = self.extended_from.load(Ordering::Relaxed);
-        (from != i64::MAX && !self.share.space.is_needed()).then_some(from)
+        (from != i64::MAX && !self.disk_usage.space.is_under_pressure()).then_some(from)
     }
 
     /// Deletes the segments that exceed the topic's retention time or size, and returns their
@@ -58,7 +60,11 @@ impl Partition {
     ///
     /// # Errors
     /// An I/O error.
-    pub(crate) fn retain(&self, spare: RetentionExemption, now_ms: i64) -> Result<usize, LogError> {
+    pub(crate) fn retain(
+        &self,
+        exemption: RetentionExemption,
+        now_ms: i64,
+    ) -> Result<usize, LogError> {
         let config = self.config();
         if !config.cleanup.delete {
             return Ok(0);
@@ -67,12 +73,12 @@ impl Partition {
         let mut writer = self.writer.lock();
         self.check_usable()?;
         let mut segments = self.segments.read().clone();
-        if self.all_go(&segments, &config, now_ms) {
+        if self.are_all_deletable(&segments, &config, now_ms) {
             self.roll_locked(&mut writer)?;
             segments = self.segments.read().clone();
         }
 
-        let expired = self.going(&segments, spare, &config, now_ms);
+        let expired = self.count_deletable(&segments, exemption, &config, now_ms);
         let Some(next) = segments.get(expired).filter(|_| expired > 0) else { return Ok(0) };
         // Segments can remain below the log start if their removal failed. The log start must not
         // move back.
@@ -86,38 +92,45 @@ impl Partition {
     ///
     /// Returns false if any record is under a retention hold or is not yet visible to
     /// `read_committed` readers.
-    fn all_go(&self, segments: &[Arc<Segment>], config: &TopicConfig, now_ms: i64) -> bool {
+    fn are_all_deletable(
+        &self,
+        segments: &[Arc<Segment>],
+        config: &TopicConfig,
+        now_ms: i64,
+    ) -> bool {
         let positions = self.positions();
-        let held = crate::topic::hold::held_from(config, now_ms, self.place.index);
-        let holds =
+        let held = crate::topic::hold::held_from(config, now_ms, self.partition_dir.index);
+        let is_held =
             held.into_iter().chain(self.extension()).any(|it| it < positions.log_end.offset);
-        if holds || positions.stable.offset < positions.log_end.offset {
+        if is_held || positions.stable.offset < positions.log_end.offset {
             return false;
         }
+        // `expired` never counts the last segment, so add an empty one after the active segment.
         let nothing = SegmentStats { size: 0, greatest: -1 };
-        let kept = segments.iter().map(|segment| SegmentStats::of(segment));
-        let kept: Vec<SegmentStats> = kept.chain([nothing]).collect();
-        expired(&kept, config, now_ms) == segments.len()
+        let stats = segments.iter().map(|segment| SegmentStats::of(segment));
+        let stats: Vec<SegmentStats> = stats.chain([nothing]).collect();
+        expired(&stats, config, now_ms) == segments.len()
     }
 
     /// Returns the number of segments to delete, counted from the oldest.
-    fn going(
+    fn count_deletable(
         &self,
         segments: &[Arc<Segment>],
-        spare: RetentionExemption,
+        exemption: RetentionExemption,
         config: &TopicConfig,
         now_ms: i64,
     ) -> usize {
-        let kept: Vec<SegmentStats> =
+        let stats: Vec<SegmentStats> =
             segments.iter().map(|segment| SegmentStats::of(segment)).collect();
-        let mut expired = expired(&kept, config, now_ms);
+        let mut expired = expired(&stats, config, now_ms);
         if let Some(from) = self.extension() {
+            // The extension overrides the retention time, but not the retention size.
             let before = segments.iter().skip(1).take_while(|next| next.base_offset <= from);
-            expired = expired.min(before.count().max(oversized(&kept, config)));
+            expired = expired.min(before.count().max(oversized(&stats, config)));
         }
 
-        let held = || crate::topic::hold::held_from(config, now_ms, self.place.index);
-        let bounds = match spare {
+        let held = || crate::topic::hold::held_from(config, now_ms, self.partition_dir.index);
+        let bounds = match exemption {
             RetentionExemption::HeldAndUnarchived => [held(), self.archive_bound(config)],
             RetentionExemption::Held => [held(), None],
             RetentionExemption::Unarchived => [None, self.archive_bound(config)],
@@ -129,21 +142,24 @@ impl Partition {
         ends.take_while(|next| next.base_offset <= bound).count()
     }
 
-    /// Returns the bytes that retention could free if retention holds were ignored. `spare` selects
+    /// Returns the bytes that retention could free if retention holds were ignored. `exemption` selects
     /// whether unarchived segments would still be kept.
-    pub(crate) fn kept_by_holds(&self, spare: RetentionExemption, now_ms: i64) -> u64 {
+    pub(crate) fn kept_by_holds(&self, exemption: RetentionExemption, now_ms: i64) -> u64 {
         let config = self.config();
         if !config.cleanup.delete || config.holds.is_empty() || self.check_usable().is_err() {
             return 0;
         }
         let segments = self.segments.read().clone();
-        let going = |spare| self.going(&segments, spare, &config, now_ms);
-        let with_holds = match spare {
+        let count_deletable =
+            |exemption| self.count_deletable(&segments, exemption, &config, now_ms);
+        let with_holds = match exemption {
             RetentionExemption::Unarchived => RetentionExemption::HeldAndUnarchived,
             _ => RetentionExemption::Held,
         };
-        let kept = segments.get(going(with_holds)..going(spare)).unwrap_or_default();
-        kept.iter().map(|segment| segment.segment_end().size).sum()
+        let held_segments = segments
+            .get(count_deletable(with_holds)..count_deletable(exemption))
+            .unwrap_or_default();
+        held_segments.iter().map(|segment| segment.segment_end().size).sum()
     }
 
     /// Deletes the records below offset `before`, as a DeleteRecords request does. A value of -1
@@ -158,14 +174,14 @@ impl Partition {
         self.check_usable()?;
         let positions = self.positions();
         let log_start = positions.log_start;
-        let high_watermark = positions.shown.offset;
+        let high_watermark = positions.high_watermark.offset;
         let offset = if before == -1 { high_watermark } else { before };
         if offset < 0 || offset > high_watermark {
             return Err(LogError::OffsetOutOfRange { offset, log_start, log_end: high_watermark });
         }
         if offset > log_start {
             self.check_held(offset)?;
-            self.spend(Purpose::Cleanup, || self.raise_log_start(offset))?;
+            self.retry_with_reserve(Purpose::Cleanup, || self.raise_log_start(offset))?;
         }
         Ok(offset.max(log_start))
     }
@@ -175,8 +191,8 @@ impl Partition {
     fn archive_first(&self, before: i64) -> Result<(), LogError> {
         self.check_usable()?;
         let positions = self.positions();
-        let offset = if before == -1 { positions.shown.offset } else { before };
-        if offset <= positions.log_start || offset > positions.shown.offset {
+        let offset = if before == -1 { positions.high_watermark.offset } else { before };
+        if offset <= positions.log_start || offset > positions.high_watermark.offset {
             return Ok(());
         }
         self.check_held(offset)?;
@@ -186,10 +202,12 @@ impl Partition {
     /// Rejects the deletion of the records below `offset` if a hold covers any of them.
     pub(crate) fn check_held(&self, offset: i64) -> Result<(), LogError> {
         let config = self.config();
-        match crate::topic::hold::tightest(&config, now_ms(), self.place.index) {
-            Some((hold, from)) if from < offset => {
-                Err(LogError::Held { partition: self.place.name(), hold: hold.name.clone(), from })
-            }
+        match crate::topic::hold::lowest_active_hold(&config, now_ms(), self.partition_dir.index) {
+            Some((hold, from)) if from < offset => Err(LogError::Held {
+                partition: self.partition_dir.name(),
+                hold: hold.name.clone(),
+                from,
+            }),
             _ => Ok(()),
         }
     }
@@ -204,19 +222,19 @@ impl Partition {
             self.flush()?;
         }
 
-        self.place.put_log_start(offset)?;
+        self.partition_dir.put_log_start(offset)?;
         // Recovery after a process crash would see the new file, even if the folder sync below
         // fails.
         self.change(|positions| positions.log_start = offset);
         let mut epochs = self.epochs.read().clone();
-        epochs.cut_start(offset);
-        self.place.put_epochs(&epochs)?;
-        site!("log_start.folder", self.place.sync_dir())?;
+        epochs.truncate_from_start(offset);
+        self.partition_dir.put_epochs(&epochs)?;
+        site!("log_start.folder", self.partition_dir.sync_dir())?;
         *self.epochs.write() = epochs;
         let gone = self.drop_segments_below(offset);
-        self.share.set(self.size());
+        self.disk_usage.set(self.size());
         for segment in &gone {
-            self.place.remove_segment(segment.base_offset)?;
+            self.partition_dir.remove_segment(segment.base_offset)?;
         }
         Ok(())
     }
@@ -230,17 +248,17 @@ impl Partition {
 }
 
 /// Runs retention on `partitions` and returns the number of deleted segments.
-pub(crate) fn retained(
+pub(crate) fn apply_retention(
     partitions: &[Arc<Partition>],
-    spare: RetentionExemption,
+    exemption: RetentionExemption,
     now_ms: i64,
 ) -> usize {
     let retain = |partition: &Arc<Partition>| match partition
-        .spend(Purpose::Cleanup, || partition.retain(spare, now_ms))
+        .retry_with_reserve(Purpose::Cleanup, || partition.retain(exemption, now_ms))
     {
         Ok(count) => count,
         Err(error) => {
-            tracing::warn!(partition = partition.place.name(), %error, "retention failed");
+            tracing::warn!(partition = partition.partition_dir.name(), %error, "retention failed");
             0
         }
     };
@@ -272,8 +290,8 @@ fn oversized(segments: &[SegmentStats], config: &TopicConfig) -> usize {
 /// Counts the segments at the start of `closed` whose records are all older than the timestamp
 /// `oldest`. A segment without timestamps expires together with the next segment that has them.
 fn by_time(closed: &[SegmentStats], oldest: i64) -> usize {
-    let over = |segment: &SegmentStats| segment.greatest < oldest;
-    let run = closed.iter().take_while(|segment| over(segment)).count();
+    let is_expired = |segment: &SegmentStats| segment.greatest < oldest;
+    let run = closed.iter().take_while(|segment| is_expired(segment)).count();
     let timed =
         closed.get(..run).unwrap_or_default().iter().rposition(|segment| segment.greatest >= 0);
     timed.map_or(0, |last| last + 1)
@@ -281,11 +299,11 @@ fn by_time(closed: &[SegmentStats], oldest: i64) -> usize {
 
 /// Counts the leading segments that can be deleted while at least `most` bytes remain.
 fn by_size(closed: &[SegmentStats], total: u64, most: u64) -> usize {
-    let mut over = total.saturating_sub(most);
+    let mut excess = total.saturating_sub(most);
     let fits = |segment: &&SegmentStats| {
-        let goes = segment.size <= over;
-        over = over.saturating_sub(segment.size);
-        goes
+        let is_deleted = segment.size <= excess;
+        excess = excess.saturating_sub(segment.size);
+        is_deleted
     };
     closed.iter().take_while(fits).count()
 }

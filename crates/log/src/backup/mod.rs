@@ -9,6 +9,8 @@
 //! until the new one is complete.
 //!
 //! This module may use the `log` module and every module that `log` uses.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 mod reader;
 pub(crate) mod restore;
@@ -23,12 +25,14 @@ use uuid::Uuid;
 use crate::disk::atomic_file;
 use crate::disk::data_dir::make_private_dir;
 use crate::disk::fs::{FileSystem, OpenMode};
-use crate::log::{Inner, Topic};
+use crate::log::{LogInner, Topic};
 use crate::partition::Partition;
 use crate::partition::archive::check_empty;
 use crate::partition::archive::error::CopyError;
 use crate::partition::archive::manifest::{PartitionManifest, SegmentManifest, TopicManifest};
-use crate::partition::archive::segment_copy::{CopyProgress, SegmentRange, is_there, make_folder};
+use crate::partition::archive::segment_copy::{
+    CopyProgress, SegmentRange, has_all_files, make_folder,
+};
 use crate::segment::Segment;
 use crate::wall_clock::now_ms;
 use crate::{Log, LogError, TopicInfo, Watermarks};
@@ -76,8 +80,8 @@ struct TopicSnapshot {
 
 /// The backup plan for one partition: the segment ranges to copy, and the manifest to write for the
 /// partition.
-struct Plan {
-    extracts: Vec<SegmentRange>,
+struct PartitionBackupPlan {
+    ranges: Vec<SegmentRange>,
     manifest: PartitionManifest,
 }
 
@@ -90,15 +94,15 @@ impl Log {
     pub fn backup(&self, dir: &Path, progress: &CopyProgress) -> Result<BackupSummary, CopyError> {
         self.inner.check_open()?;
         let fs = Arc::clone(&self.inner.directory.fs);
-        let target = Target::open(fs, dir, self.cluster_id())?;
+        let target = BackupTarget::open(fs, dir, self.cluster_id())?;
         let made_at_ms = now_ms();
         let producer_ids = self.inner.producer_ids.lock().end;
-        let plans = target.plan(self.inner.instant(), progress)?;
+        let plans = target.plan(self.inner.snapshot_topics(), progress)?;
         let mut topics = Vec::with_capacity(plans.len());
         let mut copied = 0;
-        for (instant, plans) in plans {
+        for (snapshot, plans) in plans {
             let cluster_id = self.cluster_id().to_owned();
-            let topic = target.copy(cluster_id, &instant, plans, &mut copied, progress)?;
+            let topic = target.copy(cluster_id, &snapshot, plans, &mut copied, progress)?;
             topics.push(topic);
         }
 
@@ -115,26 +119,28 @@ impl Log {
     }
 }
 
-impl Inner {
+impl LogInner {
     /// Captures the watermarks of all topics at one moment, internal topics first.
-    fn instant(&self) -> Vec<TopicSnapshot> {
+    fn snapshot_topics(&self) -> Vec<TopicSnapshot> {
         let mut topics: Vec<Topic> = self.topics.read().values().cloned().collect();
         topics.sort_by_key(|topic| (!is_internal(&topic.info.name), topic.info.name.clone()));
         let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
         // Lock all positions at once, so that no record becomes visible during the capture.
-        let held: Vec<_> = partitions().map(|partition| partition.hold_positions()).collect();
+        let guards: Vec<_> = partitions().map(|partition| partition.lock_positions()).collect();
         let mut positions: Vec<Watermarks> =
-            held.iter().map(|positions| positions.watermarks()).collect();
-        drop(held);
-        let at = |topic: Topic| {
+            guards.iter().map(|positions| positions.watermarks()).collect();
+        drop(guards);
+
+        // `positions` is one flat list. Each topic takes its partitions' entries from the front.
+        let snapshot_topic = |topic: Topic| {
             let rest = positions.split_off(topic.partitions.len());
-            let now = std::mem::replace(&mut positions, rest);
+            let watermarks = std::mem::replace(&mut positions, rest);
             TopicSnapshot {
                 topic: topic.info,
-                partitions: topic.partitions.into_iter().zip(now).collect(),
+                partitions: topic.partitions.into_iter().zip(watermarks).collect(),
             }
         };
-        topics.into_iter().map(at).collect()
+        topics.into_iter().map(snapshot_topic).collect()
     }
 }
 
@@ -144,22 +150,22 @@ fn is_internal(topic: &str) -> bool {
 }
 
 /// A backup's destination folder, locked until this value is dropped.
-struct Target {
+struct BackupTarget {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     /// Segments of the previous backup, by topic id and partition.
-    before: HashMap<(Uuid, usize), Vec<SegmentManifest>>,
+    previous_segments: HashMap<(Uuid, usize), Vec<SegmentManifest>>,
     _lock: Box<dyn crate::disk::fs::Lock>,
 }
 
-impl Target {
+impl BackupTarget {
     fn open(fs: Arc<dyn FileSystem>, dir: &Path, cluster_id: &str) -> Result<Self, CopyError> {
         make_private_dir(fs.as_ref(), dir)?;
         let lock = fs.lock(&dir.join(LOCK)).map_err(|error| match error.kind() {
             std::io::ErrorKind::WouldBlock => CopyError::Busy { path: dir.to_owned() },
             _ => LogError::io("lock", dir)(error).into(),
         })?;
-        let mut before = HashMap::new();
+        let mut previous_segments = HashMap::new();
         match crate::partition::archive::manifest::read::<BackupManifest>(
             fs.as_ref(),
             &dir.join(FILE),
@@ -173,46 +179,48 @@ impl Target {
                 for topic in backup.topics {
                     topic.check(&dir.join(FILE))?;
                     let partitions = topic.partitions.into_iter().enumerate();
-                    before.extend(
+                    previous_segments.extend(
                         partitions.map(|(index, kept)| ((topic.topic_id, index), kept.segments)),
                     );
                 }
             }
-            None => begin(fs.as_ref(), dir)?,
+            None => begin_first_backup(fs.as_ref(), dir)?,
         }
-        Ok(Self { fs, dir: dir.to_owned(), before, _lock: lock })
+        Ok(Self { fs, dir: dir.to_owned(), previous_segments, _lock: lock })
     }
 
     /// Decides which segments of each topic to back up, and adds their size to the total of the
     /// progress counter.
     fn plan(
         &self,
-        instants: Vec<TopicSnapshot>,
+        snapshots: Vec<TopicSnapshot>,
         progress: &CopyProgress,
-    ) -> Result<Vec<(TopicSnapshot, Vec<Plan>)>, CopyError> {
-        let mut plans = Vec::with_capacity(instants.len());
-        for instant in instants {
-            let planned: Vec<Plan> = instant
+    ) -> Result<Vec<(TopicSnapshot, Vec<PartitionBackupPlan>)>, CopyError> {
+        let mut plans = Vec::with_capacity(snapshots.len());
+        for snapshot in snapshots {
+            let planned: Vec<PartitionBackupPlan> = snapshot
                 .partitions
                 .iter()
-                .map(|(partition, now)| Plan::of(partition, now))
+                .map(|(partition, now)| PartitionBackupPlan::of(partition, now))
                 .collect::<Result<_, _>>()?;
-            let extracts = planned.iter().flat_map(|plan| &plan.extracts);
-            progress.expect(extracts.map(|extract| extract.bytes).sum());
-            plans.push((instant, planned));
+            let ranges = planned.iter().flat_map(|plan| &plan.ranges);
+            progress.add_to_total(ranges.map(|range| range.bytes).sum());
+            plans.push((snapshot, planned));
         }
         Ok(plans)
     }
 
+    /// Copies one topic's segments, reusing those of the previous backup. Returns the topic's
+    /// manifest, and adds the bytes that were actually copied to `copied`.
     fn copy(
         &self,
         cluster_id: String,
-        instant: &TopicSnapshot,
-        plans: Vec<Plan>,
+        snapshot: &TopicSnapshot,
+        plans: Vec<PartitionBackupPlan>,
         copied: &mut u64,
         progress: &CopyProgress,
     ) -> Result<TopicManifest, CopyError> {
-        let TopicInfo { name, id, config, .. } = &instant.topic;
+        let TopicInfo { name, id, config, .. } = &snapshot.topic;
         let mut topic = TopicManifest {
             cluster_id,
             topic: name.clone(),
@@ -226,18 +234,20 @@ impl Target {
             let into = topic.partition_folder(&self.dir, index);
             make_folder(self.fs.as_ref(), &into)?;
             let mut partition = plan.manifest;
-            let place = instant.partitions.get(index).map(|(partition, _)| &partition.place);
-            let from = place.map_or_else(PathBuf::new, |place| place.dir.clone());
-            for extract in plan.extracts {
-                let segment = match self.known(*id, index, &extract, &into)? {
-                    Some(known) => {
-                        progress.pass(extract.bytes)?;
-                        known
+            let partition_dir =
+                snapshot.partitions.get(index).map(|(partition, _)| &partition.partition_dir);
+            let from =
+                partition_dir.map_or_else(PathBuf::new, |partition_dir| partition_dir.dir.clone());
+            for range in plan.ranges {
+                let segment = match self.reusable_copy(*id, index, &range, &into)? {
+                    Some(previous) => {
+                        progress.advance(range.bytes)?;
+                        previous
                     }
                     None => {
-                        let made = extract.copy(self.fs.as_ref(), &from, &into, progress)?;
-                        *copied += made.files.iter().map(|file| file.bytes).sum::<u64>();
-                        made
+                        let new_copy = range.copy(self.fs.as_ref(), &from, &into, progress)?;
+                        *copied += new_copy.files.iter().map(|file| file.bytes).sum::<u64>();
+                        new_copy
                     }
                 };
                 partition.segments.push(segment);
@@ -249,19 +259,20 @@ impl Target {
     }
 
     /// Returns the previous backup's copy of a segment, if all of its files still exist.
-    fn known(
+    fn reusable_copy(
         &self,
         id: Uuid,
         index: usize,
-        extract: &SegmentRange,
+        range: &SegmentRange,
         folder: &Path,
     ) -> Result<Option<SegmentManifest>, CopyError> {
-        let known = self.before.get(&(id, index)).into_iter().flatten();
-        let Some(known) = known.into_iter().find(|known| extract.is(known)) else {
+        let previous = self.previous_segments.get(&(id, index)).into_iter().flatten();
+        let Some(previous) = previous.into_iter().find(|previous| range.is_described_by(previous))
+        else {
             return Ok(None);
         };
-        let whole = is_there(self.fs.as_ref(), known, folder)?;
-        Ok(whole.then(|| known.clone()))
+        let whole = has_all_files(self.fs.as_ref(), previous, folder)?;
+        Ok(whole.then(|| previous.clone()))
     }
 
     /// Commits the backup by writing its manifest, then removes copies that the manifest does not
@@ -270,54 +281,57 @@ impl Target {
         let fs = self.fs.as_ref();
         site!("backup.folder", fs.sync_dir(&self.dir)).map_err(LogError::io("sync", &self.dir))?;
         crate::partition::archive::manifest::write(fs, &self.dir.join(FILE), backup)?;
-        atomic_file::remove_if_there(fs, &self.dir.join(UNFINISHED))?;
-        if let Err(error) = self.clear(backup) {
+        atomic_file::remove_if_exists(fs, &self.dir.join(UNFINISHED))?;
+        if let Err(error) = self.remove_unlisted(backup) {
             tracing::warn!(dir = %self.dir.display(), %error, "could not remove files left by older backups");
         }
         Ok(())
     }
 
-    fn clear(&self, backup: &BackupManifest) -> Result<(), LogError> {
-        let mut named = BTreeSet::new();
+    /// Removes the copies that `backup` does not list.
+    fn remove_unlisted(&self, backup: &BackupManifest) -> Result<(), LogError> {
+        let mut listed = BTreeSet::new();
         for topic in &backup.topics {
-            named.insert(TopicManifest::folder(&self.dir, topic.topic_id));
+            listed.insert(TopicManifest::folder(&self.dir, topic.topic_id));
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let folder = topic.partition_folder(&self.dir, index);
-                named.extend(partition.segments.iter().map(|copy| folder.join(copy.folder())));
-                named.insert(folder);
+                listed.extend(partition.segments.iter().map(|copy| folder.join(copy.folder())));
+                listed.insert(folder);
             }
         }
-        self.clear_below(&self.dir, 0, &named)
+        self.remove_unlisted_below(&self.dir, 0, &listed)
     }
 
     /// Recursively removes the backup's topic, partition and segment folders that are not listed in
-    /// `named`. Other kinds of files and folders are left alone.
-    fn clear_below(
+    /// `listed`. Other kinds of files and folders are left alone.
+    fn remove_unlisted_below(
         &self,
         dir: &Path,
         depth: usize,
-        named: &BTreeSet<PathBuf>,
+        listed: &BTreeSet<PathBuf>,
     ) -> Result<(), LogError> {
         let fs = self.fs.as_ref();
         for entry in fs.list(dir).map_err(LogError::io("list", dir))? {
             let path = dir.join(&entry.name);
-            let ours = match depth {
+            // The entries are topic folders at depth 0, partition folders at 1, segment folders at 2,
+            // and a segment's files at 3. A listed segment folder is not entered.
+            let is_backup_entry = match depth {
                 0 => entry.is_dir && Uuid::parse_str(&entry.name).is_ok(),
                 1 | 2 => entry.is_dir,
                 _ => !entry.is_dir,
             };
-            let kept = named.contains(&path);
-            if !ours || (depth == 2 && kept) {
+            let is_listed = listed.contains(&path);
+            if !is_backup_entry || (depth == 2 && is_listed) {
                 continue;
             }
 
             if entry.is_dir {
-                self.clear_below(&path, depth + 1, named)?;
-                if !kept {
+                self.remove_unlisted_below(&path, depth + 1, listed)?;
+                if !is_listed {
                     fs.remove_dir(&path).map_err(LogError::io("remove", &path))?;
                 }
             } else {
-                atomic_file::remove_if_there(fs, &path)?;
+                atomic_file::remove_if_exists(fs, &path)?;
             }
         }
         Ok(())
@@ -326,7 +340,7 @@ impl Target {
 
 /// Prepares a folder for its first backup: checks that it has no unrelated content, then creates
 /// the `backup-unfinished` marker file.
-fn begin(fs: &dyn FileSystem, dir: &Path) -> Result<(), CopyError> {
+fn begin_first_backup(fs: &dyn FileSystem, dir: &Path) -> Result<(), CopyError> {
     let marker = dir.join(UNFINISHED);
     if fs.exists(&marker).map_err(LogError::io("open", &marker))? {
         return Ok(());
@@ -339,34 +353,34 @@ fn begin(fs: &dyn FileSystem, dir: &Path) -> Result<(), CopyError> {
     Ok(site!("backup.begun", fs.sync_dir(dir)).map_err(LogError::io("sync", dir))?)
 }
 
-impl Plan {
+impl PartitionBackupPlan {
     fn of(partition: &Partition, now: &Watermarks) -> Result<Self, CopyError> {
         partition.check_readable()?;
         let segments = partition.segments.read().clone();
         let end = now.high_watermark;
-        let mut extracts = Vec::new();
+        let mut ranges = Vec::new();
         for (number, segment) in segments.iter().enumerate() {
             let next = segments.get(number + 1).map(|next| next.base_offset);
-            extracts.extend(extract(segment, next, end)?);
+            ranges.extend(select_range(segment, next, end)?);
         }
 
-        let first = extracts.first().map(SegmentRange::base_offset);
+        let first = ranges.first().map(SegmentRange::base_offset);
         let log_start = first.map_or(end, |first| first.max(now.log_start));
-        let next_offset = extracts.last().map_or(end, |last| last.next_offset);
+        let next_offset = ranges.last().map_or(end, |last| last.next_offset);
         let manifest = PartitionManifest {
             log_start,
             next_offset,
-            compacted_to: partition.place.read_compaction_point()?.min(next_offset),
+            compacted_to: partition.partition_dir.read_compaction_point()?.min(next_offset),
             epochs: partition.epochs.read().up_to(next_offset),
             segments: Vec::new(),
         };
-        Ok(Self { extracts, manifest })
+        Ok(Self { ranges, manifest })
     }
 }
 
 /// Selects the batches of a segment that lie below offset `end`, for copying into the backup.
 /// `next` is the base offset of the following segment.
-fn extract(
+fn select_range(
     segment: &Arc<Segment>,
     next: Option<i64>,
     end: i64,

@@ -18,13 +18,13 @@ use crate::partition::archive::{self, MANIFEST, Owner};
 pub(crate) struct BackupReader {
     pub(crate) fs: Arc<dyn FileSystem>,
     pub(crate) dir: PathBuf,
-    pub(crate) kind: Kind,
+    pub(crate) kind: BackupKind,
     pub(crate) topics: Vec<TopicManifest>,
 }
 
 /// The kind of folder that a reader has opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum BackupKind {
     /// A backup: a point-in-time copy of all topics.
     Backup { cluster_id: String, producer_ids: i64 },
     /// An archive: copies of closed segments, made before retention deletes them.
@@ -40,7 +40,7 @@ impl BackupReader {
         let path = dir.join(backup::FILE);
         if let Some(backup) = manifest::read::<BackupManifest>(fs.as_ref(), &path)? {
             let BackupManifest { cluster_id, producer_ids, topics, .. } = backup;
-            let kind = Kind::Backup { cluster_id, producer_ids };
+            let kind = BackupKind::Backup { cluster_id, producer_ids };
             return Self { fs, dir: dir.to_owned(), kind, topics }.checked(&path);
         }
         if exists(backup::UNFINISHED)? {
@@ -51,8 +51,8 @@ impl BackupReader {
         if manifest::read::<Owner>(fs.as_ref(), &path)?.is_none() {
             return Err(CopyError::Missing { path: dir.to_owned() });
         }
-        let topics = archived(fs.as_ref(), dir)?;
-        Self { fs, dir: dir.to_owned(), kind: Kind::Archive, topics }.checked(&path)
+        let topics = read_archive_manifests(fs.as_ref(), dir)?;
+        Self { fs, dir: dir.to_owned(), kind: BackupKind::Archive, topics }.checked(&path)
     }
 
     fn checked(self, path: &Path) -> Result<Self, CopyError> {
@@ -65,12 +65,12 @@ impl BackupReader {
     /// Finds a topic's manifest by topic name or id. In an archive, the segments may have gaps in
     /// their offsets; only the segments after the last gap are returned.
     pub(crate) fn topic(&self, asked: &str) -> Result<TopicManifest, CopyError> {
-        let is =
+        let is_requested =
             |topic: &&TopicManifest| topic.topic == asked || topic.topic_id.to_string() == asked;
-        let found: Vec<&TopicManifest> = self.topics.iter().filter(is).collect();
+        let found: Vec<&TopicManifest> = self.topics.iter().filter(is_requested).collect();
         match found.as_slice() {
             [] => Err(CopyError::TopicMissing { path: self.dir.clone(), topic: asked.to_owned() }),
-            [topic] if self.kind == Kind::Archive => Ok(newest(topic)),
+            [topic] if self.kind == BackupKind::Archive => Ok(after_last_gap(topic)),
             [topic] => Ok((*topic).clone()),
             several => {
                 let ids: Vec<Uuid> = several.iter().map(|topic| topic.topic_id).collect();
@@ -88,7 +88,7 @@ impl BackupReader {
         progress: &CopyProgress,
     ) -> Result<(), CopyError> {
         // Each file is read twice: now, and again when it is restored.
-        progress.expect(topics.iter().map(TopicManifest::bytes).sum::<u64>() * 2);
+        progress.add_to_total(topics.iter().map(TopicManifest::bytes).sum::<u64>() * 2);
         for topic in topics {
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let folder = topic.partition_folder(&self.dir, index);
@@ -101,7 +101,10 @@ impl BackupReader {
     }
 }
 
-fn archived(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<TopicManifest>, CopyError> {
+fn read_archive_manifests(
+    fs: &dyn FileSystem,
+    dir: &Path,
+) -> Result<Vec<TopicManifest>, CopyError> {
     let mut topics = Vec::new();
     for entry in fs.list(dir).map_err(LogError::io("list", dir))? {
         if let Ok(id) = Uuid::parse_str(&entry.name) {
@@ -112,7 +115,7 @@ fn archived(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<TopicManifest>, CopyE
     Ok(topics)
 }
 
-fn newest(topic: &TopicManifest) -> TopicManifest {
+fn after_last_gap(topic: &TopicManifest) -> TopicManifest {
     let mut topic = topic.clone();
     for partition in &mut topic.partitions {
         let run = partition.newest_run().to_vec();

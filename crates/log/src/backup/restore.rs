@@ -3,22 +3,24 @@
 //! Offsets, epochs and topic ids are preserved. All files are verified before any is installed. The
 //! leader epoch is incremented (rule S2), so that a consumer positioned after the restored end
 //! detects the truncation.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::path::Path;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::reader::{BackupReader, Kind};
+use super::reader::{BackupKind, BackupReader};
 use crate::backup::is_internal;
 use crate::disk::atomic_file;
 use crate::disk::data_dir::{self, RESTORING, make_private_dir};
 use crate::disk::fs::{FileSystem, OpenMode};
-use crate::log::Inner;
+use crate::log::LogInner;
 use crate::partition::Partition;
 use crate::partition::archive::error::CopyError;
 use crate::partition::archive::manifest::{PartitionManifest, TopicManifest};
-use crate::partition::archive::segment_copy::{CopyProgress, put_back};
+use crate::partition::archive::segment_copy::{CopyProgress, restore_segment};
 use crate::partition::checkpoint::PartitionDir;
 use crate::partition::leader_epochs::LeaderEpochs;
 use crate::partition::recovery::ShutdownKind;
@@ -51,7 +53,7 @@ pub fn restore(
     progress: &CopyProgress,
 ) -> Result<Restored, CopyError> {
     let backup = BackupReader::open(Arc::clone(&fs), from)?;
-    let Kind::Backup { cluster_id, producer_ids } = &backup.kind else {
+    let BackupKind::Backup { cluster_id, producer_ids } = &backup.kind else {
         return Err(CopyError::Foreign { path: from.to_owned(), wanted: "backup" });
     };
 
@@ -63,20 +65,20 @@ pub fn restore(
     let mut catalog = Catalog::open(Arc::clone(&fs), data_dir)?;
     let mut stored = Vec::with_capacity(backup.topics.len());
     for topic in &backup.topics {
-        let place = |index| PartitionDir {
+        let partition_dir = |index| PartitionDir {
             fs: Arc::clone(&fs),
             dir: data_dir.join(format!("{}-{index}", topic.topic)),
             topic: topic.topic.clone(),
             index,
             topic_id: topic.topic_id,
         };
-        put_partitions(&backup, topic, place, progress)?;
-        stored.push((topic.topic.clone(), ready(topic, topic.topic_id)));
+        restore_partitions(&backup, topic, partition_dir, progress)?;
+        stored.push((topic.topic.clone(), ready_catalog_entry(topic, topic.topic_id)));
     }
 
     catalog.put_all(stored)?;
-    data_dir::make(fs.as_ref(), data_dir, cluster_id, *producer_ids)?;
-    atomic_file::remove_if_there(fs.as_ref(), &marker)?;
+    data_dir::write_metadata(fs.as_ref(), data_dir, cluster_id, *producer_ids)?;
+    atomic_file::remove_if_exists(fs.as_ref(), &marker)?;
     site!("restore.done", atomic_file::sync_parent(fs.as_ref(), &marker))?;
     Ok(restored(&backup.topics, None))
 }
@@ -112,7 +114,7 @@ impl Log {
     ) -> Result<Restored, CopyError> {
         let backup = BackupReader::open(Arc::clone(&self.inner.directory.fs), from)?;
         let mut topic = backup.topic(topic)?;
-        let own_id = topic.topic_id;
+        let original_id = topic.topic_id;
         let name = name.unwrap_or(&topic.topic).to_owned();
         check_name(&name)?;
         if [&topic.topic, &name].into_iter().any(|it| is_internal(it)) {
@@ -123,11 +125,11 @@ impl Log {
         self.inner.restoring.lock().remove(&name);
         let topic_id = restored?;
         topic.topic = name;
-        Ok(self::restored(&[topic], Some(topic_id).filter(|id| *id != own_id)))
+        Ok(self::restored(&[topic], Some(topic_id).filter(|id| *id != original_id)))
     }
 }
 
-impl Inner {
+impl LogInner {
     /// Reserves the topic name, so that it cannot be created during the restore.
     fn reserve(&self, name: &str) -> Result<(), CopyError> {
         let catalog = self.catalog.lock();
@@ -151,7 +153,9 @@ impl Inner {
         let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let id = self.free_id(topic.topic_id);
         let info = TopicInfo { name: name.to_owned(), id, partitions, config };
-        let mut stored = ready(topic, id);
+
+        // Register the topic as unfinished first, so that a restart removes a partial restore.
+        let mut stored = ready_catalog_entry(topic, id);
         stored.stage = Stage::Unfinished;
         {
             let mut catalog = self.catalog.lock();
@@ -159,8 +163,15 @@ impl Inner {
             self.check_no_folders(&info, 0..info.partitions)?;
             catalog.put(name, stored.clone())?;
         }
-        let put = put_partitions(backup, topic, |index| self.place(name, id, index), progress)
-            .and_then(|()| Ok(site!("restored.topic", self.sync_dir())?));
+
+        // Copy without the catalog lock, which would block other topic changes.
+        let put = restore_partitions(
+            backup,
+            topic,
+            |index| self.partition_dir(name, id, index),
+            progress,
+        )
+        .and_then(|()| Ok(site!("restored.topic", self.sync_dir())?));
         let mut catalog = self.catalog.lock();
         let installed = put.and_then(|()| {
             self.check_open()?;
@@ -176,12 +187,12 @@ impl Inner {
         let topic = self.topic(info);
         for partition in &topic.partitions {
             partition.open(ShutdownKind::Uncleanly, now_ms());
-            partition.abort_open();
+            partition.abort_open_transactions();
         }
 
         self.topics.write().insert(name.to_owned(), topic);
         drop(catalog);
-        self.pass_known_producers();
+        self.skip_used_producer_ids();
         Ok(id)
     }
 
@@ -196,7 +207,7 @@ impl Inner {
 impl Partition {
     /// Aborts the open transactions of an individually restored topic. The coordinator no longer
     /// knows them, so they would block `read_committed` consumers forever.
-    fn abort_open(&self) {
+    fn abort_open_transactions(&self) {
         for state in self.producer_states() {
             if state.transaction_start.is_none() {
                 continue;
@@ -209,7 +220,7 @@ impl Partition {
             };
             let aborted = self.append_marker(marker, now_ms()).and_then(|_| self.flush());
             if let Err(error) = aborted {
-                let partition = self.place.name();
+                let partition = self.partition_dir.name();
                 let producer = state.producer_id;
                 tracing::warn!(partition, producer, %error, "an open transaction of a restored topic could not be aborted");
             }
@@ -217,7 +228,7 @@ impl Partition {
     }
 }
 
-fn ready(topic: &TopicManifest, id: Uuid) -> Stored {
+fn ready_catalog_entry(topic: &TopicManifest, id: Uuid) -> Stored {
     Stored {
         id,
         partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
@@ -235,52 +246,52 @@ fn restored(topics: &[TopicManifest], new_id: Option<Uuid>) -> Restored {
     }
 }
 
-fn put_partitions(
+fn restore_partitions(
     backup: &BackupReader,
     topic: &TopicManifest,
-    place: impl Fn(i32) -> PartitionDir,
+    partition_dir: impl Fn(i32) -> PartitionDir,
     progress: &CopyProgress,
 ) -> Result<(), CopyError> {
     for (index, partition) in topic.partitions.iter().enumerate() {
-        let place = place(i32::try_from(index).unwrap_or(i32::MAX));
+        let partition_dir = partition_dir(i32::try_from(index).unwrap_or(i32::MAX));
         let from = topic.partition_folder(&backup.dir, index);
-        put_partition(partition, &from, &place, progress)?;
+        restore_partition(partition, &from, &partition_dir, progress)?;
     }
     Ok(())
 }
 
 /// Restores a partition's folder and starts a new leader epoch.
-fn put_partition(
+fn restore_partition(
     partition: &PartitionManifest,
     from: &Path,
-    place: &PartitionDir,
+    partition_dir: &PartitionDir,
     progress: &CopyProgress,
 ) -> Result<(), CopyError> {
-    let fs = place.fs.as_ref();
-    fs.create_dir(&place.dir).map_err(LogError::io("create", &place.dir))?;
+    let fs = partition_dir.fs.as_ref();
+    fs.create_dir(&partition_dir.dir).map_err(LogError::io("create", &partition_dir.dir))?;
     for copy in &partition.segments {
-        put_back(fs, copy, from, &place.dir, progress)?;
+        restore_segment(fs, copy, from, &partition_dir.dir, progress)?;
     }
 
     if partition.segments.is_empty() {
-        Segment::create(fs, &place.dir, partition.next_offset)?;
+        Segment::create(fs, &partition_dir.dir, partition.next_offset)?;
     }
 
     let mut epochs = LeaderEpochs::from_entries(partition.epochs.clone())
         .map_err(|reason| CopyError::damaged(from, reason))?;
-    epochs.cut_start(partition.log_start);
+    epochs.truncate_from_start(partition.log_start);
     epochs.begin(partition.next_offset);
-    place.put_epochs(&epochs)?;
+    partition_dir.put_epochs(&epochs)?;
     if partition.log_start > 0 {
-        place.put_log_start(partition.log_start)?;
+        partition_dir.put_log_start(partition.log_start)?;
     }
     if partition.compacted_to > 0 {
-        place.raise_compaction_point(partition.compacted_to)?;
+        partition_dir.raise_compaction_point(partition.compacted_to)?;
     }
 
     // The data was verified, so it has no torn tail. If recovery finds less, it must report damage
     // and not truncate.
-    place.put_recovery_point(partition.next_offset)?;
-    place.put_metadata()?;
-    Ok(site!("restored.partition", place.sync_dir())?)
+    partition_dir.put_recovery_point(partition.next_offset)?;
+    partition_dir.put_metadata()?;
+    Ok(site!("restored.partition", partition_dir.sync_dir())?)
 }

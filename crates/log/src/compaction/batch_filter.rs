@@ -29,6 +29,7 @@ pub(crate) struct BatchFilter<'a> {
     now_ms: i64,
     delete_retention_ms: i64,
     transactions: CleanedTransactions,
+    /// Each producer's newest batch, by producer id.
     last: HashMap<i64, ProducerSnapshotEntry>,
     entries: Vec<Entry>,
 }
@@ -55,8 +56,8 @@ impl<'a> BatchFilter<'a> {
     ///
     /// Compaction retains each producer's last batch, even if it removes all of the batch's
     /// records. Sequence numbers can then be recovered without a snapshot.
-    pub(super) fn set_producers(&mut self, kept: Vec<ProducerSnapshotEntry>) {
-        self.last = kept.into_iter().map(|kept| (kept.producer_id, kept)).collect();
+    pub(super) fn set_producers(&mut self, producers: Vec<ProducerSnapshotEntry>) {
+        self.last = producers.into_iter().map(|entry| (entry.producer_id, entry)).collect();
     }
 
     /// Returns the transaction index entries for the batches filtered since the last call.
@@ -74,13 +75,16 @@ impl<'a> BatchFilter<'a> {
         is_last: bool,
     ) -> Result<FilteredBatch, BatchError> {
         let header = &batch.header;
-        let marker_may_go = header.is_control() && self.marker_may_go(batch);
-        let goes = if header.is_control() {
-            marker_may_go && header.delete_horizon().is_some_and(|horizon| horizon <= self.now_ms)
+        let is_marker_removable = header.is_control() && self.is_marker_removable(batch);
+        // A whole batch is dropped if it was aborted, or if it is a marker past its delete horizon.
+        // The delete horizon is the time from which a tombstone or marker may be removed (KIP-534).
+        let is_dropped = if header.is_control() {
+            is_marker_removable
+                && header.delete_horizon().is_some_and(|horizon| horizon <= self.now_ms)
         } else {
-            self.transactions.meets_batch(header)
+            self.transactions.on_data_batch(header)
         };
-        if goes {
+        if is_dropped {
             return Ok(self.emptied(batch, is_last));
         }
 
@@ -89,8 +93,9 @@ impl<'a> BatchFilter<'a> {
             return Ok(self.emptied(batch, is_last));
         }
 
-        let waits = selection.has_tombstone() || marker_may_go;
-        let horizon = (waits && header.delete_horizon().is_none())
+        // The first pass that finds a tombstone or a removable marker sets the delete horizon.
+        let needs_horizon = selection.has_tombstone() || is_marker_removable;
+        let horizon = (needs_horizon && header.delete_horizon().is_none())
             .then(|| self.now_ms.saturating_add(self.delete_retention_ms));
         if selection.is_whole() && horizon.is_none() {
             return Ok(FilteredBatch::AsItIs);
@@ -98,9 +103,11 @@ impl<'a> BatchFilter<'a> {
         Ok(FilteredBatch::Written(selection.rewrite(horizon)?))
     }
 
-    fn marker_may_go(&mut self, batch: &Batch) -> bool {
+    /// Returns true if no batch of the marker's transaction remains. Collects the transaction index
+    /// entry of an abort marker that stays.
+    fn is_marker_removable(&mut self, batch: &Batch) -> bool {
         let kind = EndMarker::parse(batch).map(|marker| marker.kind);
-        match self.transactions.meets_marker(&batch.header, kind) {
+        match self.transactions.on_control_batch(&batch.header, kind) {
             MarkerDecision::MayGo => true,
             MarkerDecision::Stays(entry) => {
                 self.entries.extend(entry);
@@ -109,6 +116,8 @@ impl<'a> BatchFilter<'a> {
         }
     }
 
+    /// Returns true if the record is the newest of its key and not an expired tombstone. Control
+    /// records, and records that the offset map does not cover, are always retained.
     fn keeps(&self, header: &BatchHeader, record: RecordRef<'_>) -> bool {
         if header.is_control() || record.offset >= self.map.end() {
             return true;
@@ -116,10 +125,13 @@ impl<'a> BatchFilter<'a> {
         // A record without a key was written before the topic became compacted.
         let Some(key) = record.key else { return false };
         let is_newest = self.map.newest(key).is_none_or(|newest| record.offset >= newest);
-        let waits = || header.delete_horizon().is_none_or(|horizon| self.now_ms < horizon);
-        is_newest && (record.has_value || waits())
+        let is_before_horizon =
+            || header.delete_horizon().is_none_or(|horizon| self.now_ms < horizon);
+        is_newest && (record.has_value || is_before_horizon())
     }
 
+    /// Decides what remains of a batch whose records are all removed. Its header stays if it is the
+    /// last batch of its producer or of the segment (`is_last`).
     fn emptied(&self, batch: &Batch, is_last: bool) -> FilteredBatch {
         let header = &batch.header;
         match (self.is_last_of_producer(header), is_last) {
@@ -138,6 +150,7 @@ impl<'a> BatchFilter<'a> {
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let last = self.last.get(&header.producer_id);
         last.is_some_and(|last| match last.last_offset {
+            // The producer has no data batch in its current epoch, so its marker is the last batch.
             ..0 => header.is_control() && header.producer_epoch == last.epoch,
             offset => !header.is_control() && header.last_offset() == offset,
         })
@@ -191,7 +204,7 @@ mod tests {
         for record in all(log).iter().filter(|record| (dirty..end).contains(&record.offset)) {
             assert!(map.put(record.key.as_deref().unwrap(), record.offset));
         }
-        map.reach(end);
+        map.advance_end(end);
         let mut filter = BatchFilter::new(&map, &[], now_ms, RETENTION);
         let mut left = Vec::new();
         for (number, batch) in log.iter().enumerate() {
@@ -249,7 +262,7 @@ mod tests {
     fn last_batch_of_a_producer_is_retained_as_an_empty_batch() {
         let mut map = OffsetMap::new(1 << 10, 10, 0);
         assert!(map.put(b"key", 50));
-        map.reach(60);
+        map.advance_end(60);
         let mut builder = BatchBuilder::new(Compression::Lz4).base_offset(10).producer(7, 2, 30);
         builder.push(5, Some(b"key"), Some(b"value"), &[]);
         builder.push(9, Some(b"key"), None, &[]);

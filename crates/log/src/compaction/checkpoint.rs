@@ -51,7 +51,7 @@ impl PartitionDir {
     ///
     /// Returns the offset up to which the partition is compacted, if known. The changes are durable
     /// after the folder is synced.
-    pub(crate) fn settle_cleaned(&self, log_end: i64) -> Result<Option<i64>, LogError> {
+    pub(crate) fn clamp_compaction_offsets(&self, log_end: i64) -> Result<Option<i64>, LogError> {
         if self.read_compaction_point()? > log_end {
             let text = recovery_point::to_text(log_end);
             atomic_file::put(self.fs.as_ref(), &self.dir.join(POINT), text.as_bytes())?;

@@ -52,10 +52,11 @@ impl Cleanable {
     ) -> Self {
         let first_dirty = bounds.first_dirty();
         let is_dirty = |segment: &&ClosedSegment| segment.end > first_dirty;
-        let young = now_ms.saturating_sub(config.min_lag_ms);
+        let min_lag_cutoff = now_ms.saturating_sub(config.min_lag_ms);
         let too_young = |segment: &&ClosedSegment| {
-            config.min_lag_ms > 0 && is_dirty(segment) && segment.greatest > young
+            config.min_lag_ms > 0 && is_dirty(segment) && segment.greatest > min_lag_cutoff
         };
+        // The pass ends before the first segment that is not stable or is newer than the minimum lag.
         let covered =
             closed.iter().take_while(|segment| segment.end <= bounds.stable && !too_young(segment));
         let mut cleanable = Self {
@@ -65,12 +66,13 @@ impl Cleanable {
             dirty_bytes: 0,
             is_overdue: false,
         };
-        let oldest = now_ms.saturating_sub(config.max_lag_ms);
+
+        let max_lag_cutoff = now_ms.saturating_sub(config.max_lag_ms);
         for segment in covered {
             if is_dirty(&segment) {
                 cleanable.dirty_bytes += segment.size;
                 cleanable.end = segment.end;
-                cleanable.is_overdue |= segment.first > 0 && segment.first < oldest;
+                cleanable.is_overdue |= segment.first > 0 && segment.first < max_lag_cutoff;
             } else {
                 cleanable.clean_bytes += segment.size;
             }
@@ -95,8 +97,8 @@ impl Bounds {
     /// Returns the first uncompacted offset. The cleaner checkpoint is ignored if it lies outside
     /// the log, as it can after a truncation or a deletion of records.
     fn first_dirty(&self) -> i64 {
-        let lies = |point: &i64| (self.log_start..=self.log_end).contains(point);
-        self.cleaned_to.filter(lies).unwrap_or(self.log_start)
+        let is_in_log = |point: &i64| (self.log_start..=self.log_end).contains(point);
+        self.cleaned_to.filter(is_in_log).unwrap_or(self.log_start)
     }
 }
 

@@ -22,9 +22,12 @@ struct Ongoing {
 /// Tracks committed and aborted transactions while compaction reads a partition in offset order.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedTransactions {
-    /// Aborted transactions that the scan has not reached, ordered by first offset.
+    /// Aborted transactions that the scan has not reached, as (first offset, last offset, producer
+    /// id, last stable offset). The lowest first offset comes first.
     ahead: BinaryHeap<Reverse<(i64, i64, i64, i64)>>,
+    /// The aborted transactions that the scan is inside, by producer id.
     aborted: HashMap<i64, Ongoing>,
+    /// The producers that have a non-aborted transactional batch since their last commit marker.
     committed: HashSet<i64>,
 }
 
@@ -43,15 +46,20 @@ impl CleanedTransactions {
     /// Creates the state for a log with these aborted transactions.
     pub(crate) fn new(aborted: &[Entry]) -> Self {
         let key = |entry: &Entry| {
-            let of = entry.aborted;
-            Reverse((of.first_offset, of.last_offset, of.producer_id, entry.last_stable_offset))
+            let transaction = entry.aborted;
+            Reverse((
+                transaction.first_offset,
+                transaction.last_offset,
+                transaction.producer_id,
+                entry.last_stable_offset,
+            ))
         };
         Self { ahead: aborted.iter().map(key).collect(), ..Self::default() }
     }
 
     /// Processes a data batch. Returns true if it belongs to an aborted transaction.
-    pub(super) fn meets_batch(&mut self, header: &BatchHeader) -> bool {
-        self.reach(header);
+    pub(super) fn on_data_batch(&mut self, header: &BatchHeader) -> bool {
+        self.track_aborted_up_to(header);
         if !header.is_transactional() {
             return false;
         }
@@ -71,12 +79,12 @@ impl CleanedTransactions {
     ///
     /// `kind` is `None` in two cases. A marker whose record an earlier pass removed may be removed.
     /// A control batch that is not a commit or abort marker is retained.
-    pub(super) fn meets_marker(
+    pub(super) fn on_control_batch(
         &mut self,
         header: &BatchHeader,
         kind: Option<MarkerKind>,
     ) -> MarkerDecision {
-        self.reach(header);
+        self.track_aborted_up_to(header);
         match kind {
             Some(MarkerKind::Abort) => match self.aborted.remove(&header.producer_id) {
                 Some(Ongoing { entry, is_seen: true }) => MarkerDecision::Stays(Some(entry)),
@@ -93,12 +101,12 @@ impl CleanedTransactions {
 
     /// Starts tracking the aborted transactions that have begun by the time the scan reaches this
     /// batch.
-    fn reach(&mut self, header: &BatchHeader) {
+    fn track_aborted_up_to(&mut self, header: &BatchHeader) {
         while let Some(Reverse((first_offset, last_offset, producer_id, last_stable_offset))) =
             self.ahead.peek().copied().filter(|Reverse(next)| next.0 <= header.last_offset())
         {
             self.ahead.pop();
-            // A walk that starts after the marker never meets it, and would treat the producer's later
+            // A scan that starts after the marker never sees it, and would treat the producer's later
             // transactions as aborted.
             if last_offset < header.base_offset {
                 continue;
@@ -136,32 +144,32 @@ mod tests {
     fn batches_are_aborted_from_the_first_offset_to_the_marker() {
         let aborted = entry(7, 3, 6);
         let mut walk = CleanedTransactions::new(&[aborted, entry(7, 20, 21)]);
-        assert!(!walk.meets_batch(&header(1, 7, false)), "an earlier one, which was committed");
-        let commit = walk.meets_marker(&header(2, 7, true), Some(MarkerKind::Commit));
+        assert!(!walk.on_data_batch(&header(1, 7, false)), "an earlier one, which was committed");
+        let commit = walk.on_control_batch(&header(2, 7, true), Some(MarkerKind::Commit));
         assert_eq!(commit, MarkerDecision::Stays(None));
-        assert!(walk.meets_batch(&header(3, 7, false)));
-        assert!(!walk.meets_batch(&header(4, 8, false)), "another producer");
-        let abort = walk.meets_marker(&header(6, 7, true), Some(MarkerKind::Abort));
+        assert!(walk.on_data_batch(&header(3, 7, false)));
+        assert!(!walk.on_data_batch(&header(4, 8, false)), "another producer");
+        let abort = walk.on_control_batch(&header(6, 7, true), Some(MarkerKind::Abort));
         assert_eq!(abort, MarkerDecision::Stays(Some(aborted)));
-        assert!(!walk.meets_batch(&header(7, 7, false)));
+        assert!(!walk.on_data_batch(&header(7, 7, false)));
     }
 
     #[test]
     fn late_scan_ignores_transactions_that_ended_before_it() {
         let mut walk = CleanedTransactions::new(&[entry(7, 0, 1), entry(8, 2, 3), entry(8, 4, 9)]);
-        assert!(!walk.meets_batch(&header(5, 7, false)));
-        assert!(walk.meets_batch(&header(6, 8, false)), "this one began before the walk");
+        assert!(!walk.on_data_batch(&header(5, 7, false)));
+        assert!(walk.on_data_batch(&header(6, 8, false)), "this one began before the walk");
     }
 
     #[test]
     fn marker_is_removable_when_no_batch_is_left() {
         let mut walk = CleanedTransactions::new(&[entry(7, 3, 6)]);
-        let abort = walk.meets_marker(&header(6, 7, true), Some(MarkerKind::Abort));
+        let abort = walk.on_control_batch(&header(6, 7, true), Some(MarkerKind::Abort));
         assert_eq!(abort, MarkerDecision::MayGo);
-        let commit = walk.meets_marker(&header(9, 7, true), Some(MarkerKind::Commit));
+        let commit = walk.on_control_batch(&header(9, 7, true), Some(MarkerKind::Commit));
         assert_eq!(commit, MarkerDecision::MayGo);
-        assert_eq!(walk.meets_marker(&header(9, 7, true), None), MarkerDecision::Stays(None));
+        assert_eq!(walk.on_control_batch(&header(9, 7, true), None), MarkerDecision::Stays(None));
         let empty = BatchHeader { record_count: 0, ..header(9, 7, true) };
-        assert_eq!(walk.meets_marker(&empty, None), MarkerDecision::MayGo);
+        assert_eq!(walk.on_control_batch(&empty, None), MarkerDecision::MayGo);
     }
 }

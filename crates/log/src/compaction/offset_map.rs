@@ -7,13 +7,13 @@
 use std::hash::{BuildHasher, RandomState};
 
 /// Size of a slot, in bytes.
-const SLOT: usize = 24;
+const SLOT_BYTES: usize = 24;
 
 /// Maximum load factor as a fraction, as in Kafka (`log.cleaner.io.buffer.load.factor`).
 const LOAD: (usize, usize) = (9, 10);
 
 /// Minimum number of slots.
-const LEAST: usize = 16;
+const MIN_SLOTS: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 struct Slot {
@@ -38,10 +38,11 @@ impl OffsetMap {
     /// Creates a map for up to `records` records, using at most about `bytes` of memory. Keys will
     /// be added from offset `start` on.
     pub(crate) fn new(bytes: usize, records: u64, start: i64) -> Self {
-        let (used, of) = LOAD;
+        // Allocate enough slots to stay within the load factor, if the memory limit allows.
+        let (numerator, denominator) = LOAD;
         let needed = usize::try_from(records).unwrap_or(usize::MAX);
-        let needed = (needed / used).saturating_add(1).saturating_mul(of);
-        let slots = needed.min(bytes / SLOT).max(LEAST);
+        let needed = (needed / numerator).saturating_add(1).saturating_mul(denominator);
+        let slots = needed.min(bytes / SLOT_BYTES).max(MIN_SLOTS);
         let hashers = [RandomState::new(), RandomState::new()];
         Self { slots: vec![EMPTY; slots], used: 0, hashers, end: start }
     }
@@ -49,16 +50,17 @@ impl OffsetMap {
     /// Records `offset` as the newest offset of `key`. Offsets must increase. Returns false if the
     /// map is full.
     pub(crate) fn put(&mut self, key: &[u8], offset: i64) -> bool {
-        let most = self.slots.len() / LOAD.1 * LOAD.0 + self.slots.len() % LOAD.1;
-        let (hash, place) = self.find(key);
-        let Some(slot) = self.slots.get_mut(place) else { return false };
+        // About `slots * 9 / 10`, computed without overflow.
+        let max_used = self.slots.len() / LOAD.1 * LOAD.0 + self.slots.len() % LOAD.1;
+        let (hash, index) = self.find(key);
+        let Some(slot) = self.slots.get_mut(index) else { return false };
         if slot.offset < 0 {
-            if self.used >= most.min(self.slots_but_one()) {
+            if self.used >= max_used.min(self.usable_slots()) {
                 return false;
             }
             self.used += 1;
         }
-        if let Some(slot) = self.slots.get_mut(place) {
+        if let Some(slot) = self.slots.get_mut(index) {
             *slot = Slot { hash, offset };
         }
         self.end = offset + 1;
@@ -66,7 +68,7 @@ impl OffsetMap {
     }
 
     /// Returns the usable capacity. One slot stays empty so that probing always terminates.
-    fn slots_but_one(&self) -> usize {
+    fn usable_slots(&self) -> usize {
         self.slots.len() - 1
     }
 
@@ -82,7 +84,7 @@ impl OffsetMap {
     }
 
     /// Records that the keys of all records below offset `end` have been added to the map.
-    pub(crate) fn reach(&mut self, end: i64) {
+    pub(crate) fn advance_end(&mut self, end: i64) {
         self.end = self.end.max(end);
     }
 
@@ -90,14 +92,15 @@ impl OffsetMap {
     fn find(&self, key: &[u8]) -> ([u64; 2], usize) {
         let hash = self.hashers.each_ref().map(|hasher| hasher.hash_one(key));
         let slots = self.slots.len();
-        let mut place = usize::try_from(hash[0] % slots as u64).unwrap_or(0);
-        while let Some(slot) = self.slots.get(place) {
+        // Linear probing.
+        let mut index = usize::try_from(hash[0] % slots as u64).unwrap_or(0);
+        while let Some(slot) = self.slots.get(index) {
             if slot.offset < 0 || slot.hash == hash {
                 break;
             }
-            place = (place + 1) % slots;
+            index = (index + 1) % slots;
         }
-        (hash, place)
+        (hash, index)
     }
 }
 

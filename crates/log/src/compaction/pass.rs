@@ -63,7 +63,7 @@ impl Partition {
         let bounds = Bounds {
             log_start: positions.log_start,
             log_end: positions.log_end.offset,
-            stable: self.clean_bound(positions.stable.offset, &config, now_ms),
+            stable: self.first_uncleanable_offset(positions.stable.offset, &config, now_ms),
             cleaned_to: self.cleaned_to(),
         };
         let closed: Vec<ClosedSegment> = segments
@@ -75,8 +75,8 @@ impl Partition {
 
     /// Returns the first offset that compaction must not touch, because of an open transaction or a
     /// retention hold (rule L7).
-    fn clean_bound(&self, stable: i64, config: &TopicConfig, now_ms: i64) -> i64 {
-        let held = hold::held_from(config, now_ms, self.place.index);
+    fn first_uncleanable_offset(&self, stable: i64, config: &TopicConfig, now_ms: i64) -> i64 {
+        let held = hold::held_from(config, now_ms, self.partition_dir.index);
         held.map_or(stable, |from| from.min(stable))
     }
 
@@ -89,28 +89,29 @@ impl Partition {
     pub(crate) fn clean(
         &self,
         cleanable: &Cleanable,
-        means: &PassLimits,
+        limits: &PassLimits,
     ) -> Result<PassStats, LogError> {
         // Serializes passes. Topic deletion also waits for this lock.
         let _cleaning = self.cleaning.lock();
         let epoch = self.positions().leader_epoch;
-        let mut cleaned = PassStats::default();
-        let done = self.clean_segments(cleanable, means, epoch, &mut cleaned);
+        let mut stats = PassStats::default();
+        let done = self.clean_segments(cleanable, limits, epoch, &mut stats);
         match done {
-            Ok(is_complete) => cleaned.is_complete = is_complete,
+            Ok(is_complete) => stats.is_complete = is_complete,
             // The partition was truncated, deleted or closed, which removed files during the pass.
             Err(_) if self.check_usable().is_err() || self.positions().leader_epoch != epoch => {}
             Err(error) => return Err(error),
         }
-        Ok(cleaned)
+        Ok(stats)
     }
 
+    /// Rewrites the segments of the cleanable range. Returns false if the pass was abandoned.
     fn clean_segments(
         &self,
         cleanable: &Cleanable,
-        means: &PassLimits,
+        limits: &PassLimits,
         epoch: i32,
-        cleaned: &mut PassStats,
+        stats: &mut PassStats,
     ) -> Result<bool, LogError> {
         self.check_usable()?;
         let config = self.config();
@@ -119,31 +120,34 @@ impl Partition {
         let covered =
             all.iter().filter(|segment| segment.segment_end().next_offset <= cleanable.end);
         let mut covered: Vec<Arc<Segment>> = covered.cloned().collect();
+        // The last segment is the active one, which is never compacted.
         if covered.len() == all.len() {
             covered.pop();
         }
 
-        let Some(map) = self.map(&covered, cleanable, &aborted, means)? else { return Ok(false) };
+        let Some(map) = self.map(&covered, cleanable, &aborted, limits)? else { return Ok(false) };
+        // If the map became full, compact only the segments that it reaches.
         covered.retain(|segment| segment.base_offset < map.end());
         let Some(last) = covered.last() else { return Ok(true) };
         // Do this before removing any batch: recovery treats a gap above the compaction point as
         // damage.
-        self.place.raise_compaction_point(last.segment_end().next_offset)?;
+        self.partition_dir.raise_compaction_point(last.segment_end().next_offset)?;
+
         let retention = config.compaction.delete_retention_ms;
-        let mut filter = BatchFilter::new(&map, &aborted, means.now_ms, retention);
+        let mut filter = BatchFilter::new(&map, &aborted, limits.now_ms, retention);
         for group in groups(&covered, &config.roll) {
             let group = covered.get(group).unwrap_or_default();
-            filter.set_producers(self.writer.lock().producers.kept());
-            let Some(rewritten) = self.rewrite(group, &mut filter, means, cleaned)? else {
+            filter.set_producers(self.writer.lock().producers.snapshot_entries());
+            let Some(rewritten) = self.rewrite(group, &mut filter, limits, stats)? else {
                 return Ok(false);
             };
             if !rewritten.is_changed {
-                self.place.remove_cleaned(rewritten.segment.base_offset);
+                self.partition_dir.remove_cleaned(rewritten.segment.base_offset);
             } else if !self.swap(group, &rewritten.segment)? {
                 return Ok(false);
             }
         }
-        self.note_cleaned(map.end(), epoch)
+        self.save_checkpoint(map.end(), epoch)
     }
 
     /// Builds the map from each key to its newest offset, reading the uncompacted records until the
@@ -153,27 +157,27 @@ impl Partition {
         segments: &[Arc<Segment>],
         cleanable: &Cleanable,
         aborted: &[Entry],
-        means: &PassLimits,
+        limits: &PassLimits,
     ) -> Result<Option<OffsetMap>, LogError> {
         let start = cleanable.first_dirty;
         let records = (cleanable.end - start).unsigned_abs();
-        let mut map = OffsetMap::new(means.buffer_bytes, records, start);
+        let mut map = OffsetMap::new(limits.buffer_bytes, records, start);
         let mut transactions = CleanedTransactions::new(aborted);
         for segment in segments.iter().filter(|segment| segment.segment_end().next_offset > start) {
             let from =
                 segment.find(start)?.map_or(segment.segment_end().size, |(_, position)| position);
             let mut reader = BatchReader::new(segment, from);
             while let Some(batch) = reader.next()? {
-                if !self.goes_on(means, batch.bytes.len()) {
+                if !self.throttle_and_check(limits, batch.bytes.len()) {
                     return Ok(None);
                 }
-                if !note(&batch, start, &mut map, &mut transactions)
+                if !add_keys(&batch, start, &mut map, &mut transactions)
                     .map_err(|error| segment.damaged(0, error))?
                 {
                     return Ok(Some(map));
                 }
             }
-            map.reach(segment.segment_end().next_offset);
+            map.advance_end(segment.segment_end().next_offset);
         }
         Ok(Some(map))
     }
@@ -184,24 +188,23 @@ impl Partition {
         &self,
         group: &[Arc<Segment>],
         filter: &mut BatchFilter<'_>,
-        means: &PassLimits,
-        cleaned: &mut PassStats,
+        limits: &PassLimits,
+        stats: &mut PassStats,
     ) -> Result<Option<Rewritten>, LogError> {
         let Some(first) = group.first() else { return Ok(None) };
         let base = first.base_offset;
-        let fs = self.place.fs.as_ref();
-        let dir = &self.place.dir;
+        let fs = self.partition_dir.fs.as_ref();
+        let dir = &self.partition_dir.dir;
         let segment = Segment::create_cleaned(fs, dir, base)?;
-        let written =
-            self.write_kept(group, &segment, filter, means, cleaned).and_then(|changed| {
-                segment.transactions.rewrite(fs, &filter.take_entries())?;
-                segment.finish(fs)?;
-                Ok(changed)
-            });
+        let written = self.write_kept(group, &segment, filter, limits, stats).and_then(|changed| {
+            segment.transactions.rewrite(fs, &filter.take_entries())?;
+            segment.finish(fs)?;
+            Ok(changed)
+        });
         match written {
             Ok(Some(is_changed)) => Ok(Some(Rewritten { segment, is_changed })),
             other => {
-                self.place.remove_cleaned(base);
+                self.partition_dir.remove_cleaned(base);
                 other.map(|_| None)
             }
         }
@@ -214,25 +217,27 @@ impl Partition {
         group: &[Arc<Segment>],
         into: &Segment,
         filter: &mut BatchFilter<'_>,
-        means: &PassLimits,
-        cleaned: &mut PassStats,
+        limits: &PassLimits,
+        stats: &mut PassStats,
     ) -> Result<Option<bool>, LogError> {
         let interval = self.config().index_interval_bytes;
         let end = group.last().map_or(0, |segment| segment.segment_end().next_offset);
+        // Merging several segments is a change even if every batch is retained.
         let mut is_changed = group.len() > 1;
         for segment in group {
             let mut reader = BatchReader::new(segment, 0);
             while let Some(batch) = reader.next()? {
-                if !self.goes_on(means, batch.bytes.len()) {
+                if !self.throttle_and_check(limits, batch.bytes.len()) {
                     return Ok(None);
                 }
                 let is_last = batch.header.next_offset() >= end;
-                let left = filter
+                let filtered = filter
                     .keep(&batch, is_last)
                     .map_err(|error| segment.damaged(0, error.to_string()))?;
-                is_changed |= left != FilteredBatch::AsItIs;
-                let stamped = stamped(&batch, left).map_err(|error| segment.damaged(0, error))?;
-                cleaned.count(&batch, stamped.as_ref());
+                is_changed |= filtered != FilteredBatch::AsItIs;
+                let stamped =
+                    stamped(&batch, filtered).map_err(|error| segment.damaged(0, error))?;
+                stats.count(&batch, stamped.as_ref());
                 if let Some(stamped) = stamped {
                     into.append(&[stamped], interval)?;
                 }
@@ -241,19 +246,21 @@ impl Partition {
         Ok(Some(is_changed))
     }
 
-    fn goes_on(&self, means: &PassLimits, bytes: usize) -> bool {
-        means.throttle.passes(bytes as u64) && self.check_usable().is_ok()
+    /// Counts `bytes` against the rate limit, sleeping if necessary. Returns false if the pass must
+    /// stop.
+    fn throttle_and_check(&self, limits: &PassLimits, bytes: usize) -> bool {
+        limits.throttle.acquire(bytes as u64) && self.check_usable().is_ok()
     }
 
     /// Records in the cleaner checkpoint that all records below `end` are compacted. Returns false
     /// if the partition has been truncated since leader epoch `epoch`.
-    fn note_cleaned(&self, end: i64, epoch: i32) -> Result<bool, LogError> {
+    fn save_checkpoint(&self, end: i64, epoch: i32) -> Result<bool, LogError> {
         let _writer = self.writer.lock();
         if self.positions().leader_epoch != epoch {
             return Ok(false);
         }
         // No folder sync is needed: a stale checkpoint only causes repeated work.
-        self.place.put_cleaned_to(end)?;
+        self.partition_dir.put_cleaned_to(end)?;
         self.set_cleaned_to(Some(end));
         Ok(true)
     }
@@ -265,23 +272,26 @@ impl ClosedSegment {
     fn of(pair: &[Arc<Segment>], config: &TopicConfig) -> Result<Self, LogError> {
         let [segment, next] = pair else { return Err(LogError::Closed) };
         let segment_end = segment.segment_end();
-        let asked = config.compaction.max_lag_ms != i64::MAX && segment_end.size > 0;
+        // Read the first batch only if `max.compaction.lag.ms` is set.
+        let needs_first_timestamp =
+            config.compaction.max_lag_ms != i64::MAX && segment_end.size > 0;
         Ok(Self {
             base: segment.base_offset,
             end: next.base_offset,
             size: segment_end.size,
             greatest: segment_end.greatest.timestamp,
-            first: if asked { segment.header_at(0)?.max_timestamp } else { -1 },
+            first: if needs_first_timestamp { segment.header_at(0)?.max_timestamp } else { -1 },
         })
     }
 }
 
 impl PassStats {
-    fn count(&mut self, batch: &Batch, left: Option<&Stamped>) {
+    fn count(&mut self, batch: &Batch, retained: Option<&Stamped>) {
         self.bytes_read += batch.bytes.len() as u64;
-        self.bytes_written += left.map_or(0, |left| left.bytes.len() as u64);
-        let stay = left.map_or(0, |left| left.header.record_count);
-        self.records_removed += u64::try_from(batch.header.record_count - stay).unwrap_or(0);
+        self.bytes_written += retained.map_or(0, |retained| retained.bytes.len() as u64);
+        let retained_count = retained.map_or(0, |retained| retained.header.record_count);
+        self.records_removed +=
+            u64::try_from(batch.header.record_count - retained_count).unwrap_or(0);
     }
 }
 
@@ -295,7 +305,7 @@ fn aborted(segments: &[Arc<Segment>]) -> Result<Vec<Entry>, LogError> {
 }
 
 /// Adds the keys of a batch to the map. Returns false if they do not all fit.
-fn note(
+fn add_keys(
     batch: &Batch,
     start: i64,
     map: &mut OffsetMap,
@@ -304,13 +314,13 @@ fn note(
     let header = &batch.header;
     if header.is_control() {
         let kind = EndMarker::parse(batch).map(|marker| marker.kind);
-        transactions.meets_marker(header, kind);
-        map.reach(header.next_offset());
+        transactions.on_control_batch(header, kind);
+        map.advance_end(header.next_offset());
         return Ok(true);
     }
 
-    if transactions.meets_batch(header) {
-        map.reach(header.next_offset());
+    if transactions.on_data_batch(header) {
+        map.advance_end(header.next_offset());
         return Ok(true);
     }
 
@@ -322,13 +332,13 @@ fn note(
     });
     noted.map_err(|error| error.to_string())?;
     if fits {
-        map.reach(header.next_offset());
+        map.advance_end(header.next_offset());
     }
     Ok(fits)
 }
 
-fn stamped(batch: &Batch, left: FilteredBatch) -> Result<Option<Stamped>, String> {
-    let batch = match left {
+fn stamped(batch: &Batch, filtered: FilteredBatch) -> Result<Option<Stamped>, String> {
+    let batch = match filtered {
         FilteredBatch::Nothing => return Ok(None),
         FilteredBatch::AsItIs => batch.clone(),
         FilteredBatch::Written(bytes) => Batch::parse(&bytes).map_err(|error| error.to_string())?,
@@ -338,11 +348,13 @@ fn stamped(batch: &Batch, left: FilteredBatch) -> Result<Option<Stamped>, String
 
 /// Groups consecutive segments so that each group fits into one segment.
 fn groups(segments: &[Arc<Segment>], roll: &Roll) -> Vec<Range<usize>> {
-    let extents: Vec<Extent> = segments.iter().map(|segment| Extent::of(segment)).collect();
+    let extents: Vec<SegmentExtent> =
+        segments.iter().map(|segment| SegmentExtent::of(segment)).collect();
     let mut groups: Vec<Range<usize>> = Vec::new();
-    let mut sum = Extent::default();
+    let mut sum = SegmentExtent::default();
     for (number, extent) in extents.iter().enumerate() {
-        match groups.last_mut().zip(sum.and(extent).filter(|sum| sum.fits(roll))) {
+        // Extend the last group if it still fits into one segment. Otherwise start a new group.
+        match groups.last_mut().zip(sum.merge(extent).filter(|sum| sum.fits(roll))) {
             Some((group, both)) => {
                 group.end = number + 1;
                 sum = both;
@@ -358,7 +370,7 @@ fn groups(segments: &[Arc<Segment>], roll: &Roll) -> Vec<Range<usize>> {
 
 /// The offset range and sizes of a segment or a group of segments.
 #[derive(Clone, Copy, Default, Debug)]
-struct Extent {
+struct SegmentExtent {
     base: i64,
     end: i64,
     bytes: u64,
@@ -366,7 +378,7 @@ struct Extent {
     index_bytes: u64,
 }
 
-impl Extent {
+impl SegmentExtent {
     fn of(segment: &Segment) -> Self {
         let segment_end = segment.segment_end();
         let (offsets, times) = segment.state().entries();
@@ -381,7 +393,7 @@ impl Extent {
 
     /// Returns the combined offset range and sizes of these segments and the `next` ones. Returns
     /// `None` on overflow.
-    fn and(&self, next: &Self) -> Option<Self> {
+    fn merge(&self, next: &Self) -> Option<Self> {
         Some(Self {
             base: self.base,
             end: next.end,

@@ -6,12 +6,14 @@
 //! Recovery completes a committed swap by removing the replaced segments and renaming the file. The
 //! new segment ends where the last replaced segment ended, because the last batch of a group is
 //! always retained.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::LogError;
-use crate::disk::atomic_file::{self, with_ending};
+use crate::disk::atomic_file::{self, with_suffix};
 use crate::disk::file_name::{self, CLEANED, FileKind};
 use crate::disk::fs::OpenMode;
 use crate::partition::Partition;
@@ -41,18 +43,18 @@ impl Partition {
         let segment_end = new.segment_end();
         // Retention, truncation and deletion also take this lock.
         let _writer = self.writer.lock();
-        let Some(at) = self.place_of(old).filter(|_| self.check_usable().is_ok()) else {
-            self.place.remove_cleaned(base);
+        let Some(at) = self.position_of(old).filter(|_| self.check_usable().is_ok()) else {
+            self.partition_dir.remove_cleaned(base);
             return Ok(false);
         };
 
-        self.place.begin_swap(base)?;
+        self.partition_dir.begin_swap(base)?;
         let replaced: Vec<i64> = old.iter().map(|segment| segment.base_offset).collect();
-        let fs = self.place.fs.as_ref();
+        let fs = self.partition_dir.fs.as_ref();
         let segment = self
-            .place
+            .partition_dir
             .end_swap(base, &replaced)
-            .and_then(|()| Segment::indexed(fs, &self.place.dir, base, segment_end))
+            .and_then(|()| Segment::indexed(fs, &self.partition_dir.dir, base, segment_end))
             .and_then(|segment| {
                 segment.ok_or_else(|| {
                     new.damaged(0, "the indexes do not match the segment".to_owned())
@@ -60,12 +62,12 @@ impl Partition {
             })
             .map_err(|error| self.poison(&error))?;
         self.segments.write().splice(at..at + old.len(), [Arc::new(segment)]);
-        self.share.set(self.size());
+        self.disk_usage.set(self.size());
         Ok(true)
     }
 
     /// Returns the index at which `old` appears consecutively in the segment list.
-    fn place_of(&self, old: &[Arc<Segment>]) -> Option<usize> {
+    fn position_of(&self, old: &[Arc<Segment>]) -> Option<usize> {
         let segments = self.segments.read();
         let first = old.first()?;
         let at = segments.iter().position(|segment| Arc::ptr_eq(segment, first))?;
@@ -87,15 +89,15 @@ impl PartitionDir {
     /// After an error, the old segments remain in effect.
     fn begin_swap(&self, base: i64) -> Result<(), LogError> {
         let log = self.path(base, FileKind::Log);
-        let swap = with_ending(&log, SWAP);
-        let begun = self.rename(with_ending(&log, CLEANED), swap.clone()).and_then(|()| {
+        let swap = with_suffix(&log, SWAP);
+        let begun = self.rename(with_suffix(&log, CLEANED), swap.clone()).and_then(|()| {
             // The rename must be durable before the old segments are removed.
             site!("swap.folder", self.sync_dir())
         });
         begun.inspect_err(|_| {
             // A power loss may restore the swap file. That is harmless: it is equivalent to the old
             // segments, and any operation that changes them syncs the folder first.
-            let _ = atomic_file::remove_if_there(self.fs.as_ref(), &swap);
+            let _ = atomic_file::remove_if_exists(self.fs.as_ref(), &swap);
             self.remove_cleaned(base);
         })
     }
@@ -105,14 +107,14 @@ impl PartitionDir {
         self.remove_replaced(base, replaced)?;
         for kind in INDEXES {
             let path = self.path(base, kind);
-            self.rename(with_ending(&path, CLEANED), path)?;
+            self.rename(with_suffix(&path, CLEANED), path)?;
         }
         // A crash must not leave old indexes with the new data file.
         site!("swap_indexes.folder", self.sync_dir())?;
         let log = self.path(base, FileKind::Log);
         // No sync is needed: recovery completes the swap, and any operation that changes the
         // segment syncs the folder first.
-        self.rename(with_ending(&log, SWAP), log)
+        self.rename(with_suffix(&log, SWAP), log)
     }
 
     /// Removes the replaced segments' files, except the first segment's data file, which the rename
@@ -120,11 +122,11 @@ impl PartitionDir {
     fn remove_replaced(&self, base: i64, replaced: &[i64]) -> Result<(), LogError> {
         let fs = self.fs.as_ref();
         for kind in INDEXES {
-            atomic_file::remove_if_there(fs, &self.path(base, kind))?;
+            atomic_file::remove_if_exists(fs, &self.path(base, kind))?;
         }
         for (other, kind) in replaced.iter().flat_map(|base| KINDS.map(|kind| (*base, kind))) {
             if other != base {
-                atomic_file::remove_if_there(fs, &self.path(other, kind))?;
+                atomic_file::remove_if_exists(fs, &self.path(other, kind))?;
             }
         }
         Ok(())
@@ -133,8 +135,8 @@ impl PartitionDir {
     /// Removes the files of an abandoned `.cleaned` segment. The next start removes any leftovers.
     pub(super) fn remove_cleaned(&self, base: i64) {
         for kind in INDEXES.into_iter().chain([FileKind::Log]) {
-            let path = with_ending(&self.path(base, kind), CLEANED);
-            let _ = atomic_file::remove_if_there(self.fs.as_ref(), &path);
+            let path = with_suffix(&self.path(base, kind), CLEANED);
+            let _ = atomic_file::remove_if_exists(self.fs.as_ref(), &path);
         }
     }
 
@@ -144,7 +146,7 @@ impl PartitionDir {
         let entries = self.fs.list(&self.dir).map_err(LogError::io("list", &self.dir))?;
         let names = || entries.iter().map(|entry| entry.name.as_str());
         for name in names().filter(|name| name.ends_with(CLEANED)) {
-            atomic_file::remove_if_there(self.fs.as_ref(), &self.dir.join(name))?;
+            atomic_file::remove_if_exists(self.fs.as_ref(), &self.dir.join(name))?;
         }
 
         let bases = |name: &str| file_name::parse(name).map(|(base, _)| base);
@@ -165,14 +167,14 @@ impl PartitionDir {
             // A crash must not leave old indexes with the new data file. Recovery rebuilds them.
             site!("swap_found.folder", self.sync_dir())?;
             let log = self.path(base, FileKind::Log);
-            self.rename(with_ending(&log, SWAP), log)?;
+            self.rename(with_suffix(&log, SWAP), log)?;
         }
         Ok(())
     }
 
     /// Returns the offset after the last batch of a `.swap` file.
     fn swap_end(&self, base: i64) -> Result<i64, LogError> {
-        let path = with_ending(&self.path(base, FileKind::Log), SWAP);
+        let path = with_suffix(&self.path(base, FileKind::Log), SWAP);
         let file = self.fs.open(&path, OpenMode::Read).map_err(LogError::io("open", &path))?;
         let len = file.len().map_err(LogError::io("read", &path))?;
         let mut scan = Scan::new(&path, file.as_ref(), Depth::Checksums, 0, len);

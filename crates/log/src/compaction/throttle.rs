@@ -25,7 +25,7 @@ impl Throttle {
     }
 
     /// Counts `bytes` and sleeps if the rate is exceeded. Returns false if the thread must stop.
-    pub(crate) fn passes(&self, bytes: u64) -> bool {
+    pub(crate) fn acquire(&self, bytes: u64) -> bool {
         let now = Instant::now();
         let Some(rate) = self.bytes_per_second.filter(|rate| *rate > 0) else {
             return self.stop.pause_until(now);
@@ -36,6 +36,7 @@ impl Throttle {
         *busy_until = (*busy_until).max(now) + takes;
         let until = *busy_until;
         drop(busy_until);
+        // A deadline of `now` only checks the stop signal.
         self.stop.pause_until(if until > now + BURST { until } else { now })
     }
 }
@@ -49,11 +50,11 @@ mod tests {
         let stop = Stop::default();
         let throttle = Throttle::new(Some(1000), stop.clone());
         let began = Instant::now();
-        assert!(throttle.passes(50), "a burst passes");
-        assert!(throttle.passes(400));
+        assert!(throttle.acquire(50), "a burst passes");
+        assert!(throttle.acquire(400));
         assert!(began.elapsed() >= Duration::from_millis(300), "450 bytes take 0.45 s, less 0.1 s");
         stop.stop();
-        assert!(!throttle.passes(u64::MAX / 2), "it does not wait for a thousand years");
-        assert!(!Throttle::new(None, stop).passes(1));
+        assert!(!throttle.acquire(u64::MAX / 2), "it does not wait for a thousand years");
+        assert!(!Throttle::new(None, stop).acquire(1));
     }
 }

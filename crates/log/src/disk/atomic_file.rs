@@ -1,4 +1,6 @@
 //! Atomic replacement of small files. A crash leaves either the old or the new content.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,7 +21,7 @@ pub(crate) fn replace(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Resul
 /// Atomically replaces the file at `path` with `content`. The change is durable only after the
 /// caller syncs the folder.
 pub(crate) fn put(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<(), LogError> {
-    let unfinished = with_ending(path, UNFINISHED);
+    let unfinished = with_suffix(path, UNFINISHED);
     let written = write_new(fs, &unfinished, content)
         .and_then(|()| fs.rename(&unfinished, path).map_err(LogError::io("rename", &unfinished)));
     if written.is_err() {
@@ -36,7 +38,7 @@ fn write_new(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<(), Log
 }
 
 /// Returns `path` with `ending` appended to its file name.
-pub(crate) fn with_ending(path: &Path, ending: &str) -> PathBuf {
+pub(crate) fn with_suffix(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(ending);
     PathBuf::from(name)
@@ -75,7 +77,7 @@ pub(crate) fn read_text(fs: &dyn FileSystem, path: &Path) -> Result<Option<Strin
 }
 
 /// Removes a file if it exists.
-pub(crate) fn remove_if_there(fs: &dyn FileSystem, path: &Path) -> Result<(), LogError> {
+pub(crate) fn remove_if_exists(fs: &dyn FileSystem, path: &Path) -> Result<(), LogError> {
     match fs.remove(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other.map_err(LogError::io("remove", path)),

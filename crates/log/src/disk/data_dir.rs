@@ -1,4 +1,6 @@
 //! The data directory: its lock, cluster id, format version and clean-shutdown marker.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -39,7 +41,7 @@ impl DataDir {
     pub(crate) fn open(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, LogError> {
         make_dirs(fs.as_ref(), dir)?;
         let lock = fs.lock(&dir.join(LOCK)).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => locked(fs.as_ref(), dir),
+            io::ErrorKind::WouldBlock => locked_error(fs.as_ref(), dir),
             _ => LogError::io("lock", dir)(error),
         })?;
         check_restored(fs.as_ref(), dir)?;
@@ -60,7 +62,7 @@ impl DataDir {
     pub(crate) fn take_clean_mark(&self) -> Result<BTreeMap<String, i64>, LogError> {
         let path = self.dir.join(CLEAN);
         let bytes = atomic_file::read(self.fs.as_ref(), &path)?;
-        atomic_file::remove_if_there(self.fs.as_ref(), &path)?;
+        atomic_file::remove_if_exists(self.fs.as_ref(), &path)?;
         site!("clean_mark.folder", atomic_file::sync_parent(self.fs.as_ref(), &path))?;
         // An unreadable marker is ignored, so recovery scans the data.
         Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
@@ -123,7 +125,7 @@ fn check_restored(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
 }
 
 /// Writes the metadata files of a restored directory whose topics are already in place.
-pub(crate) fn make(
+pub(crate) fn write_metadata(
     fs: &dyn FileSystem,
     dir: &Path,
     cluster_id: &str,
@@ -139,7 +141,7 @@ fn meta(cluster_id: &str) -> String {
 }
 
 /// Builds the error for a locked directory, with the process id from the lock file.
-fn locked(fs: &dyn FileSystem, dir: &Path) -> LogError {
+fn locked_error(fs: &dyn FileSystem, dir: &Path) -> LogError {
     let holder = atomic_file::read_text(fs, &dir.join(LOCK));
     let process = holder.ok().flatten().and_then(|text| text.trim().parse().ok());
     LogError::Locked { path: dir.to_owned(), process }
@@ -192,8 +194,8 @@ fn cluster_id(fs: &dyn FileSystem, path: &Path) -> Result<String, LogError> {
 fn check_new(fs: &dyn FileSystem, path: &Path) -> Result<(), LogError> {
     let dir = path.parent().unwrap_or(path);
     let entries = fs.list(dir).map_err(LogError::io("list", dir))?;
-    let ours = |name: &str| name == CATALOG || name == PRODUCER_IDS || name == CLEAN;
-    match entries.into_iter().find(|entry| ours(&entry.name)) {
+    let is_metadata_file = |name: &str| name == CATALOG || name == PRODUCER_IDS || name == CLEAN;
+    match entries.into_iter().find(|entry| is_metadata_file(&entry.name)) {
         None => Ok(()),
         Some(found) => {
             Err(LogError::damaged(path, format!("the file is missing, but {} exists", found.name)))
@@ -224,7 +226,7 @@ fn parse_meta(path: &Path, text: &str) -> Result<String, LogError> {
 fn remove_unfinished(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
     for entry in fs.list(dir).map_err(LogError::io("list", dir))? {
         if !entry.is_dir && entry.name.ends_with(UNFINISHED) {
-            atomic_file::remove_if_there(fs, &dir.join(entry.name))?;
+            atomic_file::remove_if_exists(fs, &dir.join(entry.name))?;
         }
     }
     Ok(())

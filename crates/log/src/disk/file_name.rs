@@ -35,7 +35,7 @@ pub(crate) fn path(dir: &Path, offset: i64, kind: FileKind) -> PathBuf {
 pub(crate) const CLEANED: &str = ".cleaned";
 
 /// The kinds of file that a segment can have besides its data file, offset index and time index.
-pub(crate) const BESIDE: [FileKind; 2] = [FileKind::Snapshot, FileKind::TransactionIndex];
+pub(crate) const OPTIONAL_KINDS: [FileKind; 2] = [FileKind::Snapshot, FileKind::TransactionIndex];
 
 /// Returns the file extension of `kind`.
 pub(crate) fn ending(kind: FileKind) -> &'static str {
@@ -44,7 +44,7 @@ pub(crate) fn ending(kind: FileKind) -> &'static str {
 
 /// Returns the kind of segment file that has the extension `ending`. Returns `None` for `cut`,
 /// because those files are not part of a segment.
-pub(crate) fn of_segment(ending: &str) -> Option<FileKind> {
+pub(crate) fn segment_file_kind(ending: &str) -> Option<FileKind> {
     let kind = KINDS.iter().find(|(_, known)| *known == ending)?.0;
     (kind != FileKind::Cut).then_some(kind)
 }
@@ -53,8 +53,8 @@ pub(crate) fn of_segment(ending: &str) -> Option<FileKind> {
 pub(crate) fn parse(name: &str) -> Option<(i64, FileKind)> {
     let (digits, ending) = name.split_once('.')?;
     let kind = KINDS.iter().find(|(_, known)| *known == ending)?.0;
-    let plain = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
-    Some((plain.then(|| digits.parse().ok())??, kind))
+    let is_offset = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
+    Some((is_offset.then(|| digits.parse().ok())??, kind))
 }
 
 #[cfg(test)]

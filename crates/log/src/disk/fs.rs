@@ -2,6 +2,8 @@
 //!
 //! All of the log's I/O uses this trait, so that tests can substitute a model that loses unsynced
 //! data (rule L4).
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::fmt::Debug;
 use std::fs;
@@ -174,7 +176,7 @@ impl FileSystem for RealFileSystem {
             .create(true)
             .truncate(false)
             .open(path)?;
-        take(&file)?;
+        lock_exclusively(&file)?;
         // Pad to the maximum width, so that a longer previous process id is fully overwritten.
         file.write_all_at(format!("{:<10}\n", std::process::id()).as_bytes(), 0)?;
         Ok(Box::new(RealLock(file)))
@@ -203,11 +205,11 @@ impl FileSystem for RealFileSystem {
 
 /// Locks a file exclusively. Retries once, because [`FileSystem::is_locked`] briefly takes a shared
 /// lock.
-fn take(file: &fs::File) -> io::Result<()> {
-    const MOMENT: Duration = Duration::from_millis(100);
+fn lock_exclusively(file: &fs::File) -> io::Result<()> {
+    const RETRY_DELAY: Duration = Duration::from_millis(100);
     let lock = || flock(file, FlockOperation::NonBlockingLockExclusive);
     lock().or_else(|_| {
-        std::thread::sleep(MOMENT);
+        std::thread::sleep(RETRY_DELAY);
         lock()
     })?;
     Ok(())

@@ -49,13 +49,15 @@ pub(crate) struct Reserve {
     pub(crate) dir: PathBuf,
     /// Size of each of the two reserve files, in bytes; 0 if there is no reserve.
     file_bytes: u64,
-    state: Mutex<State>,
+    state: Mutex<ReserveState>,
     is_short: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ReserveState {
+    /// Bytes allocated in each of the reserve files.
     allocated: [u64; 2],
+    /// Number of operations that are using released space.
     loans: usize,
 }
 
@@ -91,7 +93,7 @@ impl Reserve {
 
     /// Runs `operation`. If it fails because the disk is full, releases reserved disk space and
     /// runs it again.
-    pub(crate) fn spend<T>(
+    pub(crate) fn retry_with_reserve<T>(
         &self,
         purpose: Purpose,
         mut operation: impl FnMut() -> Result<T, LogError>,
@@ -119,7 +121,7 @@ impl Reserve {
             let path = self.dir.join(name);
             for file in spares(&path).chain([path.clone()]) {
                 // If the file stays, the operation reports the full disk.
-                let _ = atomic_file::remove_if_there(self.fs.as_ref(), &file);
+                let _ = atomic_file::remove_if_exists(self.fs.as_ref(), &file);
             }
             *allocated = 0;
         }
@@ -174,7 +176,7 @@ impl Reserve {
 
 /// Returns the paths of the empty files that reserve inodes alongside the reserve file at `path`.
 fn spares(path: &Path) -> impl Iterator<Item = PathBuf> {
-    (0..SPARE_INODES).map(move |number| atomic_file::with_ending(path, &format!(".{number}")))
+    (0..SPARE_INODES).map(move |number| atomic_file::with_suffix(path, &format!(".{number}")))
 }
 
 impl Drop for Loan<'_> {

@@ -72,16 +72,17 @@ struct Fullness {
 /// The total size of all segments, excluding indexes, and its limit.
 #[derive(Debug)]
 pub(crate) struct Space {
-    /// The limit in bytes, or [`ALL`] if there is none.
+    /// The limit in bytes, or [`NO_LIMIT`] if there is none.
     most: AtomicU64,
     held: AtomicU64,
+    /// Set by a rejected append, and cleared by [`Self::take_refusal`].
     refused: AtomicBool,
     fullness: Mutex<Fullness>,
     pub(crate) reserve: Reserve,
 }
 
 /// Sentinel value for no limit.
-const ALL: u64 = u64::MAX;
+const NO_LIMIT: u64 = u64::MAX;
 
 /// One partition's contribution to the log's total size.
 #[derive(Debug)]
@@ -92,24 +93,24 @@ pub(crate) struct PartitionUsage {
 
 impl Space {
     pub(crate) fn new(most: Option<u64>, reserve: Reserve) -> Self {
-        let most = AtomicU64::new(most.unwrap_or(ALL));
+        let most = AtomicU64::new(most.unwrap_or(NO_LIMIT));
         let (held, refused, fullness) = Default::default();
         Self { most, held, refused, fullness, reserve }
     }
 
     /// Returns the limit in bytes, if there is one.
     pub(crate) fn most(&self) -> Option<u64> {
-        Some(self.most.load(Ordering::Relaxed)).filter(|most| *most != ALL)
+        Some(self.most.load(Ordering::Relaxed)).filter(|most| *most != NO_LIMIT)
     }
 
     /// Returns the maximum segment size in bytes that the log's total size limit allows. It applies
     /// even if a topic's `segment.bytes` is larger.
     pub(crate) fn max_segment_bytes(&self) -> u64 {
-        self.most().map_or(ALL, |most| (most / SEGMENT_DIVISOR).max(MIN_SEGMENT_BYTES))
+        self.most().map_or(NO_LIMIT, |most| (most / SEGMENT_DIVISOR).max(MIN_SEGMENT_BYTES))
     }
 
-    pub(crate) fn set_most(&self, most: Option<u64>) {
-        self.most.store(most.unwrap_or(ALL), Ordering::Relaxed);
+    pub(crate) fn set_limit(&self, most: Option<u64>) {
+        self.most.store(most.unwrap_or(NO_LIMIT), Ordering::Relaxed);
     }
 
     pub(crate) fn held(&self) -> u64 {
@@ -132,13 +133,13 @@ impl Space {
         self.fullness.lock().rejection = None;
     }
 
-    /// Returns true if the log is full or close to it.
+    /// Returns true if the log has reached 90% of its limit, or its volume is nearly full.
     pub(crate) fn is_low(&self) -> bool {
         self.most().is_some_and(|most| self.held() >= most / 10 * 9) || self.reserve.is_volume_low()
     }
 
     /// Returns true if appends are rejected, or may be soon.
-    pub(crate) fn is_needed(&self) -> bool {
+    pub(crate) fn is_under_pressure(&self) -> bool {
         self.is_low() || self.fullness.lock().rejection.is_some()
     }
 
@@ -146,6 +147,9 @@ impl Space {
     /// the condition clears even if no append is attempted.
     pub(crate) fn usage(&self, volume: Option<Volume>, now_ms: i64) -> Usage {
         let mut fullness = self.fullness.lock();
+
+        // The log stays full until the last rejected append would fit. For an old rejection,
+        // `ENOUGH_ROOM` suffices. Without a rejection, one byte does.
         let recent = fullness.rejection.filter(|it| now_ms.saturating_sub(it.at_ms) < RECENT_MS);
         let earlier = fullness.rejection.map_or(1, |it| it.bytes.min(ENOUGH_ROOM));
         let needed = recent.map_or(earlier, |it| it.bytes);
@@ -154,6 +158,7 @@ impl Space {
             || recent.is_some_and(|it| it.is_by_disk)
             || volume.is_some_and(|it| it.total > 0 && it.free < needed.max(STEP));
         let cause = self.check_limit(needed, 0).err().or(is_disk_full.then(|| self.no_space()));
+
         let since_ms = fullness.since_ms.unwrap_or(now_ms);
         match cause {
             Some(_) => fullness.since_ms = Some(since_ms),
@@ -225,14 +230,14 @@ mod tests {
     #[test]
     fn the_log_is_full_from_a_rejection_until_there_is_room() {
         let space = limited(100);
-        let share = PartitionUsage::new(Arc::clone(&space));
+        let disk_usage = PartitionUsage::new(Arc::clone(&space));
         let since = |now_ms| space.usage(None, now_ms).full.map(|full| full.since_ms);
-        share.set(90);
+        disk_usage.set(90);
         assert_eq!(since(1), None);
         space.rejected(Rejection { at_ms: 2, bytes: 20, is_by_disk: false });
         assert!(space.take_refusal() && !space.take_refusal());
         assert_eq!([since(3), since(60_000)], [Some(3); 2]);
-        share.set(80);
+        disk_usage.set(80);
         assert_eq!(since(60_001), None);
         space.rejected(Rejection { at_ms: 70_000, bytes: 20, is_by_disk: true });
         assert_eq!([since(70_001), since(70_000 + RECENT_MS)], [Some(70_001), None]);
@@ -259,7 +264,7 @@ mod tests {
         drop(other);
         assert_eq!(space.held(), 10);
         assert!(one.check(91, false).is_err());
-        space.set_most(Some(200));
+        space.set_limit(Some(200));
         assert!(one.check(91, false).is_ok(), "the volume has grown");
     }
 }

@@ -1,9 +1,11 @@
 //! Syncs files when they are opened for recovery. After a process crash, their content may exist
 //! only in the page cache.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::path::Path;
 
-use super::atomic_file::{self, UNFINISHED, with_ending};
+use super::atomic_file::{self, UNFINISHED, with_suffix};
 use super::fs::{File, FileSystem, OpenMode};
 use crate::LogError;
 
@@ -19,17 +21,21 @@ const PIECE: u64 = 1 << 20;
 ///
 /// After a failed fsync, the kernel may mark the pages clean without writing them, so a second
 /// fsync could falsely succeed.
-pub(crate) fn settle(fs: &dyn FileSystem, path: &Path, file: &dyn File) -> Result<(), LogError> {
-    let note = with_ending(path, UNSYNCED_SUFFIX);
-    if !fs.exists(&note).map_err(LogError::io("open", &note))? {
+pub(crate) fn sync_or_copy(
+    fs: &dyn FileSystem,
+    path: &Path,
+    file: &dyn File,
+) -> Result<(), LogError> {
+    let marker = with_suffix(path, UNSYNCED_SUFFIX);
+    if !fs.exists(&marker).map_err(LogError::io("open", &marker))? {
         if site!("settle.data", file.sync_data()).is_ok() {
             return Ok(());
         }
-        fs.open(&note, OpenMode::Create).map_err(LogError::io("create", &note))?;
+        fs.open(&marker, OpenMode::Create).map_err(LogError::io("create", &marker))?;
     }
     tracing::warn!(path = %path.display(), "sync failed; copying the file");
     copy_from(fs, path, file, 0, path)?;
-    atomic_file::remove_if_there(fs, &note)
+    atomic_file::remove_if_exists(fs, &marker)
 }
 
 /// Copies the file's content from `position` onward to `to`, which may be the file itself. The new
@@ -41,7 +47,7 @@ pub(crate) fn copy_from(
     position: u64,
     to: &Path,
 ) -> Result<(), LogError> {
-    let unfinished = with_ending(to, UNFINISHED);
+    let unfinished = with_suffix(to, UNFINISHED);
     let copy =
         fs.open(&unfinished, OpenMode::Create).map_err(LogError::io("create", &unfinished))?;
     let mut piece = vec![0; usize::try_from(PIECE).unwrap_or(0)];

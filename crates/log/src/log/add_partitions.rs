@@ -2,10 +2,12 @@
 //!
 //! The catalog records the new folders before they are created, so that recovery can remove them
 //! after a crash.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::sync::Arc;
 
-use crate::log::{Inner, now_open, remove_folder, unknown};
+use crate::log::{LogInner, open_new_partition, remove_folder, unknown};
 use crate::partition::Partition;
 use crate::topic::MAX_PARTITIONS;
 use crate::topic::catalog::{Catalog, Stored};
@@ -25,14 +27,15 @@ impl Log {
             return Err(LogError::InvalidPartitions { asked: count, most: MAX_PARTITIONS });
         }
 
-        self.inner.clear_growth(&mut catalog, name, &mut stored)?;
+        self.inner.remove_unfinished_partitions(&mut catalog, name, &mut stored)?;
         let info = TopicInfo { partitions: count, ..stored.info(name)? };
         let added = self.inner.grow(&mut catalog, &info, &mut stored).inspect_err(|_| {
             // If the cleanup fails, the next attempt or start retries it.
-            let _ = self.inner.clear_growth(&mut catalog, name, &mut stored.clone());
+            let _ =
+                self.inner.remove_unfinished_partitions(&mut catalog, name, &mut stored.clone());
         })?;
         for partition in &added {
-            now_open(partition);
+            open_new_partition(partition);
         }
 
         let mut topics = self.inner.topics.write();
@@ -43,7 +46,7 @@ impl Log {
     }
 }
 
-impl Inner {
+impl LogInner {
     /// Creates the folders of the new partitions and records them in the catalog.
     fn grow(
         &self,
@@ -57,7 +60,7 @@ impl Inner {
         catalog.put(&info.name, stored.clone())?;
         let added: Vec<_> = new.map(|index| self.partition(info, index)).collect();
         for partition in &added {
-            Partition::create(&partition.place)?;
+            Partition::create(&partition.partition_dir)?;
         }
         site!("topic_grown.folder", self.sync_dir())?;
         let grown = Stored { partitions: info.partitions, growing_to: None, ..stored.clone() };
@@ -66,7 +69,7 @@ impl Inner {
     }
 
     /// Removes the folders left by an interrupted attempt to add partitions.
-    pub(super) fn clear_growth(
+    pub(super) fn remove_unfinished_partitions(
         &self,
         catalog: &mut Catalog,
         name: &str,
@@ -74,7 +77,10 @@ impl Inner {
     ) -> Result<(), LogError> {
         let Some(planned) = stored.growing_to else { return Ok(()) };
         for index in stored.partitions..planned {
-            remove_folder(self.directory.fs.as_ref(), &self.place(name, stored.id, index).dir)?;
+            remove_folder(
+                self.directory.fs.as_ref(),
+                &self.partition_dir(name, stored.id, index).dir,
+            )?;
         }
         site!("growth_cleared.folder", self.sync_dir())?;
         stored.growing_to = None;

@@ -5,54 +5,54 @@ use std::time::Duration;
 
 use crate::background::Stop;
 use crate::counters;
-use crate::log::{Inner, Topic};
+use crate::log::{LogInner, Topic};
 use crate::partition::archive::Archive;
-use crate::retention::{RetentionExemption, retained};
+use crate::retention::{RetentionExemption, apply_retention};
 
 /// Interval between checks for closed segments.
-const EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Backoff after an archive failure.
-const PAUSE: Duration = Duration::from_secs(10);
+const FAILURE_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Archives closed segments until the thread is stopped.
-pub(crate) fn run(log: &Weak<Inner>, stop: &Stop) {
-    let mut wait = EVERY;
+pub(crate) fn run(log: &Weak<LogInner>, stop: &Stop) {
+    let mut wait = CHECK_INTERVAL;
     while stop.pause(wait) {
         let Some(log) = log.upgrade() else { return };
         log.archive_closed();
-        let works = log.archive.as_ref().is_none_or(|archive| archive.fault().is_none());
-        wait = if works { EVERY } else { PAUSE };
+        let is_healthy = log.archive.as_ref().is_none_or(|archive| archive.fault().is_none());
+        wait = if is_healthy { CHECK_INTERVAL } else { FAILURE_BACKOFF };
     }
 }
 
-impl Inner {
+impl LogInner {
     /// Archives all closed segments that are not yet archived, and returns their number. Stops at
     /// the first error, which [`Archive::fault`] reports.
     pub(crate) fn archive_closed(&self) -> usize {
         let Some(archive) = &self.archive else { return 0 };
         let topics: Vec<Topic> = self.topics.read().values().cloned().collect();
-        let mut taken = 0;
+        let mut archived = 0;
         for partition in topics.iter().flat_map(|topic| &topic.partitions) {
-            if !archive.keeps(&partition.config()) || partition.check_readable().is_err() {
+            if !archive.is_enabled_for(&partition.config()) || partition.check_readable().is_err() {
                 continue;
             }
-            match archive.take(partition, i64::MAX) {
-                Ok(count) => taken += count,
+            match archive.copy_closed_segments(partition, i64::MAX) {
+                Ok(count) => archived += count,
                 Err(_) => break,
             }
         }
-        taken
+        archived
     }
 
     /// Frees space in a full log by deleting expired segments that are not yet archived. Applies
     /// only if the archive is failing or absent. Returns the number of deleted segments.
-    pub(crate) fn give_up_archive(&self, now_ms: i64) -> usize {
-        let without = self.archive.as_ref().is_none_or(|archive| archive.fault().is_some());
-        if !without {
+    pub(crate) fn delete_unarchived(&self, now_ms: i64) -> usize {
+        let is_unavailable = self.archive.as_ref().is_none_or(|archive| archive.fault().is_some());
+        if !is_unavailable {
             return 0;
         }
-        let removed = retained(&self.partitions(), RetentionExemption::Held, now_ms);
+        let removed = apply_retention(&self.partitions(), RetentionExemption::Held, now_ms);
         if removed > 0 {
             counters::unarchived(removed);
             tracing::error!(

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use crate::counters;
-use crate::log::{Inner, Topic};
-use crate::retention::{RetentionExemption, retained};
+use crate::log::{LogInner, Topic};
+use crate::retention::{RetentionExemption, apply_retention};
 use crate::topic::hold::{self, Hold};
 use crate::{LogError, PartitionState, TopicConfig};
 
-impl Inner {
+impl LogInner {
     /// Marks a retention hold as broken if records that it protects were deleted.
     ///
     /// This is detected by comparing the hold with each partition's log start offset, so it also
@@ -58,18 +58,22 @@ impl Inner {
     /// This is the last resort when the log is full. It picks the topic where the most space can be
     /// freed.
     pub(crate) fn break_holds(&self, now_ms: i64) -> usize {
-        let works = self.archive.as_ref().is_some_and(|archive| archive.fault().is_none());
-        let spare =
-            if works { RetentionExemption::Unarchived } else { RetentionExemption::Nothing };
+        let is_archive_healthy =
+            self.archive.as_ref().is_some_and(|archive| archive.fault().is_none());
+        let exemption = if is_archive_healthy {
+            RetentionExemption::Unarchived
+        } else {
+            RetentionExemption::Nothing
+        };
         let topics: Vec<Topic> = self.topics.read().values().cloned().collect();
-        let held = topics.iter().map(|topic| {
+        let held_bytes = topics.iter().map(|topic| {
             let partitions = topic.partitions.iter();
-            let kept = partitions.map(|partition| partition.kept_by_holds(spare, now_ms));
+            let kept = partitions.map(|partition| partition.kept_by_holds(exemption, now_ms));
             (kept.sum::<u64>(), topic)
         });
-        let most = held.filter(|(bytes, _)| *bytes > 0).max_by_key(|(bytes, _)| *bytes);
-        let Some((_, topic)) = most else { return 0 };
-        let removed = retained(&topic.partitions, spare, now_ms);
+        let largest = held_bytes.filter(|(bytes, _)| *bytes > 0).max_by_key(|(bytes, _)| *bytes);
+        let Some((_, topic)) = largest else { return 0 };
+        let removed = apply_retention(&topic.partitions, exemption, now_ms);
         self.mark_broken_holds(now_ms);
         removed
     }
@@ -78,14 +82,16 @@ impl Inner {
 impl Topic {
     /// Returns the names of the retention holds that protect records which have been deleted.
     fn broken_holds(&self, now_ms: i64) -> Vec<String> {
-        let gone = |hold: &&Hold| {
+        let is_broken = |hold: &&Hold| {
             (0..).zip(&self.partitions).any(|(index, partition)| {
-                let now = partition.watermarks_now();
+                let watermarks = partition.watermarks_now();
                 // An offline partition has no valid log start offset.
-                let known = matches!(now.state, PartitionState::Online | PartitionState::Poisoned);
-                known && hold.holds(index, now_ms).is_some_and(|from| from < now.log_start)
+                let has_log_start =
+                    matches!(watermarks.state, PartitionState::Online | PartitionState::Poisoned);
+                has_log_start
+                    && hold.holds(index, now_ms).is_some_and(|from| from < watermarks.log_start)
             })
         };
-        self.info.config.holds.iter().filter(gone).map(|hold| hold.name.clone()).collect()
+        self.info.config.holds.iter().filter(is_broken).map(|hold| hold.name.clone()).collect()
     }
 }

@@ -9,7 +9,7 @@ use crate::compaction::cleanable::Cleanable;
 use crate::compaction::pass::{PassLimits, PassStats};
 use crate::compaction::throttle::Throttle;
 use crate::counters;
-use crate::log::Inner;
+use crate::log::LogInner;
 use crate::partition::Partition;
 use crate::retry::Retry;
 use crate::wall_clock::now_ms;
@@ -34,9 +34,9 @@ impl Default for CompactionConfig {
 }
 
 /// Compacts partitions until the thread is stopped.
-pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, config: &CompactionConfig) {
+pub(crate) fn run(log: &Weak<LogInner>, stop: &Stop, config: &CompactionConfig) {
     while stop.pause(config.interval) {
-        let means = || PassLimits {
+        let limits = || PassLimits {
             now_ms: now_ms(),
             buffer_bytes: config.buffer_bytes,
             throttle: Throttle::new(config.bytes_per_second, stop.clone()),
@@ -44,20 +44,20 @@ pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, config: &CompactionConfig) {
         // Hold no strong reference to the log during a pass, so that the log can be dropped.
         while let Some((partition, cleanable)) =
             log.upgrade().and_then(|log| log.dirtiest(now_ms()))
-            && partition.clean_and_tell(&cleanable, &means())
+            && partition.clean_and_report(&cleanable, &limits())
         {}
     }
 }
 
-impl Inner {
+impl LogInner {
     /// Compacts the partitions that need compaction. Returns the number of compaction passes.
     pub(crate) fn run_compaction(&self, now_ms: i64) -> usize {
         let buffer_bytes = self.config.compaction.buffer_bytes;
         let throttle = Throttle::new(None, Stop::default());
-        let means = PassLimits { now_ms, buffer_bytes, throttle };
+        let limits = PassLimits { now_ms, buffer_bytes, throttle };
         let mut passes = 0;
         while let Some((partition, cleanable)) = self.dirtiest(now_ms)
-            && partition.clean_and_tell(&cleanable, &means)
+            && partition.clean_and_report(&cleanable, &limits)
         {
             passes += 1;
         }
@@ -68,21 +68,21 @@ impl Inner {
     /// highest fraction of uncompacted bytes.
     fn dirtiest(&self, now_ms: i64) -> Option<(Arc<Partition>, Cleanable)> {
         let mut dirtiest: Option<(Arc<Partition>, Cleanable)> = None;
-        let mut most = 0.0;
-        let mut waiting = 0;
+        let mut max_ratio = 0.0;
+        let mut backing_off = 0;
         for partition in self.partitions() {
             if !partition.uncleanable.lock().is_due(now_ms) {
-                waiting += 1;
+                backing_off += 1;
                 continue;
             }
             let Ok(Some(cleanable)) = partition.cleanable(now_ms) else { continue };
-            most = cleanable.ratio().max(most);
-            let before = dirtiest.as_ref().map_or(0.0, |(_, before)| before.ratio());
-            if cleanable.is_due(&partition.config().compaction) && cleanable.ratio() > before {
+            max_ratio = cleanable.ratio().max(max_ratio);
+            let best = dirtiest.as_ref().map_or(0.0, |(_, best)| best.ratio());
+            if cleanable.is_due(&partition.config().compaction) && cleanable.ratio() > best {
                 dirtiest = Some((partition, cleanable));
             }
         }
-        counters::looked_for_dirt(most, waiting);
+        counters::set_compaction_gauges(max_ratio, backing_off);
         dirtiest
     }
 }
@@ -90,10 +90,10 @@ impl Inner {
 impl Partition {
     /// Runs one compaction pass and records its metrics. A failure is logged and retried after a
     /// backoff. Returns false if the pass was stopped early.
-    fn clean_and_tell(&self, cleanable: &Cleanable, means: &PassLimits) -> bool {
+    fn clean_and_report(&self, cleanable: &Cleanable, limits: &PassLimits) -> bool {
         let began = Instant::now();
-        let partition = self.place.name();
-        match self.clean(cleanable, means) {
+        let partition = self.partition_dir.name();
+        match self.clean(cleanable, limits) {
             Ok(cleaned) => {
                 if cleaned.is_complete {
                     *self.uncleanable.lock() = Retry::default();
@@ -105,7 +105,7 @@ impl Partition {
                 cleaned.is_complete
             }
             Err(error) => {
-                let wait_ms = self.uncleanable.lock().failed(means.now_ms);
+                let wait_ms = self.uncleanable.lock().failed(limits.now_ms);
                 tracing::error!(partition, code = error.code(), %error, wait_ms, "could not compact a partition; it remains available uncompacted");
                 counters::clean_failed();
                 // Continue with the other partitions.

@@ -1,4 +1,6 @@
 //! The log: a data directory with its topics and background threads. Uses every folder but `backup`.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 mod add_partitions;
 mod archiver;
@@ -39,7 +41,7 @@ const PRODUCER_ID_BLOCK: i64 = 1000;
 
 /// Producer ids at or above this value are too high to have been allocated by the log, so a client
 /// must have invented them.
-const NEVER_GIVEN: i64 = i64::MAX / 2;
+const MAX_PLAUSIBLE_PRODUCER_ID: i64 = i64::MAX / 2;
 
 /// Settings of a [`Log`].
 #[derive(Clone, Debug)]
@@ -91,11 +93,12 @@ impl Default for LogConfig {
 /// clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Log {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) inner: Arc<LogInner>,
 }
 
+/// The state that all clones of a [`Log`] share.
 #[derive(Debug)]
-pub(crate) struct Inner {
+pub(crate) struct LogInner {
     pub(crate) directory: DataDir,
     opening: Arc<RecoveryProgress>,
     pub(crate) config: LogConfig,
@@ -149,7 +152,7 @@ impl Log {
     ) -> Result<Self, LogError> {
         let directory = DataDir::open(fs, dir)?;
         let catalog = Catalog::open(Arc::clone(&directory.fs), dir)?;
-        let unused = directory.read_producer_ids()?;
+        let first_unused_id = directory.read_producer_ids()?;
         let log_ends = directory.take_clean_mark()?;
         let reserve = Reserve::new(Arc::clone(&directory.fs), dir, config.reserve_bytes);
         let space = Arc::new(Space::new(config.total_max_bytes, reserve));
@@ -158,13 +161,13 @@ impl Log {
             let cluster_id = directory.cluster_id.clone();
             Arc::new(Archive::new(fs, archive, cluster_id, dir.to_owned()))
         });
-        let inner = Inner {
+        let inner = LogInner {
             directory,
             opening,
             config,
             catalog: Mutex::new(catalog),
             topics: RwLock::default(),
-            producer_ids: Mutex::new(ProducerIds { next: unused, end: unused }),
+            producer_ids: Mutex::new(ProducerIds { next: first_unused_id, end: first_unused_id }),
             restoring: Mutex::default(),
             archive,
             queue: Arc::default(),
@@ -180,7 +183,7 @@ impl Log {
         log.open_topics(&log_ends)?;
         drop(loan);
         reserve.refill();
-        log.inner.pass_known_producers();
+        log.inner.skip_used_producer_ids();
         log.inner.expire_producers(now_ms());
         log.inner.start_threads()?;
         Ok(log)
@@ -201,18 +204,20 @@ impl Log {
                     }
                 }
                 Stage::Ready => {
-                    if let Err(error) = self.inner.clear_growth(&mut catalog, &name, &mut stored) {
+                    if let Err(error) =
+                        self.inner.remove_unfinished_partitions(&mut catalog, &name, &mut stored)
+                    {
                         tracing::warn!(topic = name, %error, "could not remove the leftover files of new partitions");
                     }
                     let topic = self.inner.topic(stored.info(&name)?);
                     for partition in &topic.partitions {
-                        let log_end = log_ends.get(&partition.place.name());
+                        let log_end = log_ends.get(&partition.partition_dir.name());
                         let ended = log_end.map_or(ShutdownKind::Uncleanly, |&log_end| {
                             ShutdownKind::Cleanly { log_end }
                         });
-                        let found = partition.open(ended, now_ms());
-                        let name = partition.place.name();
-                        self.inner.opening.one_more(name, log_end.is_some(), found);
+                        let outcome = partition.open(ended, now_ms());
+                        let name = partition.partition_dir.name();
+                        self.inner.opening.record_outcome(name, log_end.is_some(), outcome);
                     }
                     self.inner.topics.write().insert(name, topic);
                 }
@@ -259,8 +264,9 @@ impl Log {
         config: TopicConfig,
     ) -> Result<TopicInfo, LogError> {
         check_name(name)?;
-        let starts = vec![0; usize::try_from(partitions.clamp(0, MAX_PARTITIONS)).unwrap_or(0)];
-        hold::check_new(&config, &TopicConfig::default(), &starts)?;
+        // Every new partition has log start offset 0.
+        let log_starts = vec![0; usize::try_from(partitions.clamp(0, MAX_PARTITIONS)).unwrap_or(0)];
+        hold::check_new(&config, &TopicConfig::default(), &log_starts)?;
         self.inner.check_archive(&config)?;
         config.check_new(&TopicConfig::default())?;
         if !(1..=MAX_PARTITIONS).contains(&partitions) {
@@ -274,9 +280,10 @@ impl Log {
         }
 
         match catalog.topics().get(name).cloned() {
-            Some(left) if left.stage == Stage::Unfinished => {
+            // An earlier creation or deletion of this topic was interrupted.
+            Some(leftover) if leftover.stage == Stage::Unfinished => {
                 catalog.abandon(name)?;
-                self.inner.discard(&mut catalog, name, &left)?;
+                self.inner.discard(&mut catalog, name, &leftover)?;
             }
             Some(_) => return Err(LogError::TopicExists { name: name.to_owned() }),
             None => {}
@@ -306,20 +313,21 @@ impl Log {
         let mut stored = self.inner.stored(&catalog, name)?;
         self.inner.check_not_held(name)?;
         stored.stage = Stage::Unfinished;
-        let noted = self.inner.cleanup(|| catalog.put(name, stored.clone()));
+        let marked = self.inner.cleanup(|| catalog.put(name, stored.clone()));
+        // A failed write may still have taken effect. The topic remains only if it is still ready.
         if self.inner.stored(&catalog, name).is_ok() {
-            return noted;
+            return marked;
         }
 
         let removed = self.inner.topics.write().remove(name);
         // The partitions are dropped here, because an open file keeps its blocks.
         for partition in removed.into_iter().flat_map(|topic| topic.partitions) {
-            partition.stop(PartitionState::Gone, unknown(&partition.place.name()));
+            partition.stop(PartitionState::Gone, unknown(&partition.partition_dir.name()));
             // Wait for writers and compaction to finish creating files in the folder.
             drop(partition.writer.lock());
             drop(partition.cleaning.lock());
         }
-        noted?;
+        marked?;
         self.inner.discard(&mut catalog, name, &stored)
     }
 
@@ -397,8 +405,10 @@ impl Log {
         self.inner.check_open()?;
         if ids.next == ids.end {
             let end = ids.end + PRODUCER_ID_BLOCK;
-            let Inner { space, directory, .. } = &*self.inner;
-            space.reserve.spend(Purpose::Control, || directory.write_producer_ids(end))?;
+            let LogInner { space, directory, .. } = &*self.inner;
+            space
+                .reserve
+                .retry_with_reserve(Purpose::Control, || directory.write_producer_ids(end))?;
             ids.end = end;
         }
         ids.next += 1;
@@ -453,7 +463,7 @@ impl Log {
 
     /// Replaces the total size limit that [`LogConfig::total_max_bytes`] set.
     pub fn limit_to(&self, most: Option<u64>) {
-        self.inner.space.set_most(most);
+        self.inner.space.set_limit(most);
     }
 
     /// Returns the total size of all partitions in bytes, as counted against `total_max_bytes`.
@@ -479,19 +489,19 @@ impl Log {
         for partition in self.inner.partitions() {
             // A failed partition is left out of the marker, so the next start recovers it.
             if let Some(log_end) = partition.close() {
-                log_ends.insert(partition.place.name(), log_end);
+                log_ends.insert(partition.partition_dir.name(), log_end);
             }
         }
 
         let reserve = &self.inner.space.reserve;
-        if let Err(error) = reserve.spend(Purpose::Control, || catalog.merge()) {
+        if let Err(error) = reserve.retry_with_reserve(Purpose::Control, || catalog.merge()) {
             tracing::warn!(%error, "the topic catalog keeps its change files");
         }
-        reserve.spend(Purpose::Control, || self.inner.directory.mark_clean(&log_ends))
+        reserve.retry_with_reserve(Purpose::Control, || self.inner.directory.mark_clean(&log_ends))
     }
 }
 
-impl Inner {
+impl LogInner {
     pub(crate) fn check_open(&self) -> Result<(), LogError> {
         if *self.closed.lock() { Err(LogError::Closed) } else { Ok(()) }
     }
@@ -499,7 +509,7 @@ impl Inner {
     /// Runs `step`, which is part of an operation that frees space. If the disk is full, retries it
     /// with the reserved disk space released.
     fn cleanup(&self, step: impl FnMut() -> Result<(), LogError>) -> Result<(), LogError> {
-        self.space.reserve.spend(Purpose::Cleanup, step)
+        self.space.reserve.retry_with_reserve(Purpose::Cleanup, step)
     }
 
     pub(crate) fn partitions(&self) -> Vec<Arc<Partition>> {
@@ -557,7 +567,7 @@ impl Inner {
         Ok(topic.info.clone())
     }
 
-    pub(crate) fn place(&self, topic: &str, topic_id: Uuid, index: i32) -> PartitionDir {
+    pub(crate) fn partition_dir(&self, topic: &str, topic_id: Uuid, index: i32) -> PartitionDir {
         PartitionDir {
             fs: Arc::clone(&self.directory.fs),
             dir: self.directory.dir.join(format!("{topic}-{index}")),
@@ -574,13 +584,13 @@ impl Inner {
     }
 
     pub(crate) fn partition(&self, info: &TopicInfo, index: i32) -> Arc<Partition> {
-        let place = self.place(&info.name, info.id, index);
+        let partition_dir = self.partition_dir(&info.name, info.id, index);
         let queue = Arc::clone(&self.queue);
         let space = Arc::clone(&self.space);
-        let siblings = usize::try_from(info.partitions).unwrap_or(0);
+        let partition_count = usize::try_from(info.partitions).unwrap_or(0);
         let config = Arc::clone(&info.config);
         let archive = self.archive.clone();
-        Partition::new(place, config, queue, space, archive, siblings)
+        Partition::new(partition_dir, config, queue, space, archive, partition_count)
     }
 
     fn make_topic(&self, catalog: &mut Catalog, info: TopicInfo) -> Result<Topic, LogError> {
@@ -605,7 +615,7 @@ impl Inner {
                 .and_then(|()| self.discard(catalog, &topic.info.name, &stored));
             return Err(error);
         }
-        topic.partitions.iter().for_each(|partition| now_open(partition));
+        topic.partitions.iter().for_each(|partition| open_new_partition(partition));
         Ok(topic)
     }
 
@@ -617,7 +627,7 @@ impl Inner {
         partitions: Range<i32>,
     ) -> Result<(), LogError> {
         for index in partitions {
-            let dir = self.place(&info.name, info.id, index).dir;
+            let dir = self.partition_dir(&info.name, info.id, index).dir;
             if self.directory.fs.exists(&dir).map_err(LogError::io("open", &dir))? {
                 let reason = "the directory exists but is not in the topic catalog";
                 return Err(LogError::damaged(&dir, reason));
@@ -628,7 +638,7 @@ impl Inner {
 
     fn make_folders(&self, topic: &Topic) -> Result<(), LogError> {
         for partition in &topic.partitions {
-            Partition::create(&partition.place)?;
+            Partition::create(&partition.partition_dir)?;
         }
         site!("topic_made.folder", self.sync_dir())
     }
@@ -644,7 +654,10 @@ impl Inner {
         stored: &Stored,
     ) -> Result<(), LogError> {
         for index in 0..stored.growing_to.unwrap_or(stored.partitions) {
-            remove_folder(self.directory.fs.as_ref(), &self.place(name, stored.id, index).dir)?;
+            remove_folder(
+                self.directory.fs.as_ref(),
+                &self.partition_dir(name, stored.id, index).dir,
+            )?;
         }
         site!("topic_removed.folder", self.sync_dir())?;
         self.cleanup(|| catalog.remove(name))
@@ -659,11 +672,13 @@ impl Inner {
     /// Raises the next producer id above all ids found in the partitions. A reused id would make a
     /// new producer's batches look like duplicates. This is needed only if the directory was copied
     /// inconsistently.
-    pub(crate) fn pass_known_producers(&self) {
+    pub(crate) fn skip_used_producer_ids(&self) {
         let partitions = self.partitions();
         let known = partitions.iter().filter_map(|partition| partition.greatest_producer());
         let mut ids = self.producer_ids.lock();
-        if let Some(known) = known.filter(|id| (ids.next..NEVER_GIVEN).contains(id)).max() {
+        if let Some(known) =
+            known.filter(|id| (ids.next..MAX_PLAUSIBLE_PRODUCER_ID).contains(id)).max()
+        {
             tracing::warn!(
                 known,
                 next = ids.next,
@@ -702,7 +717,7 @@ impl Inner {
     }
 }
 
-impl Drop for Inner {
+impl Drop for LogInner {
     /// Stops the log without a clean-shutdown marker, which only [`Log::close`] writes.
     fn drop(&mut self) {
         self.stop_threads();
@@ -713,7 +728,7 @@ impl Drop for Inner {
 }
 
 /// Opens a newly created partition.
-fn now_open(partition: &Partition) {
+fn open_new_partition(partition: &Partition) {
     partition.open(ShutdownKind::Cleanly { log_end: 0 }, now_ms());
 }
 

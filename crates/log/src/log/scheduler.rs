@@ -6,47 +6,50 @@ use std::time::{Duration, Instant};
 
 use crate::background::Stop;
 use crate::disk::reserve::Purpose;
-use crate::log::Inner;
+use crate::log::LogInner;
 use crate::partition::Partition;
-use crate::retention::{RetentionExemption, retained};
+use crate::retention::{RetentionExemption, apply_retention};
 use crate::wall_clock::now_ms;
 use crate::{Flush, LogError, PartitionState};
 
 /// Retention interval while the log is full or nearly full.
-const AT_LIMIT: Duration = Duration::from_secs(1);
+const LOW_SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the periodic tasks until the thread is stopped.
-pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, every: Duration) {
-    let mut flushed = Instant::now();
-    let mut retained = Instant::now();
-    while stop.pause(every) {
+pub(crate) fn run(log: &Weak<LogInner>, stop: &Stop, interval: Duration) {
+    let mut last_flush = Instant::now();
+    let mut last_retention = Instant::now();
+    while stop.pause(interval) {
         let Some(log) = log.upgrade() else { return };
         log.housekeep(now_ms());
-        if flushed.elapsed() >= log.config.flush_interval {
+        if last_flush.elapsed() >= log.config.flush_interval {
             log.flush_due(now_ms());
-            flushed = Instant::now();
+            last_flush = Instant::now();
         }
 
-        let since = retained.elapsed();
-        if since >= AT_LIMIT && log.space.take_refusal() {
+        // Free space after a rejected append. Otherwise run retention on its schedule, or sooner
+        // while space is low.
+        let since = last_retention.elapsed();
+        if since >= LOW_SPACE_INTERVAL && log.space.take_refusal() {
             log.make_room(now_ms());
-        } else if since >= log.config.retention_interval || since >= AT_LIMIT && log.space.is_low()
+        } else if since >= log.config.retention_interval
+            || since >= LOW_SPACE_INTERVAL && log.space.is_low()
         {
             log.run_retention(now_ms());
         } else {
             continue;
         }
-        retained = Instant::now();
+        last_retention = Instant::now();
     }
 }
 
-impl Inner {
+impl LogInner {
     pub(super) fn housekeep(&self, now_ms: i64) {
         self.space.reserve.refill();
         for partition in self.partitions() {
-            partition.revive(now_ms);
+            partition.reopen_if_due(now_ms);
             partition.roll_if_old(now_ms);
-            partition.keep_recovery_point(now_ms);
+            partition.update_recovery_point(now_ms);
         }
     }
 
@@ -55,7 +58,7 @@ impl Inner {
     /// Normal retention runs first. If that deletes nothing, retention stops waiting for a failing
     /// archive. As a last resort, retention holds are overridden (rule L7).
     pub(super) fn make_room(&self, now_ms: i64) -> usize {
-        let steps = [Self::run_retention, Self::give_up_archive, Self::break_holds];
+        let steps = [Self::run_retention, Self::delete_unarchived, Self::break_holds];
         steps.iter().map(|step| step(self, now_ms)).find(|removed| *removed > 0).unwrap_or(0)
     }
 
@@ -73,17 +76,17 @@ impl Inner {
 
     /// Expires idle producers in all partitions.
     pub(super) fn expire_producers(&self, now_ms: i64) {
-        let after = self.config.producer_id_expiration.as_millis();
-        let after = i64::try_from(after).unwrap_or(i64::MAX);
+        let expiration_ms = self.config.producer_id_expiration.as_millis();
+        let expiration_ms = i64::try_from(expiration_ms).unwrap_or(i64::MAX);
         for partition in self.partitions() {
-            partition.writer.lock().producers.expire(now_ms, after);
+            partition.writer.lock().producers.expire(now_ms, expiration_ms);
         }
     }
 
     pub(super) fn run_retention(&self, now_ms: i64) -> usize {
         self.expire_producers(now_ms);
         self.mark_broken_holds(now_ms);
-        retained(&self.partitions(), RetentionExemption::HeldAndUnarchived, now_ms)
+        apply_retention(&self.partitions(), RetentionExemption::HeldAndUnarchived, now_ms)
     }
 }
 
@@ -104,7 +107,7 @@ impl Partition {
             return;
         }
         if let Err(error) = self.roll_if_due(&mut writer, 0, &self.config(), now_ms) {
-            tracing::warn!(partition = self.place.name(), %error, "a segment could not be closed");
+            tracing::warn!(partition = self.partition_dir.name(), %error, "a segment could not be closed");
         }
     }
 
@@ -115,17 +118,21 @@ impl Partition {
         let sync = self.sync.lock();
         let closed = self.check_usable().and_then(|()| {
             let active = self.active()?;
-            active.finish(self.place.fs.as_ref()).map_err(|error| self.poison(&error))?;
+            active.finish(self.partition_dir.fs.as_ref()).map_err(|error| self.poison(&error))?;
             self.change(|positions| positions.synced = positions.log_end);
             self.write_recovery_point(&mut writer, now_ms());
-            self.spend(Purpose::Control, || self.write_snapshot(&writer.producers))
+            self.retry_with_reserve(Purpose::Control, || self.write_snapshot(&writer.producers))
         });
         drop(sync);
         self.stop(PartitionState::Gone, LogError::Closed);
         match closed {
             Ok(log_end) => Some(log_end),
             Err(error) => {
-                tracing::warn!(partition = self.place.name(), %error, "a partition could not be closed cleanly");
+                tracing::warn!(
+                    partition = self.partition_dir.name(),
+                    %error,
+                    "a partition could not be closed cleanly"
+                );
                 None
             }
         }

@@ -97,7 +97,7 @@ impl Partition {
     ) -> Result<Appended, LogError> {
         let bytes = batches.len() as u64;
         let appended = if self.is_control() {
-            self.spend(Purpose::Control, || {
+            self.retry_with_reserve(Purpose::Control, || {
                 self.check_and_write(batches.clone(), options, built_by)
             })
         } else {
@@ -108,16 +108,16 @@ impl Partition {
     }
 
     fn is_control(&self) -> bool {
-        CONTROL_TOPICS.contains(&self.place.topic.as_str())
+        CONTROL_TOPICS.contains(&self.partition_dir.topic.as_str())
     }
 
     /// Runs `operation`. If the disk is full, retries it with reserved disk space released.
-    pub(crate) fn spend<T>(
+    pub(crate) fn retry_with_reserve<T>(
         &self,
         purpose: Purpose,
         operation: impl FnMut() -> Result<T, LogError>,
     ) -> Result<T, LogError> {
-        self.share.space.reserve.spend(purpose, operation)
+        self.disk_usage.space.reserve.retry_with_reserve(purpose, operation)
     }
 
     fn check_and_write(
@@ -138,7 +138,7 @@ impl Partition {
         }
 
         let bytes = checked.iter().map(|batch| batch.bytes.len() as u64).sum();
-        self.share.check(bytes, self.is_control())?;
+        self.disk_usage.check(bytes, self.is_control())?;
         self.roll_if_due(&mut writer, bytes, &config, options.now_ms)?;
         let appended = self.write(&mut writer, checked, None, &config, options.now_ms)?;
         drop(writer);
@@ -156,19 +156,21 @@ impl Partition {
     /// [`LogError::InvalidProducerEpoch`], [`LogError::CoordinatorFenced`] or an I/O error. Nothing
     /// is written on error.
     pub fn append_marker(&self, marker: EndMarker, now_ms: i64) -> Result<Appended, LogError> {
-        let appended = self.spend(Purpose::Control, || self.check_and_write_marker(marker, now_ms));
+        let appended = self
+            .retry_with_reserve(Purpose::Control, || self.check_and_write_marker(marker, now_ms));
         self.report_space(&appended, 1);
         appended
     }
 
     fn check_and_write_marker(&self, marker: EndMarker, now_ms: i64) -> Result<Appended, LogError> {
         if marker.producer_id < 0 || marker.producer_epoch < 0 {
-            return Err(refuse("the marker lacks a producer id or epoch"));
+            return Err(invalid_record("the marker lacks a producer id or epoch"));
         }
 
         let config = self.config();
-        let batch = Batch::parse(&marker.to_batch(now_ms).map_err(classify)?).map_err(classify)?;
-        let valid = batch.validate(DECOMPRESSED_MAX).map_err(classify)?;
+        let batch =
+            Batch::parse(&marker.to_batch(now_ms).map_err(to_log_error)?).map_err(to_log_error)?;
+        let valid = batch.validate(DECOMPRESSED_MAX).map_err(to_log_error)?;
         let checked = stamp_time(batch.header, batch.bytes.into(), &valid, &config, now_ms)?;
 
         let mut writer = self.writer.lock();
@@ -194,27 +196,33 @@ impl Partition {
             Ok(_) => false,
             Err(error @ (LogError::NoSpace { .. } | LogError::TotalLimit { .. })) => {
                 let is_by_disk = matches!(error, LogError::NoSpace { .. });
-                self.share.space.rejected(Rejection { at_ms: crate::now_ms(), bytes, is_by_disk });
+                self.disk_usage.space.rejected(Rejection {
+                    at_ms: crate::now_ms(),
+                    bytes,
+                    is_by_disk,
+                });
                 true
             }
             Err(_) => return,
         };
+        // Log only a change.
         if self.is_full.swap(full, Ordering::Relaxed) == full {
             return;
         }
 
-        let partition = self.place.name();
+        let partition = self.partition_dir.name();
         match appended {
             Err(error) => {
                 tracing::error!(partition, code = error.code(), %error, "cannot append to a partition; writes are rejected and reads continue");
             }
             Ok(_) => {
-                self.share.space.accepted();
+                self.disk_usage.space.accepted();
                 tracing::info!(partition, "a partition accepts writes again");
             }
         }
     }
 
+    /// Checks an idempotent producer's batch. Returns the original result if it is a duplicate.
     fn answer_duplicate(
         &self,
         writer: &Writer,
@@ -263,7 +271,7 @@ impl Partition {
 
         let stamped = self.stamp(checked, before.next_offset)?;
         self.write_stamped(&segment, &stamped, aborted.map(|ended| ended.entry), config)?;
-        self.share.grow(segment.segment_end().size - before.size);
+        self.disk_usage.grow(segment.segment_end().size - before.size);
         writer.active_since_ms.get_or_insert(now_ms);
 
         // The producers' state changes only after the write has succeeded.
@@ -273,7 +281,7 @@ impl Partition {
             position: before.size,
         };
         for batch in &stamped {
-            self.remember(writer, &batch.header, at, now_ms);
+            self.track_producer(writer, &batch.header, at, now_ms);
             at.offset = batch.header.next_offset();
             at.position += batch.bytes.len() as u64;
         }
@@ -304,7 +312,13 @@ impl Partition {
     }
 
     /// Updates the producer and transaction state for a batch written at `at`.
-    fn remember(&self, writer: &mut Writer, header: &BatchHeader, at: LogPosition, now_ms: i64) {
+    fn track_producer(
+        &self,
+        writer: &mut Writer,
+        header: &BatchHeader,
+        at: LogPosition,
+        now_ms: i64,
+    ) {
         let Some(batch) = Sequenced::of(header) else { return };
         if writer.producers.record(batch, now_ms) {
             let transaction = OpenTransaction {
@@ -317,6 +331,8 @@ impl Partition {
         }
     }
 
+    /// Writes batches that have their offsets, and rolls the segment back if the write fails.
+    /// `aborted` is the transaction index entry of an abort marker.
     fn write_stamped(
         &self,
         segment: &Segment,
@@ -327,7 +343,7 @@ impl Partition {
         let bytes = stamped.iter().map(|batch| batch.bytes.len() as u64).sum();
         segment.reserve(bytes, stamped.len() as u64)?;
         if aborted.is_some() {
-            segment.transactions.reserve(self.place.fs.as_ref())?;
+            segment.transactions.reserve(self.partition_dir.fs.as_ref())?;
         }
 
         let before = segment.state();
@@ -359,7 +375,7 @@ struct ValidatedBatch {
 
 impl ValidatedBatch {
     fn stamp(mut self, base_offset: i64, leader_epoch: i32) -> Result<Stamped, LogError> {
-        let (mut batch, _) = BatchMut::parse(&mut self.bytes).map_err(classify)?;
+        let (mut batch, _) = BatchMut::parse(&mut self.bytes).map_err(to_log_error)?;
         batch.set_base_offset(base_offset);
         batch.set_leader_epoch(leader_epoch);
         let header = *batch.header();
@@ -377,7 +393,7 @@ fn check(
     let mut walk = batches(sent);
     let mut checked = Vec::new();
     for batch in walk.by_ref() {
-        checked.push(check_batch(batch.map_err(classify)?, config, options, built_by)?);
+        checked.push(check_batch(batch.map_err(to_log_error)?, config, options, built_by)?);
     }
     if !walk.rest().is_empty() {
         return Err(LogError::CorruptBatch { reason: "the last batch is truncated".to_owned() });
@@ -385,9 +401,11 @@ fn check(
 
     let idempotent = checked.iter().any(|batch| batch.header.producer_id >= 0);
     match checked.len() {
-        0 => Err(refuse("no batch was provided")),
+        0 => Err(invalid_record("no batch was provided")),
         1 => Ok(checked),
-        _ if idempotent => Err(refuse("an idempotent producer must send one batch at a time")),
+        _ if idempotent => {
+            Err(invalid_record("an idempotent producer must send one batch at a time"))
+        }
         _ => Ok(checked),
     }
 }
@@ -403,7 +421,7 @@ fn check_batch(
         BuiltBy::AnyClient => batch.validate(DECOMPRESSED_MAX),
         BuiltBy::ThisProcess => batch.validate_own(DECOMPRESSED_MAX),
     };
-    let valid = valid.map_err(classify)?;
+    let valid = valid.map_err(to_log_error)?;
 
     check_records(&batch, &valid, config, options.now_ms)?;
     stamp_time(batch.header, as_stored(batch, config)?, &valid, config, options.now_ms)
@@ -417,7 +435,7 @@ fn stamp_time(
     config: &TopicConfig,
     now_ms: i64,
 ) -> Result<ValidatedBatch, LogError> {
-    let (mut stamp, _) = BatchMut::parse(&mut bytes).map_err(classify)?;
+    let (mut stamp, _) = BatchMut::parse(&mut bytes).map_err(to_log_error)?;
     match config.timestamp_type {
         TimestampType::LogAppendTime => {
             stamp.set_max_timestamp(TimestampType::LogAppendTime, now_ms)
@@ -439,31 +457,33 @@ fn check_header(batch: &Batch, config: &TopicConfig, origin: Origin) -> Result<(
     let header = &batch.header;
     check_size(batch.bytes.len(), config)?;
     if header.base_offset != 0 && origin != Origin::Coordinator {
-        return Err(refuse("the base offset must be 0 because the log assigns offsets"));
+        return Err(invalid_record("the base offset must be 0 because the log assigns offsets"));
     }
     if header.is_control() {
-        return Err(refuse("clients cannot write control batches"));
+        return Err(invalid_record("clients cannot write control batches"));
     }
     if header.is_transactional() && header.producer_id < 0 {
-        return Err(refuse("a transactional batch requires a producer id"));
+        return Err(invalid_record("a transactional batch requires a producer id"));
     }
 
-    let unnumbered = header.base_sequence < 0 && origin != Origin::Coordinator;
-    if header.producer_id >= 0 && (unnumbered || header.producer_epoch < 0) {
-        return Err(refuse("a batch with a producer id requires a sequence number and an epoch"));
+    let lacks_sequence = header.base_sequence < 0 && origin != Origin::Coordinator;
+    if header.producer_id >= 0 && (lacks_sequence || header.producer_epoch < 0) {
+        return Err(invalid_record(
+            "a batch with a producer id requires a sequence number and an epoch",
+        ));
     }
     Ok(())
 }
 
 /// Returns the batch's bytes, recompressed if the topic specifies a different codec.
 fn as_stored(batch: Batch, config: &TopicConfig) -> Result<BytesMut, LogError> {
-    let received = batch.header.compression().map_err(classify)?;
+    let received = batch.header.compression().map_err(to_log_error)?;
     let Some(StoredAs { codec, level }) =
         config.stored_as.filter(|stored| stored.codec != received)
     else {
         return Ok(batch.bytes.into());
     };
-    let bytes = batch.recompressed(codec, level, DECOMPRESSED_MAX).map_err(classify)?;
+    let bytes = batch.recompressed(codec, level, DECOMPRESSED_MAX).map_err(to_log_error)?;
     check_size(bytes.len(), config)?;
     Ok(bytes.into())
 }
@@ -475,15 +495,15 @@ fn check_size(size: usize, config: &TopicConfig) -> Result<(), LogError> {
 
 /// Converts a batch decoding error to a log error. Corruption in transit is retriable; a batch that
 /// the producer built incorrectly is not.
-pub(super) fn classify(error: BatchError) -> LogError {
+pub(super) fn to_log_error(error: BatchError) -> LogError {
     match error {
         BatchError::Cut { .. } | BatchError::Crc { .. } | BatchError::Length { .. } => {
             LogError::CorruptBatch { reason: error.to_string() }
         }
-        error => refuse(&error.to_string()),
+        error => invalid_record(&error.to_string()),
     }
 }
 
-fn refuse(reason: &str) -> LogError {
+fn invalid_record(reason: &str) -> LogError {
     LogError::InvalidRecord { reason: reason.to_owned(), records: Vec::new() }
 }

@@ -1,4 +1,6 @@
 //! A partition's metadata files: leader epochs, log start offset, topic id and producer snapshots.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -61,6 +63,7 @@ impl PartitionDir {
     }
 
     pub(crate) fn put_offset(&self, name: &str, offset: i64) -> Result<(), LogError> {
+        // Kafka's format: version 0, one entry, then `topic partition offset`.
         self.put(name, &format!("0\n1\n{} {} {offset}\n", self.topic, self.index))
     }
 

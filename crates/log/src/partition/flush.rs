@@ -3,6 +3,8 @@
 //!
 //! An append requests a sync and returns. All appends made during one sync of a partition wait
 //! together for the next one.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -75,7 +77,7 @@ impl FlushQueue {
 
     fn run(&self) {
         while let Some(partition) = self.next() {
-            partition.take_turn();
+            partition.run_queued_flush();
         }
     }
 
@@ -96,15 +98,15 @@ impl FlushQueue {
 impl Partition {
     /// Asks the flush thread pool to sync this partition.
     pub(crate) fn request_flush(&self) {
-        let mut turn = self.turn.lock();
-        match *turn {
+        let mut flush_state = self.flush_state.lock();
+        match *flush_state {
             FlushState::Idle => {
                 if let Some(me) = self.me.upgrade() {
-                    *turn = FlushState::Waiting;
+                    *flush_state = FlushState::Waiting;
                     self.queue.push(me);
                 }
             }
-            FlushState::Running => *turn = FlushState::RunningAgain,
+            FlushState::Running => *flush_state = FlushState::RunningAgain,
             FlushState::Waiting | FlushState::RunningAgain => {}
         }
     }
@@ -115,16 +117,16 @@ impl Partition {
         positions.log_end.offset - positions.synced.offset
     }
 
-    fn take_turn(self: Arc<Self>) {
-        *self.turn.lock() = FlushState::Running;
+    fn run_queued_flush(self: Arc<Self>) {
+        *self.flush_state.lock() = FlushState::Running;
         // A failed sync has already poisoned the partition and notified the waiters.
         let _ = self.flush();
 
         // An append during the sync may not be covered by it, so the partition is queued again.
-        let mut turn = self.turn.lock();
-        let again = *turn == FlushState::RunningAgain;
-        *turn = if again { FlushState::Waiting } else { FlushState::Idle };
-        drop(turn);
+        let mut flush_state = self.flush_state.lock();
+        let again = *flush_state == FlushState::RunningAgain;
+        *flush_state = if again { FlushState::Waiting } else { FlushState::Idle };
+        drop(flush_state);
         if again {
             let queue = Arc::clone(&self.queue);
             queue.push(self);
@@ -155,7 +157,7 @@ impl Partition {
         let began = Instant::now();
         site!("flush.data", active.sync()).map_err(|error| self.poison(&error))?;
         counters::synced(began.elapsed());
-        self.change(|positions| positions.synced_since(&before_sync));
+        self.change(|positions| positions.mark_synced(&before_sync));
         Ok(())
     }
 
@@ -166,10 +168,16 @@ impl Partition {
     /// report success.
     pub(crate) fn poison(&self, error: &LogError) -> LogError {
         let poisoned = self.poisoned(&error.cause());
-        tracing::error!(partition = self.place.name(), %error, "a partition stopped after a storage error and will be reopened");
+        tracing::error!(
+            partition = self.partition_dir.name(),
+            %error,
+            "a partition stopped after a storage error and will be reopened"
+        );
         let positions = self.stop(PartitionState::Poisoned, poisoned.clone());
-        if let Err(error) = self.place.note_cut(positions.synced, positions.leader_epoch) {
-            tracing::warn!(partition = self.place.name(), %error, "could not record a pending truncation");
+        if let Err(error) =
+            self.partition_dir.record_pending_truncation(positions.synced, positions.leader_epoch)
+        {
+            tracing::warn!(partition = self.partition_dir.name(), %error, "could not record a pending truncation");
         }
         poisoned
     }

@@ -38,12 +38,12 @@ impl LeaderEpochs {
     /// Returns the epochs that start below `end`, with their start offsets. The current epoch is
     /// always included, so that the next epoch is greater.
     pub(crate) fn up_to(&self, end: i64) -> Vec<(i32, i64)> {
-        let mut known = self.entries.clone();
-        known.retain(|(_, start)| *start < end);
-        if known.last().is_none_or(|(epoch, _)| *epoch != self.current()) {
-            known.push((self.current(), end));
+        let mut epochs = self.entries.clone();
+        epochs.retain(|(_, start)| *start < end);
+        if epochs.last().is_none_or(|(epoch, _)| *epoch != self.current()) {
+            epochs.push((self.current(), end));
         }
-        known
+        epochs
     }
 
     /// Returns the current leader epoch.
@@ -69,7 +69,7 @@ impl LeaderEpochs {
     }
 
     /// Drops the epochs that ended at or below the new log start offset.
-    pub(crate) fn cut_start(&mut self, log_start: i64) {
+    pub(crate) fn truncate_from_start(&mut self, log_start: i64) {
         let ended = self.entries.partition_point(|(_, start)| *start <= log_start);
         self.entries.drain(..ended.saturating_sub(1));
         if let Some((_, start)) = self.entries.first_mut() {
@@ -78,7 +78,7 @@ impl LeaderEpochs {
     }
 
     /// Returns true if an epoch starts after `log_end`, which means that records were lost.
-    pub(crate) fn passes(&self, log_end: i64) -> bool {
+    pub(crate) fn starts_after(&self, log_end: i64) -> bool {
         self.entries.last().is_some_and(|(_, start)| *start > log_end)
     }
 
@@ -94,6 +94,7 @@ impl LeaderEpochs {
         if epoch == self.current() {
             return (epoch, log_end);
         }
+        // An epoch ends where the next higher one starts.
         let above = self.entries.partition_point(|(known, _)| *known <= epoch);
         let Some(&(_, end)) = self.entries.get(above) else { return (-1, -1) };
         match above.checked_sub(1).and_then(|floor| self.entries.get(floor)) {
@@ -185,11 +186,11 @@ mod tests {
     #[test]
     fn a_raised_log_start_keeps_the_epoch_it_falls_into() {
         let mut epochs = epochs(&[(1, 0), (3, 7), (4, 20)]);
-        epochs.cut_start(10);
+        epochs.truncate_from_start(10);
         assert_eq!(epochs, self::epochs(&[(3, 10), (4, 20)]));
         assert_eq!(epochs.earliest(10), 3);
         assert_eq!(epochs.earliest(9), -1);
-        epochs.cut_start(50);
+        epochs.truncate_from_start(50);
         assert_eq!(epochs, self::epochs(&[(4, 50)]));
     }
 

@@ -25,14 +25,16 @@ impl Partition {
         let positions = self.positions();
         let end = positions.watermarks().end(visible(isolation));
         let found = match spec {
-            OffsetSpec::Latest => return Ok(Some(edge(end, positions.leader_epoch))),
+            OffsetSpec::Latest => return Ok(Some(without_timestamp(end, positions.leader_epoch))),
             OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
                 let epoch = self.epochs.read().earliest(positions.log_start);
-                return Ok(Some(edge(positions.log_start, epoch)));
+                return Ok(Some(without_timestamp(positions.log_start, epoch)));
             }
             OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => None,
-            OffsetSpec::MaxTimestamp => greatest(&segments)?,
-            OffsetSpec::Timestamp(target) => first_at(&segments, target, positions.log_start)?,
+            OffsetSpec::MaxTimestamp => find_max_timestamp(&segments)?,
+            OffsetSpec::Timestamp(target) => {
+                find_by_timestamp(&segments, target, positions.log_start)?
+            }
         };
         // If the match is not yet visible, Kafka does not look for the next best one.
         Ok(found.filter(|found| found.offset < end))
@@ -46,7 +48,7 @@ fn visible(isolation: Isolation) -> Visible {
     }
 }
 
-fn edge(offset: i64, leader_epoch: i32) -> FoundOffset {
+fn without_timestamp(offset: i64, leader_epoch: i32) -> FoundOffset {
     FoundOffset { offset, timestamp: -1, leader_epoch }
 }
 
@@ -60,7 +62,7 @@ fn found(record: RecordTime, header: &BatchHeader) -> FoundOffset {
 
 /// Returns the first record with the maximum timestamp (KIP-734). Reads one batch, regardless of
 /// the log's size.
-fn greatest(segments: &[Arc<Segment>]) -> Result<Option<FoundOffset>, LogError> {
+fn find_max_timestamp(segments: &[Arc<Segment>]) -> Result<Option<FoundOffset>, LogError> {
     let mut best: Option<(&Arc<Segment>, i64)> = None;
     for segment in segments {
         let segment_end = segment.segment_end();
@@ -70,7 +72,7 @@ fn greatest(segments: &[Arc<Segment>]) -> Result<Option<FoundOffset>, LogError> 
         }
     }
     let Some((segment, timestamp)) = best else { return Ok(None) };
-    let Some((header, position)) = segment.greatest()? else { return Ok(None) };
+    let Some((header, position)) = segment.find_max_timestamp_batch()? else { return Ok(None) };
     let record = segment
         .batch_at(&header, position)?
         .first_with(timestamp, DECOMPRESSED_MAX)
@@ -82,7 +84,7 @@ fn greatest(segments: &[Arc<Segment>]) -> Result<Option<FoundOffset>, LogError> 
 ///
 /// As in Kafka, only the first segment that has such a timestamp is searched. The search does not
 /// continue in a later segment, even if the only match is below the log start offset.
-fn first_at(
+fn find_by_timestamp(
     segments: &[Arc<Segment>],
     target: i64,
     log_start: i64,
@@ -90,8 +92,9 @@ fn first_at(
     let reaches = |segment: &&Arc<Segment>| segment.segment_end().greatest.timestamp >= target;
     let Some(segment) = segments.iter().find(reaches) else { return Ok(None) };
     let from = segment.base_offset.max(log_start);
-    let entered = segment.time_index.offset_before(target)?.map_or(from, |offset| offset.max(from));
-    let mut position = segment.offset_index.position_before(entered)?;
+    let search_from =
+        segment.time_index.offset_before(target)?.map_or(from, |offset| offset.max(from));
+    let mut position = segment.offset_index.position_before(search_from)?;
     let wanted =
         |header: &BatchHeader| header.max_timestamp >= target && header.last_offset() >= from;
     while let Some((header, at)) = segment.find_from(position, wanted)? {

@@ -5,6 +5,8 @@
 //!
 //! Locks are always taken in this order: `cleaning`, `writer`, `sync`, `segments`, `epochs`,
 //! `positions`, `unstable`, `fault`.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 pub(crate) mod append;
 pub(crate) mod archive;
@@ -52,7 +54,7 @@ use reopen::Reopening;
 /// it blocks on disk I/O.
 #[derive(Debug)]
 pub struct Partition {
-    pub(crate) place: PartitionDir,
+    pub(crate) partition_dir: PartitionDir,
     config: RwLock<Arc<TopicConfig>>,
     pub(crate) writer: Mutex<Writer>,
     /// The segments, oldest first. The last one is active. Empty until the partition is opened
@@ -65,11 +67,11 @@ pub struct Partition {
     /// The transactions that hold back the last stable offset.
     pub(crate) unstable: Mutex<UnstableTransactions>,
     fault: Mutex<Option<LogError>>,
-    pub(crate) share: PartitionUsage,
+    pub(crate) disk_usage: PartitionUsage,
     /// The archive that receives closed segments before they are deleted.
     pub(crate) archive: Option<Arc<Archive>>,
     /// The topic's partition count.
-    pub(crate) siblings: usize,
+    pub(crate) partition_count: usize,
     /// True while appends are rejected for lack of space.
     pub(crate) is_full: AtomicBool,
     /// The first offset that outlives the retention time, or `i64::MAX`.
@@ -86,7 +88,7 @@ pub struct Partition {
     pub(crate) unsynced_since_ms: AtomicI64,
     watermarks: watch::Sender<Watermarks>,
     pub(crate) queue: Arc<FlushQueue>,
-    pub(crate) turn: Mutex<FlushState>,
+    pub(crate) flush_state: Mutex<FlushState>,
     pub(crate) me: Weak<Self>,
 }
 
@@ -106,15 +108,15 @@ pub(crate) struct Writer {
 impl Partition {
     /// Creates a partition that is offline until [`Partition::open`] succeeds.
     pub(crate) fn new(
-        place: PartitionDir,
+        partition_dir: PartitionDir,
         config: Arc<TopicConfig>,
         queue: Arc<FlushQueue>,
         space: Arc<Space>,
         archive: Option<Arc<Archive>>,
-        siblings: usize,
+        partition_count: usize,
     ) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
-            place,
+            partition_dir,
             config: RwLock::new(config),
             writer: Mutex::default(),
             segments: RwLock::default(),
@@ -123,9 +125,9 @@ impl Partition {
             positions: Mutex::new(Positions::offline()),
             unstable: Mutex::default(),
             fault: Mutex::default(),
-            share: PartitionUsage::new(space),
+            disk_usage: PartitionUsage::new(space),
             archive,
-            siblings,
+            partition_count,
             is_full: AtomicBool::new(false),
             extended_from: AtomicI64::new(i64::MAX),
             cleaning: Mutex::default(),
@@ -134,46 +136,58 @@ impl Partition {
             unsynced_since_ms: AtomicI64::new(i64::MAX),
             watermarks: watch::Sender::new(Positions::offline().watermarks()),
             queue,
-            turn: Mutex::default(),
+            flush_state: Mutex::default(),
             me: me.clone(),
         })
     }
 
     /// Creates the folder and files of a new partition.
-    pub(crate) fn create(place: &PartitionDir) -> Result<(), LogError> {
-        place.fs.create_dir(&place.dir).map_err(LogError::io("create", &place.dir))?;
-        place.put_metadata()?;
-        place.put_epochs(&LeaderEpochs::new())?;
-        Segment::create(place.fs.as_ref(), &place.dir, 0)?;
-        site!("partition_made.folder", place.sync_dir())
+    pub(crate) fn create(partition_dir: &PartitionDir) -> Result<(), LogError> {
+        partition_dir
+            .fs
+            .create_dir(&partition_dir.dir)
+            .map_err(LogError::io("create", &partition_dir.dir))?;
+        partition_dir.put_metadata()?;
+        partition_dir.put_epochs(&LeaderEpochs::new())?;
+        Segment::create(partition_dir.fs.as_ref(), &partition_dir.dir, 0)?;
+        site!("partition_made.folder", partition_dir.sync_dir())
     }
 
     /// Recovers and opens the partition. On error, the partition stays offline and records the
     /// cause.
-    pub(crate) fn open(&self, ended: ShutdownKind, now_ms: i64) -> RecoveryOutcome {
+    pub(crate) fn open(&self, shutdown: ShutdownKind, now_ms: i64) -> RecoveryOutcome {
         let mut writer = self.writer.lock();
-        let opened = self.recover(ended, now_ms).and_then(|mut found| {
-            let batches_cut = found.batches_cut;
+        let opened = self.recover(shutdown, now_ms).and_then(|mut recovered| {
+            let has_cut_batches = recovered.has_cut_batches;
             // Visible records may have been lost, so their offsets must be reused under a new
             // epoch.
-            if !found.clean && self.config().flush != Flush::Durable {
-                found.epochs.begin(end_of(&found.segments).offset);
-                self.place.put_epochs(&found.epochs)?;
-                site!("unclean_epoch.folder", self.place.sync_dir())?;
+            if !recovered.clean && self.config().flush != Flush::Durable {
+                recovered.epochs.begin(end_of(&recovered.segments).offset);
+                self.partition_dir.put_epochs(&recovered.epochs)?;
+                site!("unclean_epoch.folder", self.partition_dir.sync_dir())?;
             }
-            self.install(&mut writer, &mut self.segments.write(), found, now_ms)?;
-            Ok(if batches_cut { RecoveryOutcome::Cut } else { RecoveryOutcome::Whole })
+            self.install(&mut writer, &mut self.segments.write(), recovered, now_ms)?;
+            Ok(if has_cut_batches { RecoveryOutcome::Cut } else { RecoveryOutcome::Whole })
         });
         opened.unwrap_or_else(|error| {
-            tracing::error!(partition = self.place.name(), code = error.code(), %error, "a partition is offline");
+            tracing::error!(
+                partition = self.partition_dir.name(),
+                code = error.code(),
+                %error,
+                "a partition is offline"
+            );
             writer.retry.failed(now_ms);
             self.stop(PartitionState::Offline, error);
             RecoveryOutcome::Offline
         })
     }
 
-    pub(crate) fn recover(&self, ended: ShutdownKind, now_ms: i64) -> Result<Recovered, LogError> {
-        recover(&self.place, self.config().index_interval_bytes, ended, now_ms)
+    pub(crate) fn recover(
+        &self,
+        shutdown: ShutdownKind,
+        now_ms: i64,
+    ) -> Result<Recovered, LogError> {
+        recover(&self.partition_dir, self.config().index_interval_bytes, shutdown, now_ms)
     }
 
     /// Makes the state that recovery produced the partition's current state. All recovered records
@@ -182,24 +196,24 @@ impl Partition {
         &self,
         writer: &mut Writer,
         segments: &mut Vec<Arc<Segment>>,
-        found: Recovered,
+        recovered: Recovered,
         now_ms: i64,
     ) -> Result<(), LogError> {
-        writer.active_since_ms = first_time(found.segments.last(), now_ms)?;
-        writer.producers = found.producers;
+        writer.active_since_ms = estimate_first_append_ms(recovered.segments.last(), now_ms)?;
+        writer.producers = recovered.producers;
         writer.retry = Reopening::default();
         writer.recovery_point = None;
-        self.set_cleaned_to(found.cleaned_to);
-        let end = end_of(&found.segments);
-        let epoch = found.epochs.current();
-        *self.epochs.write() = found.epochs;
+        self.set_cleaned_to(recovered.cleaned_to);
+        let end = end_of(&recovered.segments);
+        let epoch = recovered.epochs.current();
+        *self.epochs.write() = recovered.epochs;
         *self.fault.lock() = None;
         self.change(|positions| {
-            *self.unstable.lock() = found.unstable;
-            *positions = Positions::all_at(end, found.log_start, epoch);
+            *self.unstable.lock() = recovered.unstable;
+            *positions = Positions::all_at(end, recovered.log_start, epoch);
         });
-        self.share.set(size_of(&found.segments));
-        *segments = found.segments;
+        self.disk_usage.set(size_of(&recovered.segments));
+        *segments = recovered.segments;
         Ok(())
     }
 
@@ -227,6 +241,7 @@ impl Partition {
 
     pub(crate) fn set_config(&self, config: Arc<TopicConfig>) {
         *self.config.write() = config;
+        // Recompute the watermarks, because the flush policy may have changed.
         self.change(|_| {});
     }
 
@@ -239,7 +254,7 @@ impl Partition {
         let mut watermarks = self.watermarks();
         loop {
             let now = *watermarks.borrow_and_update();
-            if self.is_shown(appended, &now)? {
+            if self.is_visible(appended, &now)? {
                 return Ok(());
             }
             // The sender lives as long as `self`.
@@ -249,19 +264,19 @@ impl Partition {
         }
     }
 
-    fn is_shown(&self, appended: &Appended, now: &Watermarks) -> Result<bool, LogError> {
-        let shown = now.high_watermark > appended.last_offset;
+    fn is_visible(&self, appended: &Appended, now: &Watermarks) -> Result<bool, LogError> {
+        let is_below_watermark = now.high_watermark > appended.last_offset;
         if now.leader_epoch != appended.leader_epoch {
             // The partition was truncated since the append. The records survive only if their epoch
             // ended after them.
-            let kept = self.epoch_end(appended.leader_epoch).1 > appended.last_offset;
-            return if shown && kept {
+            let has_survived = self.epoch_end(appended.leader_epoch).1 > appended.last_offset;
+            return if is_below_watermark && has_survived {
                 Ok(true)
             } else {
                 Err(self.poisoned("the partition was truncated"))
             };
         }
-        if shown {
+        if is_below_watermark {
             return Ok(true);
         }
         self.check_usable().map(|()| false)
@@ -310,7 +325,7 @@ impl Partition {
     ///
     /// Only a backup locks several partitions at once. It takes no other lock meanwhile, which
     /// avoids deadlocks.
-    pub(crate) fn hold_positions(&self) -> MutexGuard<'_, Positions> {
+    pub(crate) fn lock_positions(&self) -> MutexGuard<'_, Positions> {
         self.positions.lock()
     }
 
@@ -319,14 +334,15 @@ impl Partition {
         let flush = self.config().flush;
         let mut positions = self.positions.lock();
         change(&mut positions);
-        positions.show(flush);
-        let unstable = self.unstable.lock().settle(positions.shown.offset);
-        positions.hold(unstable);
+        positions.advance_high_watermark(flush);
+        let unstable = self.unstable.lock().release_visible(positions.high_watermark.offset);
+        positions.update_last_stable(unstable);
         let now = positions.watermarks();
-        self.watermarks.send_if_modified(|shown| {
-            let quiet = Watermarks { log_end: now.log_end, ..*shown } == now;
-            *shown = now;
-            !quiet
+        self.watermarks.send_if_modified(|published| {
+            // Store the new value, but wake no subscriber if only the log end has moved.
+            let is_unchanged = Watermarks { log_end: now.log_end, ..*published } == now;
+            *published = now;
+            !is_unchanged
         });
     }
 
@@ -334,19 +350,20 @@ impl Partition {
     /// it stopped.
     pub(crate) fn stop(&self, state: PartitionState, error: LogError) -> Positions {
         let mut fault = self.fault.lock();
-        let gone = matches!(*fault, Some(LogError::Closed | LogError::UnknownPartition { .. }));
-        if !gone {
+        // A closed or deleted partition keeps its error and state.
+        let is_gone = matches!(*fault, Some(LogError::Closed | LogError::UnknownPartition { .. }));
+        if !is_gone {
             *fault = Some(error);
         }
 
         drop(fault);
         if state == PartitionState::Gone {
-            self.share.set(0);
+            self.disk_usage.set(0);
         }
 
         let mut stopped = None;
         self.change(|positions| {
-            if !gone {
+            if !is_gone {
                 positions.state = state;
             }
             stopped = Some(*positions);
@@ -364,7 +381,7 @@ impl Partition {
                 | LogError::UnknownPartition { .. }),
             ) => Err(error.clone()),
             Some(error) => Err(LogError::Offline {
-                partition: self.place.name(),
+                partition: self.partition_dir.name(),
                 reason: format!("{}: {error}", error.code()),
             }),
         }
@@ -380,7 +397,7 @@ impl Partition {
     }
 
     fn poisoned(&self, reason: &str) -> LogError {
-        LogError::Poisoned { partition: self.place.name(), reason: reason.to_owned() }
+        LogError::Poisoned { partition: self.partition_dir.name(), reason: reason.to_owned() }
     }
 
     pub(crate) fn active(&self) -> Result<Arc<Segment>, LogError> {
@@ -406,7 +423,10 @@ fn end_of(segments: &[Arc<Segment>]) -> LogPosition {
 
 /// Estimates when the first record was appended to the active segment, from the timestamp of its
 /// first batch. Used after recovery.
-fn first_time(active: Option<&Arc<Segment>>, now_ms: i64) -> Result<Option<i64>, LogError> {
+fn estimate_first_append_ms(
+    active: Option<&Arc<Segment>>,
+    now_ms: i64,
+) -> Result<Option<i64>, LogError> {
     match active.filter(|segment| segment.segment_end().size > 0) {
         None => Ok(None),
         Some(segment) => {

@@ -16,7 +16,7 @@ use crate::{Aborted, LogError, Visible};
 #[derive(Clone, Copy, Debug)]
 struct ReadLimit {
     /// Maximum size, in bytes.
-    most: usize,
+    max_size: usize,
     /// Whether the first batch is returned even if it exceeds the limit.
     min_one: bool,
 }
@@ -57,7 +57,7 @@ impl Partition {
         self.slice_of(
             &self.segments.read(),
             offset,
-            ReadLimit { most: max_bytes, min_one },
+            ReadLimit { max_size: max_bytes, min_one },
             visible,
         )
     }
@@ -79,7 +79,7 @@ impl Partition {
         // Hold the lock for both lookups, so that retention cannot delete the slice's transaction
         // index.
         let segments = self.segments.read();
-        let room = ReadLimit { most: max_bytes, min_one };
+        let room = ReadLimit { max_size: max_bytes, min_one };
         let slice = self.slice_of(&segments, offset, room, Visible::LastStable)?;
         let with_aborted = |slice: Slice| {
             let aborted = aborted(&segments, offset, slice.next_offset())?;
@@ -125,8 +125,9 @@ impl Partition {
         let positions = self.positions();
         check_offset(&positions, offset)?;
         let end = end(&positions, visible);
-        let holder = segments.get(holder(segments, offset));
-        let Some(segment) = holder.filter(|_| offset < end.offset) else { return Ok(None) };
+        let segment = segments.get(segment_index_for(segments, offset));
+        let Some(segment) = segment.filter(|_| offset < end.offset) else { return Ok(None) };
+        // The read ends at the visible end if that is in this segment, and otherwise at the segment's end.
         let limit = match segment.segment_end() {
             _ if segment.base_offset == end.segment => (end.position, end.offset),
             segment_end => (segment_end.size, segment_end.next_offset),
@@ -134,14 +135,14 @@ impl Partition {
         let Some((first, position)) = segment.find(offset)?.filter(|(_, at)| *at < limit.0) else {
             return Ok(None);
         };
-        let extent = extent(segment, &first, position, limit, room)?;
+        let extent = fit_batches(segment, &first, position, limit, room)?;
         let slice = |(len, next)| Slice::new(Arc::clone(segment), position, len, next);
         Ok(extent.map(slice))
     }
 }
 
 /// Returns the index of the segment that contains `offset`.
-fn holder(segments: &[Arc<Segment>], offset: i64) -> usize {
+fn segment_index_for(segments: &[Arc<Segment>], offset: i64) -> usize {
     segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
 }
 
@@ -151,7 +152,7 @@ fn holder(segments: &[Arc<Segment>], offset: i64) -> usize {
 /// `from` need not be searched.
 fn aborted(segments: &[Arc<Segment>], from: i64, to: i64) -> Result<Vec<Aborted>, LogError> {
     let mut found = Vec::new();
-    for segment in segments.get(holder(segments, from)..).unwrap_or_default() {
+    for segment in segments.get(segment_index_for(segments, from)..).unwrap_or_default() {
         if segment.transactions.collect(from, to, &mut found)? {
             break;
         }
@@ -170,7 +171,7 @@ fn check_offset(positions: &Positions, offset: i64) -> Result<(), LogError> {
 
 fn end(positions: &Positions, visible: Visible) -> LogPosition {
     match visible {
-        Visible::HighWatermark => positions.shown,
+        Visible::HighWatermark => positions.high_watermark,
         Visible::LastStable => positions.stable,
         Visible::LogEnd => positions.log_end,
     }
@@ -180,27 +181,27 @@ fn end(positions: &Positions, visible: Visible) -> LogPosition {
 /// Returns their total size and the offset after them.
 ///
 /// `limit` is the byte position and the offset at which the readable range ends.
-fn extent(
+fn fit_batches(
     segment: &Segment,
     first: &BatchHeader,
     position: u64,
     limit: (u64, i64),
     room: ReadLimit,
 ) -> Result<Option<(u64, i64)>, LogError> {
-    let one = first.size() as u64;
-    let most = room.most as u64;
-    if most < one {
-        return Ok(room.min_one.then(|| (one, first.next_offset())));
+    let first_size = first.size() as u64;
+    let max_size = room.max_size as u64;
+    if max_size < first_size {
+        return Ok(room.min_one.then(|| (first_size, first.next_offset())));
     }
-    if limit.0 - position <= most {
+    if limit.0 - position <= max_size {
         return Ok(Some((limit.0 - position, limit.1)));
     }
 
     // Start at the last indexed batch within the size limit, so that few headers are read.
-    let mut end = segment.offset_index.floor_position(position + most)?.max(position);
+    let mut end = segment.offset_index.floor_position(position + max_size)?.max(position);
     loop {
         let header = segment.header_at(end)?;
-        if end + header.size() as u64 > position + most {
+        if end + header.size() as u64 > position + max_size {
             return Ok(Some((end - position, header.base_offset)));
         }
         end += header.size() as u64;

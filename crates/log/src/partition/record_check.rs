@@ -3,11 +3,11 @@
 
 use highwater_protocol::records::{Batch, DECOMPRESSED_MAX, TimestampType, Validated};
 
-use super::append::classify;
+use super::append::to_log_error;
 use crate::{LogError, TopicConfig};
 
 /// Maximum number of invalid records listed in an error.
-const MOST_NAMED: usize = 100;
+const MAX_LISTED_RECORDS: usize = 100;
 
 /// The reason why a record is invalid.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,11 +21,12 @@ enum RecordViolation {
 /// The validation rules for the records of one batch.
 #[derive(Clone, Copy)]
 struct RecordRules {
-    keyless: bool,
+    allows_null_keys: bool,
     /// True if the batch has timestamp type `LogAppendTime`.
-    claims: bool,
+    batch_claims_append_time: bool,
     /// True if the topic uses `LogAppendTime`.
-    stamps: bool,
+    topic_uses_append_time: bool,
+    /// The earliest and the latest allowed timestamp.
     least: i64,
     most: i64,
 }
@@ -34,9 +35,9 @@ impl RecordRules {
     fn of(config: &TopicConfig, batch: &Batch, now_ms: i64) -> Self {
         let bound = config.timestamp_bound;
         Self {
-            keyless: !config.cleanup.compact,
-            claims: batch.header.timestamp_type() == TimestampType::LogAppendTime,
-            stamps: config.timestamp_type == TimestampType::LogAppendTime,
+            allows_null_keys: !config.cleanup.compact,
+            batch_claims_append_time: batch.header.timestamp_type() == TimestampType::LogAppendTime,
+            topic_uses_append_time: config.timestamp_type == TimestampType::LogAppendTime,
             least: now_ms.saturating_sub(bound.before_ms),
             most: now_ms.saturating_add(bound.after_ms),
         }
@@ -47,15 +48,15 @@ impl RecordRules {
     /// The range is not checked if the record has no timestamp or the topic uses `LogAppendTime`.
     /// In those cases, a batch that the client marked as `LogAppendTime` is rejected.
     fn time_fault(&self, timestamp: i64) -> Option<RecordViolation> {
-        if self.stamps || timestamp == -1 {
-            return self.claims.then_some(RecordViolation::Claimed);
+        if self.topic_uses_append_time || timestamp == -1 {
+            return self.batch_claims_append_time.then_some(RecordViolation::Claimed);
         }
         let fits = (self.least..=self.most).contains(&timestamp);
         (!fits).then_some(RecordViolation::Time(timestamp))
     }
 
     fn fault(&self, has_key: bool, timestamp: i64) -> Option<RecordViolation> {
-        match has_key || self.keyless {
+        match has_key || self.allows_null_keys {
             false => Some(RecordViolation::Keyless),
             true => self.time_fault(timestamp),
         }
@@ -63,7 +64,7 @@ impl RecordRules {
 
     /// Builds the error for a batch with invalid records. As in Kafka, the first invalid record
     /// determines the error type.
-    fn refusal(&self, first: RecordViolation, records: Vec<i32>) -> LogError {
+    fn to_error(&self, first: RecordViolation, records: Vec<i32>) -> LogError {
         match first {
             RecordViolation::Keyless => {
                 let reason = "a compacted topic requires a key on every record".to_owned();
@@ -89,24 +90,24 @@ pub(super) fn check_records(
     config: &TopicConfig,
     now_ms: i64,
 ) -> Result<(), LogError> {
-    let terms = RecordRules::of(config, batch, now_ms);
+    let rules = RecordRules::of(config, batch, now_ms);
     let times = [valid.min_timestamp, valid.max_timestamp];
-    if terms.keyless && times.iter().all(|time| terms.time_fault(*time).is_none()) {
+    if rules.allows_null_keys && times.iter().all(|time| rules.time_fault(*time).is_none()) {
         return Ok(());
     }
 
     let mut index = 0;
     let mut first = None;
-    let mut named = Vec::new();
+    let mut invalid_indexes = Vec::new();
     let walked = batch.each_record(DECOMPRESSED_MAX, |record| {
-        if let Some(fault) = terms.fault(record.key.is_some(), record.timestamp) {
+        if let Some(fault) = rules.fault(record.key.is_some(), record.timestamp) {
             first.get_or_insert(fault);
-            if named.len() < MOST_NAMED {
-                named.push(index);
+            if invalid_indexes.len() < MAX_LISTED_RECORDS {
+                invalid_indexes.push(index);
             }
         }
         index += 1;
     });
-    walked.map_err(classify)?;
-    first.map_or(Ok(()), |first| Err(terms.refusal(first, named)))
+    walked.map_err(to_log_error)?;
+    first.map_or(Ok(()), |first| Err(rules.to_error(first, invalid_indexes)))
 }

@@ -1,4 +1,6 @@
 //! Rolling: closing the active segment and starting the next.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -32,7 +34,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(), LogError> {
         let active = self.active()?;
-        let fill = Fill {
+        let stats = ActiveSegmentStats {
             segment_end: active.segment_end(),
             base_offset: active.base_offset,
             entries: active.state().entries(),
@@ -42,9 +44,9 @@ impl Partition {
         let mut roll = config.roll;
         // Housekeeping would otherwise retry an oversized segment on a full disk ten times a second.
         if bytes > 0 {
-            roll.bytes = roll.bytes.min(self.share.space.max_segment_bytes());
+            roll.bytes = roll.bytes.min(self.disk_usage.space.max_segment_bytes());
         }
-        if fill.is_due(bytes, &roll) {
+        if stats.is_due(bytes, &roll) {
             self.roll_locked(writer)?;
         }
         Ok(())
@@ -54,7 +56,7 @@ impl Partition {
     /// segment rolls. The value is the same after a restart.
     fn jitter(&self, base_offset: i64) -> u64 {
         let mut hasher = DefaultHasher::new();
-        (self.place.name(), base_offset).hash(&mut hasher);
+        (self.partition_dir.name(), base_offset).hash(&mut hasher);
         hasher.finish()
     }
 
@@ -64,12 +66,13 @@ impl Partition {
         if base == active.base_offset {
             return Ok(());
         }
+        // Allocate what closing needs first, so that a full disk does not poison the partition.
         active.reserve(0, 0)?;
-        active.transactions.make(self.place.fs.as_ref())?;
+        active.transactions.create_if_missing(self.partition_dir.fs.as_ref())?;
         let _sync = self.sync.lock();
         self.check_usable()?;
         // Recovery relies on a segment being fully synced before the next one is created.
-        active.finish(self.place.fs.as_ref()).inspect_err(|error| {
+        active.finish(self.partition_dir.fs.as_ref()).inspect_err(|error| {
             self.poison(error);
         })?;
         self.begin_segment(writer, base)
@@ -80,7 +83,7 @@ impl Partition {
     fn begin_segment(&self, writer: &mut Writer, base: i64) -> Result<(), LogError> {
         let segment = self.make_segment(&writer.producers, base).inspect_err(|_| {
             // A leftover segment would overlap later appends to the current one.
-            if let Err(error) = self.place.remove_segment(base) {
+            if let Err(error) = self.partition_dir.remove_segment(base) {
                 self.poison(&error);
             }
         })?;
@@ -100,24 +103,25 @@ impl Partition {
         producers: &ProducerStateManager,
         base: i64,
     ) -> Result<Segment, LogError> {
-        self.place.put_snapshot(producers, base)?;
-        let segment = Segment::create(self.place.fs.as_ref(), &self.place.dir, base)?;
-        site!("segment_made.folder", self.place.sync_dir())?;
+        self.partition_dir.put_snapshot(producers, base)?;
+        let segment =
+            Segment::create(self.partition_dir.fs.as_ref(), &self.partition_dir.dir, base)?;
+        site!("segment_made.folder", self.partition_dir.sync_dir())?;
         Ok(segment)
     }
 
     /// Writes the producer snapshot for a clean shutdown. Returns the log end offset.
     pub(crate) fn write_snapshot(&self, producers: &ProducerStateManager) -> Result<i64, LogError> {
         let log_end = self.positions().log_end.offset;
-        self.place.put_snapshot(producers, log_end)?;
-        site!("closed.folder", self.place.sync_dir())?;
+        self.partition_dir.put_snapshot(producers, log_end)?;
+        site!("closed.folder", self.partition_dir.sync_dir())?;
         Ok(log_end)
     }
 }
 
 /// The size and age of the active segment, for the roll decision.
 #[derive(Clone, Copy, Debug)]
-struct Fill {
+struct ActiveSegmentStats {
     segment_end: SegmentEnd,
     base_offset: i64,
     /// Entry counts of the offset index and the time index.
@@ -127,7 +131,7 @@ struct Fill {
     jitter: u64,
 }
 
-impl Fill {
+impl ActiveSegmentStats {
     /// Returns true if the segment must roll before `bytes` more bytes are appended.
     fn is_due(&self, bytes: u64, roll: &Roll) -> bool {
         // Indexes store 31-bit offsets relative to the base. Rolling at half that range leaves
@@ -162,43 +166,43 @@ mod tests {
 
     const ROLL: Roll = Roll { bytes: 1000, ms: 60, jitter_ms: 0, index_bytes: 24 };
 
-    fn fill(size: u64, age_ms: Option<i64>) -> Fill {
+    fn stats(size: u64, age_ms: Option<i64>) -> ActiveSegmentStats {
         let segment_end = SegmentEnd { size, ..SegmentEnd::new(0) };
-        Fill { segment_end, base_offset: 0, entries: (0, 0), age_ms, jitter: 7 }
+        ActiveSegmentStats { segment_end, base_offset: 0, entries: (0, 0), age_ms, jitter: 7 }
     }
 
     #[test]
     fn segment_rolls_by_size_and_by_age() {
-        assert!(!fill(900, Some(59)).is_due(100, &ROLL));
-        assert!(fill(901, Some(0)).is_due(100, &ROLL));
-        assert!(fill(1, Some(60)).is_due(1, &ROLL));
-        assert!(!fill(0, None).is_due(5000, &ROLL), "an empty one takes any batch");
+        assert!(!stats(900, Some(59)).is_due(100, &ROLL));
+        assert!(stats(901, Some(0)).is_due(100, &ROLL));
+        assert!(stats(1, Some(60)).is_due(1, &ROLL));
+        assert!(!stats(0, None).is_due(5000, &ROLL), "an empty one takes any batch");
     }
 
     #[test]
     fn segment_rolls_when_an_index_is_full() {
-        let with = |entries| Fill { entries, ..fill(1, Some(0)) };
+        let with = |entries| ActiveSegmentStats { entries, ..stats(1, Some(0)) };
         assert!(!with((2, 0)).is_due(1, &ROLL));
         assert!(with((3, 0)).is_due(1, &ROLL), "three offsets of 8 bytes");
         assert!(with((0, 1)).is_due(1, &ROLL), "two times of 12 bytes, one of them for the end");
-        assert!(!Fill { entries: (3, 1), ..fill(0, None) }.is_due(1, &ROLL));
+        assert!(!ActiveSegmentStats { entries: (3, 1), ..stats(0, None) }.is_due(1, &ROLL));
     }
 
     #[test]
     fn segment_rolls_before_relative_offsets_overflow() {
-        let mut fill = fill(1, Some(0));
-        fill.segment_end.next_offset = i64::from(i32::MAX / 2);
-        assert!(!fill.is_due(1, &ROLL));
-        fill.segment_end.next_offset += 1;
-        assert!(fill.is_due(1, &ROLL));
+        let mut stats = stats(1, Some(0));
+        stats.segment_end.next_offset = i64::from(i32::MAX / 2);
+        assert!(!stats.is_due(1, &ROLL));
+        stats.segment_end.next_offset += 1;
+        assert!(stats.is_due(1, &ROLL));
     }
 
     #[test]
     fn jitter_rolls_a_segment_early_by_less_than_its_limit() {
         let roll = Roll { jitter_ms: 10, ..ROLL };
-        assert!(!fill(1, Some(52)).is_due(1, &roll));
-        assert!(fill(1, Some(53)).is_due(1, &roll), "7 of 10 before 60");
+        assert!(!stats(1, Some(52)).is_due(1, &roll));
+        assert!(stats(1, Some(53)).is_due(1, &roll), "7 of 10 before 60");
         let wide = Roll { jitter_ms: i64::MAX, ..ROLL };
-        assert!(fill(1, Some(53)).is_due(1, &wide), "no more than the time itself");
+        assert!(stats(1, Some(53)).is_due(1, &wide), "no more than the time itself");
     }
 }

@@ -1,5 +1,7 @@
 //! Truncation of a partition's files, and the marker that preserves a pending truncation across a
 //! process crash.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use super::checkpoint::PartitionDir;
 use crate::LogError;
@@ -26,14 +28,14 @@ impl PartitionDir {
     pub(crate) fn remove_segment(&self, base: i64) -> Result<(), LogError> {
         for kind in KINDS {
             let path = file_name::path(&self.dir, base, kind);
-            atomic_file::remove_if_there(self.fs.as_ref(), &path)?;
+            atomic_file::remove_if_exists(self.fs.as_ref(), &path)?;
         }
         site!("removed.folder", self.sync_dir())
     }
 
     /// Removes everything after `at`. `bases` lists the segments' base offsets in ascending order.
-    pub(crate) fn cut(&self, bases: &[i64], at: LogPosition) -> Result<(), LogError> {
-        self.forget_recovery_point()?;
+    pub(crate) fn truncate_to(&self, bases: &[i64], at: LogPosition) -> Result<(), LogError> {
+        self.remove_recovery_point()?;
         // Sync first, so that a power loss cannot restore the recovery point or a previously
         // removed segment after the truncation.
         site!("cut.folder", self.sync_dir())?;
@@ -52,7 +54,11 @@ impl PartitionDir {
     /// After a failed fsync, the page cache still serves the unwritten data, even to a new process.
     /// Another fsync would succeed without writing it. The marker needs no sync, because a power
     /// loss also clears the page cache.
-    pub(super) fn note_cut(&self, at: LogPosition, epoch: i32) -> Result<(), LogError> {
+    pub(super) fn record_pending_truncation(
+        &self,
+        at: LogPosition,
+        epoch: i32,
+    ) -> Result<(), LogError> {
         let path = self.dir.join(name(at, epoch));
         self.fs.open(&path, OpenMode::Create).map_err(LogError::io("create", &path))?;
         Ok(())
@@ -60,21 +66,22 @@ impl PartitionDir {
 
     /// Returns the position of the pending truncation that was recorded in leader epoch `epoch`, if
     /// any. Truncations of earlier epochs are already complete.
-    pub(crate) fn noted_cut(&self, epoch: i32) -> Result<Option<LogPosition>, LogError> {
-        let notes = self.notes()?;
-        let noted = notes.iter().filter_map(|name| parse(name)).filter(|note| note.0 == epoch);
+    pub(crate) fn pending_truncation(&self, epoch: i32) -> Result<Option<LogPosition>, LogError> {
+        let marker_names = self.marker_names()?;
+        let noted =
+            marker_names.iter().filter_map(|name| parse(name)).filter(|marker| marker.0 == epoch);
         Ok(noted.map(|(_, mark)| mark).min_by_key(|mark| mark.offset))
     }
 
     /// Removes the truncation markers. The removal is durable after the folder is synced.
-    pub(crate) fn forget_cut(&self) -> Result<(), LogError> {
-        for note in self.notes()? {
-            atomic_file::remove_if_there(self.fs.as_ref(), &self.dir.join(note))?;
+    pub(crate) fn remove_truncation_markers(&self) -> Result<(), LogError> {
+        for marker in self.marker_names()? {
+            atomic_file::remove_if_exists(self.fs.as_ref(), &self.dir.join(marker))?;
         }
         Ok(())
     }
 
-    fn notes(&self) -> Result<Vec<String>, LogError> {
+    fn marker_names(&self) -> Result<Vec<String>, LogError> {
         let entries = self.fs.list(&self.dir).map_err(LogError::io("list", &self.dir))?;
         let names = entries.into_iter().map(|entry| entry.name);
         Ok(names.filter(|name| name.starts_with(TRUNCATION_MARKER)).collect())
@@ -96,7 +103,7 @@ fn parse(name: &str) -> Option<(i32, LogPosition)> {
 
 impl LogPosition {
     /// Returns true if at least one batch of the segment precedes this position.
-    pub(super) fn is_inside(&self) -> bool {
+    pub(super) fn has_preceding_batch(&self) -> bool {
         self.position > 0
     }
 }

@@ -15,7 +15,7 @@ pub(crate) fn advance(sequence: i32, count: i32) -> i32 {
 }
 
 /// Subtracts `count` from a sequence number, with wraparound.
-pub(super) fn go_back(sequence: i32, count: i32) -> i32 {
+pub(super) fn subtract(sequence: i32, count: i32) -> i32 {
     if sequence == NO_SEQUENCE { NO_SEQUENCE } else { sequence.wrapping_sub(count) & i32::MAX }
 }
 
@@ -27,7 +27,7 @@ mod tests {
     fn sequence_numbers_wrap_around() {
         assert_eq!((after(i32::MAX), after(NO_SEQUENCE)), (0, 0));
         assert_eq!((advance(i32::MAX, 1), advance(i32::MAX - 1, 3)), (0, 1));
-        assert_eq!(go_back(0, 1), i32::MAX);
-        assert_eq!((advance(NO_SEQUENCE, 4), go_back(NO_SEQUENCE, 4)), (NO_SEQUENCE, NO_SEQUENCE));
+        assert_eq!(subtract(0, 1), i32::MAX);
+        assert_eq!((advance(NO_SEQUENCE, 4), subtract(NO_SEQUENCE, 4)), (NO_SEQUENCE, NO_SEQUENCE));
     }
 }

@@ -12,23 +12,25 @@ use super::state::ProducerSnapshotEntry;
 use super::state_manager::ProducerStateManager;
 
 const VERSION: i16 = 1;
+/// Size of the version and the CRC.
 const HEADER: usize = 2 + 4;
+/// Size of an entry. The terms are its fields, in the order in which `encode` writes them.
 const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
 /// Encodes the producer state as a snapshot.
 pub(crate) fn encode(producers: &ProducerStateManager) -> Vec<u8> {
-    let all = producers.kept();
+    let all = producers.snapshot_entries();
     let mut body = Vec::with_capacity(4 + all.len() * ENTRY);
     body.put_u32(u32::try_from(all.len()).unwrap_or(u32::MAX));
-    for kept in all {
-        body.put_i64(kept.producer_id);
-        body.put_i16(kept.epoch);
-        body.put_i32(kept.last_sequence);
-        body.put_i64(kept.last_offset);
-        body.put_i32(kept.offset_delta);
-        body.put_i64(kept.seen_ms);
-        body.put_i32(kept.coordinator_epoch);
-        body.put_i64(kept.open.unwrap_or(-1));
+    for entry in all {
+        body.put_i64(entry.producer_id);
+        body.put_i16(entry.epoch);
+        body.put_i32(entry.last_sequence);
+        body.put_i64(entry.last_offset);
+        body.put_i32(entry.offset_delta);
+        body.put_i64(entry.seen_ms);
+        body.put_i32(entry.coordinator_epoch);
+        body.put_i64(entry.open.unwrap_or(-1));
     }
 
     let mut out = Vec::with_capacity(HEADER + body.len());
@@ -93,7 +95,7 @@ mod tests {
             producer_id: 1,
             last_sequence: -1,
             last_offset: -1,
-            ..producers.kept()[0]
+            ..producers.snapshot_entries()[0]
         };
         producers.restore(&ProducerSnapshotEntry { offset_delta: 0, ..nothing });
         producers
@@ -102,9 +104,12 @@ mod tests {
     #[test]
     fn snapshot_round_trips() {
         let bytes = encode(&producers());
-        assert_eq!(decode(&bytes).unwrap().kept(), producers().kept());
+        assert_eq!(decode(&bytes).unwrap().snapshot_entries(), producers().snapshot_entries());
         assert_eq!(decode(&bytes).unwrap().open().map(|open| open.0).collect::<Vec<_>>(), [4]);
-        assert_eq!(decode(&encode(&ProducerStateManager::default())).unwrap().kept(), []);
+        assert_eq!(
+            decode(&encode(&ProducerStateManager::default())).unwrap().snapshot_entries(),
+            []
+        );
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use highwater_protocol::records::BatchHeader;
 
 use super::end_marker::EndMarker;
-use super::sequence::{advance, after, go_back};
+use super::sequence::{advance, after, subtract};
 use crate::LogError;
 
 /// The origin of an append, which determines how it is validated.
@@ -27,14 +27,16 @@ pub enum Origin {
 
 /// Number of batches remembered per producer, which is the most that a client may have in flight
 /// (KIP-98).
-const REMEMBERED: usize = 5;
+const MAX_TRACKED_BATCHES: usize = 5;
 
 /// The fields of a batch header that affect producer state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Sequenced {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
+    /// The sequence number of the first record.
     pub(crate) first: i32,
+    /// The sequence number of the last record.
     pub(crate) last: i32,
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
@@ -88,6 +90,7 @@ pub(crate) struct ProducerSnapshotEntry {
     pub(crate) open: Option<i64>,
 }
 
+/// The state of one producer id in a partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Producer {
     pub(crate) epoch: i16,
@@ -125,28 +128,28 @@ impl Producer {
         }
     }
 
-    pub(crate) fn restored(kept: &ProducerSnapshotEntry) -> Self {
-        let mut producer = Self::new(kept.epoch, kept.seen_ms);
-        producer.last_timestamp = kept.seen_ms;
-        producer.coordinator_epoch = kept.coordinator_epoch;
-        producer.open = kept.open;
-        if kept.last_offset >= 0 {
+    pub(crate) fn restored(entry: &ProducerSnapshotEntry) -> Self {
+        let mut producer = Self::new(entry.epoch, entry.seen_ms);
+        producer.last_timestamp = entry.seen_ms;
+        producer.coordinator_epoch = entry.coordinator_epoch;
+        producer.open = entry.open;
+        if entry.last_offset >= 0 {
             producer.restored = true;
             producer.batches.push_back(Sequenced {
-                producer_id: kept.producer_id,
-                epoch: kept.epoch,
-                first: go_back(kept.last_sequence, kept.offset_delta),
-                last: kept.last_sequence,
-                base_offset: kept.last_offset.saturating_sub(i64::from(kept.offset_delta)),
-                last_offset: kept.last_offset,
+                producer_id: entry.producer_id,
+                epoch: entry.epoch,
+                first: subtract(entry.last_sequence, entry.offset_delta),
+                last: entry.last_sequence,
+                base_offset: entry.last_offset.saturating_sub(i64::from(entry.offset_delta)),
+                last_offset: entry.last_offset,
                 timestamp: -1,
-                is_transactional: kept.open.is_some(),
+                is_transactional: entry.open.is_some(),
             });
         }
         producer
     }
 
-    pub(crate) fn kept(&self, producer_id: i64) -> ProducerSnapshotEntry {
+    pub(crate) fn to_snapshot_entry(&self, producer_id: i64) -> ProducerSnapshotEntry {
         let newest = self.batches.back();
         let delta = newest.map_or(0, |batch| batch.last_offset - batch.base_offset);
         ProducerSnapshotEntry {
@@ -235,8 +238,8 @@ impl Producer {
 
     /// Records an appended batch. Returns true if it starts a transaction.
     pub(crate) fn record(&mut self, batch: Sequenced, now_ms: i64) -> bool {
-        self.move_to(batch.epoch);
-        if self.batches.len() == REMEMBERED {
+        self.set_epoch(batch.epoch);
+        if self.batches.len() == MAX_TRACKED_BATCHES {
             self.batches.pop_front();
             self.restored = false;
         }
@@ -252,7 +255,7 @@ impl Producer {
 
     /// Updates the producer's state after a commit or abort marker was appended.
     pub(crate) fn end(&mut self, marker: &EndMarker, offset: i64, timestamp: i64, now_ms: i64) {
-        self.move_to(marker.producer_epoch);
+        self.set_epoch(marker.producer_epoch);
         self.coordinator_epoch = marker.coordinator_epoch;
         self.open = None;
         self.marker = Some(offset);
@@ -260,7 +263,7 @@ impl Producer {
         self.last_timestamp = timestamp;
     }
 
-    fn move_to(&mut self, epoch: i16) {
+    fn set_epoch(&mut self, epoch: i16) {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batches.clear();

@@ -117,10 +117,10 @@ impl ProducerStateManager {
         let producer_id = marker.producer_id;
         let first_offset = self.by_id.get(&producer_id)?.open?;
         // The oldest remaining open transaction determines the new last stable offset.
-        let others = self.open.iter().find(|(_, whose)| **whose != producer_id);
+        let oldest_other = self.open.iter().find(|(_, owner)| **owner != producer_id);
         let entry = Entry {
             aborted: Aborted { producer_id, first_offset, last_offset: offset },
-            last_stable_offset: others.map_or(offset + 1, |(first, _)| *first),
+            last_stable_offset: oldest_other.map_or(offset + 1, |(first, _)| *first),
         };
         Some(EndedTransaction { kind: marker.kind, entry })
     }
@@ -139,37 +139,39 @@ impl ProducerStateManager {
     /// Returns a producer's state, creating it if necessary.
     fn entry(&mut self, producer_id: i64, epoch: i16, now_ms: i64) -> &mut Producer {
         if self.by_id.len() >= MAX_TRACKED_PRODUCERS && !self.by_id.contains_key(&producer_id) {
-            self.forget_some();
+            self.evict_idle_producers();
         }
         self.by_id.entry(producer_id).or_insert_with(|| Producer::new(epoch, now_ms))
     }
 
     /// Evicts the producers that have been idle longest, except those with an open transaction.
-    fn forget_some(&mut self) {
-        let at_rest = self.by_id.values().filter(|producer| producer.open.is_none());
-        let mut seen: Vec<i64> = at_rest.map(|producer| producer.seen_ms).collect();
-        let mut going = EVICTION_BATCH.min(seen.len());
-        let Some(last) = going.checked_sub(1) else { return };
-        let (_, silent_since, _) = seen.select_nth_unstable(last);
-        let silent_since = *silent_since;
+    fn evict_idle_producers(&mut self) {
+        let evictable = self.by_id.values().filter(|producer| producer.open.is_none());
+        let mut seen: Vec<i64> = evictable.map(|producer| producer.seen_ms).collect();
+        let mut to_evict = EVICTION_BATCH.min(seen.len());
+        // Find the last-seen time up to which producers are evicted.
+        let Some(last) = to_evict.checked_sub(1) else { return };
+        let (_, cutoff_ms, _) = seen.select_nth_unstable(last);
+        let cutoff_ms = *cutoff_ms;
         tracing::warn!(
             most = MAX_TRACKED_PRODUCERS,
-            forgotten = going,
+            forgotten = to_evict,
             "a partition reached its limit of tracked producers; evicting the producers that were idle longest"
         );
         self.by_id.retain(|_, producer| {
-            let goes = going > 0 && producer.open.is_none() && producer.seen_ms <= silent_since;
-            going -= usize::from(goes);
-            !goes
+            let is_evicted =
+                to_evict > 0 && producer.open.is_none() && producer.seen_ms <= cutoff_ms;
+            to_evict -= usize::from(is_evicted);
+            !is_evicted
         });
     }
 
     /// Restores a producer from its snapshot entry.
-    pub(crate) fn restore(&mut self, kept: &ProducerSnapshotEntry) {
-        if let Some(first) = kept.open {
-            self.open.insert(first, kept.producer_id);
+    pub(crate) fn restore(&mut self, entry: &ProducerSnapshotEntry) {
+        if let Some(first) = entry.open {
+            self.open.insert(first, entry.producer_id);
         }
-        self.by_id.insert(kept.producer_id, Producer::restored(kept));
+        self.by_id.insert(entry.producer_id, Producer::restored(entry));
     }
 
     /// Expires producers that have been idle for `after_ms`, except those with an open transaction.
@@ -197,9 +199,10 @@ impl ProducerStateManager {
     }
 
     /// Returns the snapshot entries, sorted by producer id.
-    pub(crate) fn kept(&self) -> Vec<ProducerSnapshotEntry> {
-        let mut all: Vec<_> = self.by_id.iter().map(|(id, producer)| producer.kept(*id)).collect();
-        all.sort_unstable_by_key(|kept| kept.producer_id);
+    pub(crate) fn snapshot_entries(&self) -> Vec<ProducerSnapshotEntry> {
+        let mut all: Vec<_> =
+            self.by_id.iter().map(|(id, producer)| producer.to_snapshot_entry(*id)).collect();
+        all.sort_unstable_by_key(|entry| entry.producer_id);
         all
     }
 
@@ -287,7 +290,7 @@ mod tests {
     #[test]
     fn duplicate_from_before_a_snapshot_is_detected_without_offsets() {
         let mut producers = ProducerStateManager::default();
-        producers.restore(&after_batches(&[batch(0, 10, 5, 100)]).kept()[0]);
+        producers.restore(&after_batches(&[batch(0, 10, 5, 100)]).snapshot_entries()[0]);
         let unknown =
             DuplicateCheck::Duplicate { base_offset: -1, last_offset: 104, timestamp: -1 };
         assert_eq!(check(&producers, &batch(0, 5, 5, 0)).unwrap(), unknown);
@@ -405,7 +408,7 @@ mod tests {
             producers.check(&old, Origin::Coordinator),
             Err(LogError::InvalidProducerEpoch { .. })
         ));
-        producers.restore(&producers.kept()[0].clone());
+        producers.restore(&producers.snapshot_entries()[0].clone());
         assert_eq!(producers.states()[0].last_sequence, -1);
         assert_eq!(producers.check(&unnumbered, Origin::Coordinator).unwrap(), DuplicateCheck::New);
     }
@@ -427,9 +430,10 @@ mod tests {
         producers.record(batch(0, 0, 1, 0), now);
         producers.record(part(8, 0, 1), now);
         producers.expire(now + DAY_MS - 1, DAY_MS);
-        assert_eq!(producers.kept().len(), 2);
+        assert_eq!(producers.snapshot_entries().len(), 2);
         producers.expire(now + DAY_MS, DAY_MS);
-        let left: Vec<_> = producers.kept().iter().map(|kept| kept.producer_id).collect();
+        let left: Vec<_> =
+            producers.snapshot_entries().iter().map(|kept| kept.producer_id).collect();
         assert_eq!(left, [8], "one whose transaction is open is never forgotten");
     }
 
@@ -443,11 +447,12 @@ mod tests {
             producers.record(plain(id), id);
         }
 
-        assert_eq!(producers.kept().len(), MAX_TRACKED_PRODUCERS);
+        assert_eq!(producers.snapshot_entries().len(), MAX_TRACKED_PRODUCERS);
         producers.record(plain(5), most);
-        assert_eq!(producers.kept().len(), MAX_TRACKED_PRODUCERS, "it is known");
+        assert_eq!(producers.snapshot_entries().len(), MAX_TRACKED_PRODUCERS, "it is known");
         producers.record(plain(most), most);
-        let kept: Vec<i64> = producers.kept().iter().map(|kept| kept.producer_id).collect();
+        let kept: Vec<i64> =
+            producers.snapshot_entries().iter().map(|kept| kept.producer_id).collect();
         assert_eq!(kept.len(), MAX_TRACKED_PRODUCERS - EVICTION_BATCH + 1);
         let forgotten = i64::try_from(EVICTION_BATCH).unwrap();
         // Producer 0 has an open transaction, and producer 5 wrote again recently.

@@ -42,16 +42,16 @@ impl UnstableTransactions {
     }
 
     pub(crate) fn end(&mut self, first_offset: i64, marker: i64) {
-        if let Some(held) = self.0.get_mut(&first_offset) {
-            held.ended_at = Some(marker);
+        if let Some(entry) = self.0.get_mut(&first_offset) {
+            entry.ended_at = Some(marker);
         }
     }
 
-    /// Stops tracking the oldest transactions whose end marker is below the high watermark `shown`.
+    /// Stops tracking the oldest transactions whose end marker is below the high watermark `high_watermark`.
     /// Returns the start position of the oldest transaction that remains.
-    pub(crate) fn settle(&mut self, shown: i64) -> Option<LogPosition> {
+    pub(crate) fn release_visible(&mut self, high_watermark: i64) -> Option<LogPosition> {
         while let Some(first) = self.0.first_entry() {
-            if first.get().ended_at.is_none_or(|marker| marker >= shown) {
+            if first.get().ended_at.is_none_or(|marker| marker >= high_watermark) {
                 return Some(first.get().first);
             }
             first.remove();
@@ -61,7 +61,7 @@ impl UnstableTransactions {
 
     /// Returns the oldest transaction that has no marker yet.
     pub(crate) fn oldest_open(&self) -> Option<OpenTransaction> {
-        self.0.values().find(|held| held.ended_at.is_none()).map(|held| held.transaction)
+        self.0.values().find(|entry| entry.ended_at.is_none()).map(|entry| entry.transaction)
     }
 }
 
@@ -82,11 +82,15 @@ mod tests {
         begin(&mut unstable, 2, 12);
         assert_eq!(unstable.oldest_open().unwrap().producer_id, 1);
         unstable.end(10, 15);
-        assert_eq!(unstable.settle(15), Some(LogPosition::start(10)), "its marker is not shown");
+        assert_eq!(
+            unstable.release_visible(15),
+            Some(LogPosition::start(10)),
+            "its marker is not shown"
+        );
         assert_eq!(unstable.oldest_open().unwrap().producer_id, 2);
-        assert_eq!(unstable.settle(16), Some(LogPosition::start(12)));
+        assert_eq!(unstable.release_visible(16), Some(LogPosition::start(12)));
         unstable.end(12, 16);
-        assert_eq!((unstable.settle(17), unstable.oldest_open()), (None, None));
+        assert_eq!((unstable.release_visible(17), unstable.oldest_open()), (None, None));
     }
 
     #[test]
@@ -95,8 +99,8 @@ mod tests {
         begin(&mut unstable, 1, 10);
         begin(&mut unstable, 2, 12);
         unstable.end(12, 13);
-        assert_eq!(unstable.settle(14), Some(LogPosition::start(10)));
+        assert_eq!(unstable.release_visible(14), Some(LogPosition::start(10)));
         unstable.end(10, 14);
-        assert_eq!(unstable.settle(15), None);
+        assert_eq!(unstable.release_visible(15), None);
     }
 }

@@ -15,7 +15,7 @@ const MAX_PENDING_PRODUCERS: usize = 1_000;
 
 /// The lowest sequence number among one producer's batches that await transaction verification.
 #[derive(Clone, Copy, Debug)]
-struct Lowest {
+struct PendingSequence {
     epoch: i16,
     sequence: i32,
     since_ms: i64,
@@ -23,7 +23,7 @@ struct Lowest {
 
 /// The lowest sequence number that each producer has sent since its last appended batch or marker.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct PendingVerifications(HashMap<i64, Lowest>);
+pub(crate) struct PendingVerifications(HashMap<i64, PendingSequence>);
 
 impl PendingVerifications {
     /// Records that a producer's batch awaits transaction verification. A newer producer epoch
@@ -32,7 +32,7 @@ impl PendingVerifications {
         if self.0.len() >= MAX_PENDING_PRODUCERS && !self.0.contains_key(&producer_id) {
             self.0.clear();
         }
-        let entry = Lowest { epoch, sequence, since_ms: now_ms };
+        let entry = PendingSequence { epoch, sequence, since_ms: now_ms };
         let known = self.0.entry(producer_id).or_insert(entry);
         if epoch > known.epoch {
             (known.epoch, known.sequence) = (epoch, sequence);
@@ -46,7 +46,7 @@ impl PendingVerifications {
     pub(crate) fn check(&self, batch: &Sequenced) -> Result<(), LogError> {
         let Sequenced { producer_id, first: found, .. } = *batch;
         match self.0.get(&producer_id) {
-            Some(Lowest { sequence: expected, .. }) if found > *expected => {
+            Some(PendingSequence { sequence: expected, .. }) if found > *expected => {
                 Err(LogError::OutOfOrderSequence { producer_id, expected: *expected, found })
             }
             _ => Ok(()),

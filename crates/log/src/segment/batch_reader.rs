@@ -6,7 +6,7 @@ use crate::LogError;
 use crate::segment::Segment;
 
 /// Bytes read at a time, unless a batch is larger.
-const PIECE: u64 = 1 << 20;
+const READ_BYTES: u64 = 1 << 20;
 
 /// A buffered reader of a segment's batches.
 #[derive(Debug)]
@@ -14,14 +14,14 @@ pub(crate) struct BatchReader<'a> {
     segment: &'a Segment,
     position: u64,
     end: u64,
-    piece: Batches,
+    buffered: Batches,
 }
 
 impl<'a> BatchReader<'a> {
     /// Creates a reader at `position`, which must be the start of a batch.
     pub(crate) fn new(segment: &'a Segment, position: u64) -> Self {
-        let piece = batches(bytes::Bytes::new());
-        Self { segment, position, end: segment.segment_end().size, piece }
+        let buffered = batches(bytes::Bytes::new());
+        Self { segment, position, end: segment.segment_end().size, buffered }
     }
 
     /// Returns the next batch, or `None` at the end.
@@ -30,7 +30,7 @@ impl<'a> BatchReader<'a> {
     /// [`LogError::Damaged`] for a truncated batch or a wrong checksum, or an I/O error.
     pub(crate) fn next(&mut self) -> Result<Option<Batch>, LogError> {
         let damaged = |position, error: String| self.segment.damaged(position, error);
-        if let Some(batch) = self.piece.next() {
+        if let Some(batch) = self.buffered.next() {
             let batch = batch.map_err(|error| damaged(self.position, error.to_string()))?;
             batch.verify_crc().map_err(|error| damaged(self.position, error.to_string()))?;
             self.position += batch.bytes.len() as u64;
@@ -42,14 +42,15 @@ impl<'a> BatchReader<'a> {
             return Ok(None);
         }
 
-        let one = self.segment.header_at(self.position)?.size() as u64;
-        if one > left {
+        let batch_size = self.segment.header_at(self.position)?.size() as u64;
+        if batch_size > left {
             return Err(damaged(
                 self.position,
-                format!("a batch declares {one} bytes, but only {left} remain"),
+                format!("a batch declares {batch_size} bytes, but only {left} remain"),
             ));
         }
-        self.piece = batches(self.segment.read(self.position, one.max(PIECE.min(left)))?);
+        self.buffered =
+            batches(self.segment.read(self.position, batch_size.max(READ_BYTES.min(left)))?);
         self.next()
     }
 }

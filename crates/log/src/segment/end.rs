@@ -60,7 +60,7 @@ impl SegmentEnd {
 
     /// Updates the segment's size, next offset and maximum timestamp for an appended batch. Returns
     /// index entries for the batch if more than `interval` bytes precede it since the last entry.
-    pub(crate) fn take(&mut self, header: &BatchHeader, interval: u64) -> Option<IndexPoint> {
+    pub(crate) fn advance(&mut self, header: &BatchHeader, interval: u64) -> Option<IndexPoint> {
         let position = self.size;
         let last_offset = header.last_offset();
         // On a tie, keep the first batch that reached the timestamp.

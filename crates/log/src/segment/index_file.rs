@@ -2,6 +2,8 @@
 //!
 //! No file is memory-mapped (rule L2). A lookup is a binary search with small reads, which the page
 //! cache serves.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,11 +13,11 @@ use crate::LogError;
 use crate::disk::fs::{File, FileSystem, OpenMode};
 
 /// Preallocation step of an index, in bytes.
-const AHEAD: u64 = 4096;
+const PREALLOCATION_BYTES: u64 = 4096;
 
 /// A binary search reads all remaining index entries into memory once at most this many are left.
 /// Reading a whole page costs no more than reading one entry.
-const NEAR: u64 = 256;
+const IN_MEMORY_SEARCH_ENTRIES: u64 = 256;
 
 /// A file of entries of `N` bytes. One thread appends, any may read.
 #[derive(Debug)]
@@ -87,7 +89,7 @@ impl<const N: usize> IndexFile<N> {
     ) -> Result<u64, LogError> {
         let mut low = 0;
         let mut high = self.count();
-        while high - low > NEAR {
+        while high - low > IN_MEMORY_SEARCH_ENTRIES {
             let middle = low + (high - low) / 2;
             if before(&self.get(middle)?) {
                 low = middle + 1;
@@ -113,7 +115,7 @@ impl<const N: usize> IndexFile<N> {
         let end = (self.count() + entries) * N as u64;
         let allocated = self.allocated.load(Ordering::Relaxed);
         if end > allocated {
-            let more = (end - allocated).max(AHEAD);
+            let more = (end - allocated).max(PREALLOCATION_BYTES);
             self.file.allocate(allocated, more).map_err(LogError::io("extend", &self.path))?;
             self.allocated.store(allocated + more, Ordering::Relaxed);
         }

@@ -1,4 +1,6 @@
 //! A segment: one file of record batches and its indexes. Uses only `disk`.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 pub(crate) mod batch_reader;
 pub(crate) mod end;
@@ -17,7 +19,7 @@ use highwater_protocol::records::{Batch, BatchHeader, HEADER_SIZE};
 use parking_lot::Mutex;
 
 use crate::LogError;
-use crate::disk::atomic_file::{self, with_ending};
+use crate::disk::atomic_file::{self, with_suffix};
 use crate::disk::file_name::{self, CLEANED, FileKind};
 use crate::disk::fs::{File, FileSystem, OpenMode};
 use end::SegmentEnd;
@@ -27,9 +29,9 @@ use time_index::{MaxTimestampEntry, TimeIndex};
 use transaction_index::{Entry, TransactionIndex};
 
 /// Minimum number of bytes to preallocate for a segment file at a time. Larger segments preallocate
-/// more, up to `MOST_AHEAD`.
-const LEAST_AHEAD: u64 = 64 * 1024;
-const MOST_AHEAD: u64 = 16 * 1024 * 1024;
+/// more, up to `MAX_PREALLOCATION`.
+const MIN_PREALLOCATION: u64 = 64 * 1024;
+const MAX_PREALLOCATION: u64 = 16 * 1024 * 1024;
 
 /// A record batch that has its offsets assigned and is ready to be written to a segment.
 #[derive(Clone, Debug)]
@@ -40,7 +42,7 @@ pub(crate) struct Stamped {
 
 /// A segment's end and index sizes, saved so that a failed append can be rolled back.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct State {
+pub(crate) struct SegmentRollbackPoint {
     pub(crate) segment_end: SegmentEnd,
     offsets: u64,
     times: u64,
@@ -61,7 +63,7 @@ pub(crate) struct Segment {
     allocated: AtomicU64,
 }
 
-impl State {
+impl SegmentRollbackPoint {
     /// Returns the entry counts of the offset index and the time index.
     pub(crate) fn entries(&self) -> (u64, u64) {
         (self.offsets, self.times)
@@ -80,7 +82,7 @@ impl Segment {
             atomic_file::put(fs, &file_name::path(dir, base_offset, kind), &[])?;
         }
         let aborted = file_name::path(dir, base_offset, FileKind::TransactionIndex);
-        atomic_file::remove_if_there(fs, &aborted)?;
+        atomic_file::remove_if_exists(fs, &aborted)?;
         Self::indexed(fs, dir, base_offset, SegmentEnd::new(base_offset))?
             .ok_or_else(|| not_empty(dir))
     }
@@ -92,13 +94,13 @@ impl Segment {
         dir: &Path,
         base_offset: i64,
     ) -> Result<Self, LogError> {
-        let path = |kind| with_ending(&file_name::path(dir, base_offset, kind), CLEANED);
+        let path = |kind| with_suffix(&file_name::path(dir, base_offset, kind), CLEANED);
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log] {
             let path = path(kind);
             fs.open(&path, OpenMode::Create).map_err(LogError::io("create", &path))?;
         }
-        atomic_file::remove_if_there(fs, &path(FileKind::TransactionIndex))?;
-        let made = Self::named(fs, path, base_offset, SegmentEnd::new(base_offset))?;
+        atomic_file::remove_if_exists(fs, &path(FileKind::TransactionIndex))?;
+        let made = Self::open_files(fs, path, base_offset, SegmentEnd::new(base_offset))?;
         made.ok_or_else(|| not_empty(dir))
     }
 
@@ -110,10 +112,15 @@ impl Segment {
         base_offset: i64,
         segment_end: SegmentEnd,
     ) -> Result<Option<Self>, LogError> {
-        Self::named(fs, |kind| file_name::path(dir, base_offset, kind), base_offset, segment_end)
+        Self::open_files(
+            fs,
+            |kind| file_name::path(dir, base_offset, kind),
+            base_offset,
+            segment_end,
+        )
     }
 
-    fn named(
+    fn open_files(
         fs: &dyn FileSystem,
         path: impl Fn(FileKind) -> PathBuf,
         base_offset: i64,
@@ -152,7 +159,7 @@ impl Segment {
         *self.segment_end.lock()
     }
 
-    pub(crate) fn set_tip(&self, segment_end: SegmentEnd) {
+    pub(crate) fn set_end(&self, segment_end: SegmentEnd) {
         *self.segment_end.lock() = segment_end;
     }
 
@@ -174,9 +181,9 @@ impl Segment {
             extended.map(|()| more).map_err(LogError::io("extend", &self.path))
         };
         let needed = size + bytes - allocated;
-        let more = match extend(needed.max(size.clamp(LEAST_AHEAD, MOST_AHEAD))) {
+        let more = match extend(needed.max(size.clamp(MIN_PREALLOCATION, MAX_PREALLOCATION))) {
             // The append may fit even if the full preallocation step does not.
-            Err(LogError::NoSpace { .. }) => extend(needed.max(LEAST_AHEAD)),
+            Err(LogError::NoSpace { .. }) => extend(needed.max(MIN_PREALLOCATION)),
             extended => extended,
         }?;
         self.allocated.store(allocated + more, Ordering::Relaxed);
@@ -191,12 +198,12 @@ impl Segment {
             self.log
                 .write_at(&batch.bytes, segment_end.size)
                 .map_err(LogError::io("write", &self.path))?;
-            if let Some(point) = segment_end.take(&batch.header, interval) {
+            if let Some(point) = segment_end.advance(&batch.header, interval) {
                 self.offset_index.push(point.last_offset, point.position)?;
                 self.time_index.push(point.greatest)?;
             }
         }
-        self.set_tip(segment_end);
+        self.set_end(segment_end);
         Ok(())
     }
 
@@ -213,8 +220,8 @@ impl Segment {
     }
 
     /// Returns the current state, for [`Segment::undo_to`].
-    pub(crate) fn state(&self) -> State {
-        State {
+    pub(crate) fn state(&self) -> SegmentRollbackPoint {
+        SegmentRollbackPoint {
             segment_end: self.segment_end(),
             offsets: self.offset_index.file().count(),
             times: self.time_index.file().count(),
@@ -223,8 +230,8 @@ impl Segment {
     }
 
     /// Rolls back a failed append.
-    pub(crate) fn undo_to(&self, state: State) -> Result<(), LogError> {
-        self.set_tip(state.segment_end);
+    pub(crate) fn undo_to(&self, state: SegmentRollbackPoint) -> Result<(), LogError> {
+        self.set_end(state.segment_end);
         self.trim_log()?;
         self.offset_index.file().undo_to(state.offsets)?;
         self.time_index.file().undo_to(state.times)?;
@@ -247,7 +254,7 @@ impl Segment {
     /// Afterwards, recovery can trust the indexes without reading the data.
     pub(crate) fn finish(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
         self.time_index.push(self.segment_end().greatest)?;
-        self.transactions.make(fs)?;
+        self.transactions.create_if_missing(fs)?;
         self.trim_log()?;
         self.offset_index.file().trim()?;
         self.time_index.file().trim()?;
@@ -319,7 +326,7 @@ impl Segment {
 
     /// Returns the first batch with the maximum timestamp, and its position. Returns `None` for an
     /// empty segment.
-    pub(crate) fn greatest(&self) -> Result<Option<(BatchHeader, u64)>, LogError> {
+    pub(crate) fn find_max_timestamp_batch(&self) -> Result<Option<(BatchHeader, u64)>, LogError> {
         let MaxTimestampEntry { timestamp, last_offset, position } = self.segment_end().greatest;
         let from = match position {
             Some(position) => position,
@@ -327,6 +334,7 @@ impl Segment {
         };
         let found = self.find_from(from, |header| header.max_timestamp == timestamp)?;
         if let Some((_, position)) = found {
+            // Cache the position, unless an append has raised the maximum meanwhile.
             let mut segment_end = self.segment_end.lock();
             if segment_end.greatest.timestamp == timestamp {
                 segment_end.greatest.position = Some(position);

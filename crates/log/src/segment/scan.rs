@@ -91,8 +91,8 @@ impl<'a> Scan<'a> {
     ///
     /// Also returns true if the search reaches its read limit. The limit exists because crafted
     /// data can resemble many large batches.
-    pub(crate) fn holds_batch(&mut self, from: u64, offset: i64) -> Result<bool, LogError> {
-        let mut patience = (self.end.saturating_sub(from)).max(WINDOW) * SEARCH_BUDGET_FACTOR;
+    pub(crate) fn has_valid_batch(&mut self, from: u64, offset: i64) -> Result<bool, LogError> {
+        let mut read_budget = (self.end.saturating_sub(from)).max(WINDOW) * SEARCH_BUDGET_FACTOR;
         for position in from..(self.end + 1).saturating_sub(HEADER_SIZE as u64) {
             let front = self.bytes(position, HEADER_SIZE as u64)?;
             let Ok(header) = BatchHeader::parse(front) else { continue };
@@ -104,8 +104,8 @@ impl<'a> Scan<'a> {
                 return Ok(true);
             }
             // Each false candidate costs at least two buffer refills.
-            let Some(left) = patience.checked_sub(size + WINDOW) else { return Ok(true) };
-            patience = left;
+            let Some(left) = read_budget.checked_sub(size + WINDOW) else { return Ok(true) };
+            read_budget = left;
         }
         Ok(false)
     }

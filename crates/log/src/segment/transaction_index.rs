@@ -89,13 +89,13 @@ pub(crate) struct TransactionIndex {
 impl TransactionIndex {
     /// Opens the index. A file that is missing or has an invalid length is treated as absent.
     pub(crate) fn open(fs: &dyn FileSystem, path: &Path) -> Result<Self, LogError> {
-        let there = fs.exists(path).map_err(LogError::io("open", path))?;
-        let file = if there { IndexFile::open(fs, path)? } else { None };
+        let exists_on_disk = fs.exists(path).map_err(LogError::io("open", path))?;
+        let file = if exists_on_disk { IndexFile::open(fs, path)? } else { None };
         Ok(Self { path: path.to_owned(), file: RwLock::new(file) })
     }
 
     /// Creates an empty file if the index has none.
-    pub(crate) fn make(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
+    pub(crate) fn create_if_missing(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
         let mut file = self.file.write();
         if file.is_none() {
             let create = fs.open(&self.path, OpenMode::Create);
@@ -121,7 +121,7 @@ impl TransactionIndex {
     /// Removes the file if it exists.
     pub(crate) fn remove(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
         self.forget();
-        atomic_file::remove_if_there(fs, &self.path)
+        atomic_file::remove_if_exists(fs, &self.path)
     }
 
     /// Returns true if the file exists and all entries are plausible for a segment with offsets
@@ -129,10 +129,12 @@ impl TransactionIndex {
     pub(crate) fn is_whole(&self, from: i64, end: i64) -> Result<bool, LogError> {
         let file = self.file.read();
         let Some(file) = &*file else { return Ok(false) };
-        let mut due = from;
+        let mut min_offset = from;
         for number in 0..file.count() {
             match Entry::decode(&file.get(number)?) {
-                Some(entry) if entry.fits(due, end) => due = entry.aborted.last_offset + 1,
+                Some(entry) if entry.fits(min_offset, end) => {
+                    min_offset = entry.aborted.last_offset + 1
+                }
                 _ => return Ok(false),
             }
         }
@@ -145,7 +147,7 @@ impl TransactionIndex {
 
     /// Preallocates space for one more entry, creating the file if necessary.
     pub(crate) fn reserve(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
-        self.make(fs)?;
+        self.create_if_missing(fs)?;
         self.file.read().as_ref().map_or(Ok(()), |file| file.reserve(1))
     }
 
@@ -188,10 +190,10 @@ impl TransactionIndex {
     ) -> Result<bool, LogError> {
         let file = self.file.read();
         let Some(file) = &*file else { return Ok(false) };
-        let ended = |entry: &[u8; ENTRY]| {
+        let ends_before_range = |entry: &[u8; ENTRY]| {
             Entry::decode(entry).is_some_and(|entry| entry.aborted.last_offset < from)
         };
-        for number in file.partition_point(ended)?..file.count() {
+        for number in file.partition_point(ends_before_range)?..file.count() {
             let Some(entry) = Entry::decode(&file.get(number)?) else { continue };
             if entry.aborted.first_offset < to {
                 into.push(entry.aborted);

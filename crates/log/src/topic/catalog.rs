@@ -10,6 +10,8 @@
 //!
 //! A topic is marked unfinished while its folders are being created or removed, so that recovery
 //! knows what to clean up.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -32,7 +34,7 @@ const WITH_CHANGES: u32 = 2;
 
 /// Maximum number of topics for which every change rewrites `topics.json`. A larger catalog writes
 /// changes to separate files.
-const SMALL: usize = 32;
+const SMALL_CATALOG_TOPICS: usize = 32;
 
 /// The lifecycle state of a topic in the catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -112,7 +114,7 @@ pub(crate) struct Catalog {
     first_change: Option<u64>,
     /// True if the files on disk may differ from `topics`. The next change must then rewrite
     /// `topics.json` instead of adding a change file.
-    is_unsure: bool,
+    needs_rewrite: bool,
 }
 
 impl Catalog {
@@ -124,11 +126,12 @@ impl Catalog {
     pub(crate) fn open(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, LogError> {
         let path = dir.join(CATALOG);
         let (mut topics, first_change) = match atomic_file::read(fs.as_ref(), &path)? {
-            None => (none_of(fs.as_ref(), dir, &path)?, None),
+            None => (empty_catalog(fs.as_ref(), dir, &path)?, None),
             Some(bytes) => parse(&path, &bytes).map(|it| (it.topics, it.first_change))?,
         };
         let entries = fs.list(dir).map_err(LogError::io("list", dir))?;
         let files: BTreeSet<_> = entries.iter().filter_map(|it| change_number(&it.name)).collect();
+        // The next number follows the last file, and is at least `first_change`.
         let next = files.last().map(|last| last.saturating_add(1)).max(first_change).unwrap_or(0);
         for number in first_change.unwrap_or(next)..next {
             let path = change_path(&path, number);
@@ -137,7 +140,7 @@ impl Catalog {
                 || LogError::damaged(&path, "the file is missing, but later changes exist");
             decode::<Change>(&path, &bytes.ok_or_else(missing)?)?.apply(&mut topics);
         }
-        Ok(Self { fs, path, topics, files, next, first_change, is_unsure: false })
+        Ok(Self { fs, path, topics, files, next, first_change, needs_rewrite: false })
     }
 
     pub(crate) fn topics(&self) -> &Topics {
@@ -164,7 +167,7 @@ impl Catalog {
         }
         let topic = self.topics.get(name).cloned();
         let stored = self.store(Change { name: name.to_owned(), topic });
-        self.is_unsure |= stored.is_err();
+        self.needs_rewrite |= stored.is_err();
         stored
     }
 
@@ -183,10 +186,15 @@ impl Catalog {
     fn store(&mut self, change: Change) -> Result<(), LogError> {
         let count = self.topics.len();
         let pending = self.first_change.map(|first| self.next - first);
-        if count <= SMALL || self.is_unsure || pending.is_none_or(|it| it >= count as u64) {
+        // Rewrite `topics.json` unless the catalog is large, the file already allows change files,
+        // and there are fewer of those than topics.
+        if count <= SMALL_CATALOG_TOPICS
+            || self.needs_rewrite
+            || pending.is_none_or(|it| it >= count as u64)
+        {
             let mut topics = self.topics.clone();
             change.apply(&mut topics);
-            return self.replace(topics, (count > SMALL).then_some(self.next));
+            return self.replace(topics, (count > SMALL_CATALOG_TOPICS).then_some(self.next));
         }
         self.write(&change_path(&self.path, self.next), &change)?;
         self.files.insert(self.next);
@@ -219,7 +227,7 @@ impl Catalog {
     fn sync_folder(&mut self) -> Result<(), LogError> {
         let synced =
             site!("catalog.folder", atomic_file::sync_parent(self.fs.as_ref(), &self.path));
-        self.is_unsure = synced.is_err();
+        self.needs_rewrite = synced.is_err();
         synced
     }
 }
@@ -233,7 +241,7 @@ fn change_number(name: &str) -> Option<u64> {
 }
 
 /// Returns an empty catalog, after checking that the directory has no partition folders.
-fn none_of(
+fn empty_catalog(
     fs: &dyn FileSystem,
     dir: &Path,
     path: &Path,

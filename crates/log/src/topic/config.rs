@@ -153,38 +153,39 @@ impl TopicConfig {
     /// # Errors
     /// [`LogError::InvalidConfig`] for an unknown name or an invalid value.
     pub fn parse(mut overrides: Overrides) -> Result<Self, LogError> {
-        // These change nothing, and an earlier release could not open a topic that stored them.
+        // Drop the settings that are accepted only with their default value. They change nothing, and
+        // an earlier release could not open a topic that stored them.
         overrides.retain(|name, value| {
             !setting::only_value(name).is_some_and(|only| only.eq_ignore_ascii_case(value.trim()))
         });
         let holds = check_names(&overrides)?;
-        let texts = Texts(&overrides);
-        texts.check_without_effect()?;
-        let cleanup = texts.choose("cleanup.policy", parse_cleanup)?;
-        let compaction = texts.compaction()?;
+        let parser = SettingParser(&overrides);
+        parser.check_ignored_settings()?;
+        let cleanup = parser.choose("cleanup.policy", parse_cleanup)?;
+        let compaction = parser.compaction()?;
         Ok(Self {
             cleanup,
             compaction,
-            retention_ms: texts.number("retention.ms", -1, i64::MAX)?.into_limit(),
-            retention_bytes: texts
+            retention_ms: parser.number("retention.ms", -1, i64::MAX)?.into_limit(),
+            retention_bytes: parser
                 .number("retention.bytes", -1, i64::MAX)?
                 .into_limit()
                 .map(i64::unsigned_abs),
-            roll: texts.roll(cleanup, compaction)?,
-            max_message_bytes: size(texts.number("max.message.bytes", 0, INT_MAX)?),
-            stored_as: texts.stored_as()?,
-            timestamp_type: texts.choose("message.timestamp.type", parse_timestamp_type)?,
+            roll: parser.roll(cleanup, compaction)?,
+            max_message_bytes: size(parser.number("max.message.bytes", 0, INT_MAX)?),
+            stored_as: parser.stored_as()?,
+            timestamp_type: parser.choose("message.timestamp.type", parse_timestamp_type)?,
             timestamp_bound: TimestampBound {
-                before_ms: texts.number("message.timestamp.before.max.ms", 0, i64::MAX)?,
-                after_ms: texts.number("message.timestamp.after.max.ms", 0, i64::MAX)?,
+                before_ms: parser.number("message.timestamp.before.max.ms", 0, i64::MAX)?,
+                after_ms: parser.number("message.timestamp.after.max.ms", 0, i64::MAX)?,
             },
-            index_interval_bytes: texts.number("index.interval.bytes", 0, INT_MAX)?.unsigned_abs(),
-            flush: texts.choose("highwater.flush", parse_flush)?,
+            index_interval_bytes: parser.number("index.interval.bytes", 0, INT_MAX)?.unsigned_abs(),
+            flush: parser.choose("highwater.flush", parse_flush)?,
             flush_bound: FlushBound {
-                messages: texts.number("flush.messages", 1, i64::MAX)?,
-                ms: texts.number("flush.ms", 0, i64::MAX)?,
+                messages: parser.number("flush.messages", 1, i64::MAX)?,
+                ms: parser.number("flush.ms", 0, i64::MAX)?,
             },
-            archive: texts.archive(cleanup)?,
+            archive: parser.archive(cleanup)?,
             holds,
             overrides,
         })
@@ -205,7 +206,7 @@ impl TopicConfig {
         }
         let reason =
             format!("must be at most {DECOMPRESSED_MAX}, the largest request that the log accepts");
-        Err(refuse("max.message.bytes", &bytes.to_string(), &reason))
+        Err(invalid_setting("max.message.bytes", &bytes.to_string(), &reason))
     }
 
     /// Returns the settings that are explicitly set for this topic.
@@ -255,15 +256,15 @@ fn check_names(overrides: &Overrides) -> Result<Vec<Hold>, LogError> {
     let mut holds = Vec::new();
     for (name, value) in overrides {
         if let Some(hold) = name.strip_prefix(HOLD_PREFIX) {
-            holds.push(Hold::parse(hold, value).ok_or_else(|| refuse(name, value, FORM))?);
+            holds.push(Hold::parse(hold, value).ok_or_else(|| invalid_setting(name, value, FORM))?);
             if holds.len() > MAX_HOLDS {
-                return Err(refuse(name, value, "a topic can have at most 100 holds"));
+                return Err(invalid_setting(name, value, "a topic can have at most 100 holds"));
             }
         } else if let Some(only) = setting::only_value(name) {
             let reason = format!("only Kafka's default, {only}, is supported");
-            return Err(refuse(name, value, &reason));
+            return Err(invalid_setting(name, value, &reason));
         } else if setting::find(name).is_none() {
-            return Err(refuse(name, value, "unknown setting"));
+            return Err(invalid_setting(name, value, "unknown setting"));
         }
     }
     Ok(holds)
@@ -271,9 +272,10 @@ fn check_names(overrides: &Overrides) -> Result<Vec<Hold>, LogError> {
 
 const INT_MAX: i64 = i32::MAX as i64;
 
-struct Texts<'a>(&'a Overrides);
+/// Parses settings by name, using the default for a setting without an override.
+struct SettingParser<'a>(&'a Overrides);
 
-impl Texts<'_> {
+impl SettingParser<'_> {
     fn text(&self, name: &str) -> &str {
         let default = || setting::find(name).map_or("", |setting| setting.default);
         self.0.get(name).map_or_else(default, String::as_str)
@@ -281,16 +283,14 @@ impl Texts<'_> {
 
     fn number(&self, name: &str, least: i64, most: i64) -> Result<i64, LogError> {
         let text = self.text(name);
-        text.trim()
-            .parse()
-            .ok()
-            .filter(|number| (least..=most).contains(number))
-            .ok_or_else(|| refuse(name, text, &format!("must be a number from {least} to {most}")))
+        text.trim().parse().ok().filter(|number| (least..=most).contains(number)).ok_or_else(|| {
+            invalid_setting(name, text, &format!("must be a number from {least} to {most}"))
+        })
     }
 
     fn choose<T>(&self, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<T, LogError> {
         let text = self.text(name);
-        parse(text.trim()).ok_or_else(|| refuse(name, text, "unsupported value"))
+        parse(text.trim()).ok_or_else(|| invalid_setting(name, text, "unsupported value"))
     }
 
     fn compaction(&self) -> Result<Compaction, LogError> {
@@ -305,7 +305,7 @@ impl Texts<'_> {
         if compaction.min_lag_ms > compaction.max_lag_ms {
             let name = "min.compaction.lag.ms";
             let text = self.text("min.compaction.lag.ms");
-            return Err(refuse(name, text, "must not exceed max.compaction.lag.ms"));
+            return Err(invalid_setting(name, text, "must not exceed max.compaction.lag.ms"));
         }
         Ok(compaction)
     }
@@ -319,7 +319,7 @@ impl Texts<'_> {
         })?;
         if cleanup.compact && archive == Some(true) {
             let reason = "compacted topics cannot be archived; set cleanup.policy=delete";
-            return Err(refuse("highwater.archive", "true", reason));
+            return Err(invalid_setting("highwater.archive", "true", reason));
         }
         Ok(archive)
     }
@@ -336,10 +336,11 @@ impl Texts<'_> {
     }
 
     fn stored_as(&self) -> Result<Option<StoredAs>, LogError> {
-        let level = |name: &str, own: i32, least: i32, most: i32| {
+        // A level is valid if it is the codec's default or within its range.
+        let level = |name: &str, default_level: i32, least: i32, most: i32| {
             self.choose(name, |text| {
                 let level = text.parse().ok();
-                level.filter(|level| *level == own || (least..=most).contains(level))
+                level.filter(|level| *level == default_level || (least..=most).contains(level))
             })
         };
         let gzip = level("compression.gzip.level", -1, 1, 9)?;
@@ -361,7 +362,7 @@ impl Texts<'_> {
 
     /// Validates the Kafka topic settings that this log accepts but ignores. Their values must
     /// still be ones that Kafka accepts.
-    fn check_without_effect(&self) -> Result<(), LogError> {
+    fn check_ignored_settings(&self) -> Result<(), LogError> {
         self.number("file.delete.delay.ms", 0, i64::MAX)?;
         self.number("min.insync.replicas", 1, INT_MAX)?;
         for name in ["preallocate", "unclean.leader.election.enable"] {
@@ -402,12 +403,16 @@ fn size(number: i64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-fn refuse(name: &str, value: &str, reason: &str) -> LogError {
-    let shown = |text: &str| match text.char_indices().nth(200) {
+fn invalid_setting(name: &str, value: &str, reason: &str) -> LogError {
+    let shortened = |text: &str| match text.char_indices().nth(200) {
         Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
         None => text.to_owned(),
     };
-    LogError::InvalidConfig { name: shown(name), value: shown(value), reason: reason.to_owned() }
+    LogError::InvalidConfig {
+        name: shortened(name),
+        value: shortened(value),
+        reason: reason.to_owned(),
+    }
 }
 
 fn parse_cleanup(text: &str) -> Option<Cleanup> {

@@ -57,8 +57,8 @@ impl Hold {
         }
 
         let words: Vec<&str> = text.split_whitespace().collect();
-        let ends = |word: &&str| matches!(*word, "until" | "broken");
-        let offsets = words.iter().position(ends).unwrap_or(words.len());
+        let is_keyword = |word: &&str| matches!(*word, "until" | "broken");
+        let offsets = words.iter().position(is_keyword).unwrap_or(words.len());
         let (offsets, times) = words.split_at_checked(offsets)?;
         let mut until_ms = None;
         let mut broken_ms = None;
@@ -78,8 +78,8 @@ impl Hold {
     /// Returns the first offset that this hold protects in `partition` at time `now_ms`, or `None`
     /// if it protects nothing there.
     pub fn holds(&self, partition: i32, now_ms: i64) -> Option<i64> {
-        let over = self.until_ms.is_some_and(|until| until <= now_ms);
-        if over || self.broken_ms.is_some() { None } else { self.from.of(partition) }
+        let is_expired = self.until_ms.is_some_and(|until| until <= now_ms);
+        if is_expired || self.broken_ms.is_some() { None } else { self.from.of(partition) }
     }
 }
 
@@ -125,7 +125,11 @@ fn offset(word: &str) -> Option<i64> {
 
 /// Returns the active retention hold that protects the lowest offset in `partition`, together with
 /// that offset.
-pub(crate) fn tightest(config: &TopicConfig, now_ms: i64, partition: i32) -> Option<(&Hold, i64)> {
+pub(crate) fn lowest_active_hold(
+    config: &TopicConfig,
+    now_ms: i64,
+    partition: i32,
+) -> Option<(&Hold, i64)> {
     let holds = config.holds.iter();
     let held = holds.filter_map(|hold| Some((hold, hold.holds(partition, now_ms)?)));
     held.min_by_key(|(_, from)| *from)
@@ -134,7 +138,7 @@ pub(crate) fn tightest(config: &TopicConfig, now_ms: i64, partition: i32) -> Opt
 /// Returns the lowest offset in `partition` that a retention hold protects, if any. Retention,
 /// DeleteRecords and compaction remove no record at or above that offset.
 pub(crate) fn held_from(config: &TopicConfig, now_ms: i64, partition: i32) -> Option<i64> {
-    tightest(config, now_ms, partition).map(|(_, from)| from)
+    lowest_active_hold(config, now_ms, partition).map(|(_, from)| from)
 }
 
 /// Rejects a new or changed hold that refers to deleted records or to a nonexistent partition.
@@ -230,7 +234,7 @@ mod tests {
         ]);
         assert_eq!(held_from(&config, NOW, 0), Some(100));
         assert_eq!(held_from(&config, NOW, 1), Some(40));
-        assert_eq!(tightest(&config, NOW, 1).unwrap().0.name, "b");
+        assert_eq!(lowest_active_hold(&config, NOW, 1).unwrap().0.name, "b");
         assert_eq!(held_from(&config, NOW + 1000, 1), Some(100), "it has ended");
         assert_eq!(held_from(&TopicConfig::default(), NOW, 0), None);
     }

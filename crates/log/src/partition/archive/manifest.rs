@@ -106,20 +106,25 @@ impl TopicManifest {
 impl PartitionManifest {
     fn check(&self) -> Result<(), String> {
         LeaderEpochs::from_entries(self.epochs.clone())?;
-        let mut due = 0;
+        let mut previous_end = 0;
         for segment in &self.segments {
             let SegmentManifest { base_offset, next_offset, files, .. } = segment;
-            if *base_offset < due || next_offset <= base_offset {
+            if *base_offset < previous_end || next_offset <= base_offset {
                 return Err(format!("segment {base_offset} to {next_offset} is out of order"));
             }
-            due = *next_offset;
-            let known = |file: &FileManifest| file_name::of_segment(&file.ending).is_some();
-            if !files.iter().all(known) || !files.iter().any(|file| file.ending == "log") {
+            previous_end = *next_offset;
+            let is_segment_file =
+                |file: &FileManifest| file_name::segment_file_kind(&file.ending).is_some();
+            if !files.iter().all(is_segment_file) || !files.iter().any(|file| file.ending == "log")
+            {
                 return Err(format!("segment {base_offset} has missing or unexpected files"));
             }
         }
 
-        if due > self.next_offset || self.log_start < 0 || self.log_start > self.next_offset {
+        if previous_end > self.next_offset
+            || self.log_start < 0
+            || self.log_start > self.next_offset
+        {
             return Err("the offsets are inconsistent".to_owned());
         }
         Ok(())
@@ -152,7 +157,8 @@ impl SegmentManifest {
     ) -> impl Iterator<Item = (&'a FileManifest, PathBuf)> {
         let path = |kind: FileKind| file_name::path(dir, self.base_offset, kind);
         let known = self.files.iter();
-        known.filter_map(move |file| Some((file, path(file_name::of_segment(&file.ending)?))))
+        known
+            .filter_map(move |file| Some((file, path(file_name::segment_file_kind(&file.ending)?))))
     }
 
     /// Returns the size of the data file, in bytes.

@@ -3,6 +3,8 @@
 //!
 //! Each topic id has a folder with a manifest, which is replaced atomically after each copy. A
 //! segment is copied soon after it is closed, and is not deleted until then.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 pub(crate) mod error;
 pub(crate) mod manifest;
@@ -35,7 +37,7 @@ pub(crate) const MANIFEST: &str = "manifest.json";
 
 /// Name of the file in the data directory that records the archive's path. With it, the log reports
 /// a missing archive instead of silently creating a new one.
-const BEGUN: &str = "archive-begun";
+const PATH_FILE: &str = "archive-begun";
 
 /// Settings of the archive.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,11 +65,11 @@ pub(crate) struct Archive {
     /// copied twice.
     copying: Mutex<()>,
     pub(crate) progress: CopyProgress,
-    state: Mutex<State>,
+    state: Mutex<ArchiveState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ArchiveState {
     /// True once the archive folder is verified to belong to this cluster.
     opened: bool,
     topics: HashMap<Uuid, TopicManifest>,
@@ -88,7 +90,7 @@ impl Archive {
     }
 
     /// Returns true if a topic with these settings is archived. Compacted topics never are.
-    pub(crate) fn keeps(&self, config: &TopicConfig) -> bool {
+    pub(crate) fn is_enabled_for(&self, config: &TopicConfig) -> bool {
         !config.cleanup.compact && config.archive.unwrap_or(self.config.by_default)
     }
 
@@ -108,9 +110,9 @@ impl Archive {
     /// Returns the names of the topics whose archived segments have gaps.
     pub(crate) fn gaps(&self) -> Vec<String> {
         let state = self.state.lock();
-        let gap =
+        let has_gap =
             |partition: &PartitionManifest| partition.newest_run().len() < partition.segments.len();
-        let with_gap = state.topics.values().filter(|topic| topic.partitions.iter().any(gap));
+        let with_gap = state.topics.values().filter(|topic| topic.partitions.iter().any(has_gap));
         with_gap.map(|topic| topic.topic.clone()).collect()
     }
 
@@ -120,25 +122,29 @@ impl Archive {
     /// # Errors
     /// Fails on an I/O error, or if the folder is not this cluster's archive. [`Archive::fault`]
     /// returns the error until an attempt succeeds.
-    pub(crate) fn take(&self, partition: &Partition, end: i64) -> Result<usize, CopyError> {
-        let taken = self.open(partition.place.topic_id).and_then(|()| {
-            let mut taken = 0;
-            while self.take_next(partition, end)? {
-                taken += 1;
+    pub(crate) fn copy_closed_segments(
+        &self,
+        partition: &Partition,
+        end: i64,
+    ) -> Result<usize, CopyError> {
+        let copied = self.open(partition.partition_dir.topic_id).and_then(|()| {
+            let mut copied = 0;
+            while self.copy_next_segment(partition, end)? {
+                copied += 1;
             }
-            Ok(taken)
+            Ok(copied)
         });
-        let fault = taken.as_ref().err().cloned();
+        let fault = copied.as_ref().err().cloned();
         if let Some(error) = &fault {
-            self.tell(error);
+            self.report_failure(error);
         }
         self.state.lock().fault = fault;
-        taken
+        copied
     }
 
     /// Counts an archiving failure in the metrics, and logs it unless it is the same as the
     /// previous failure.
-    fn tell(&self, error: &CopyError) {
+    fn report_failure(&self, error: &CopyError) {
         counters::archive_failed();
         let before = self.state.lock().fault.as_ref().map(ToString::to_string);
         if before != Some(error.to_string()) {
@@ -148,49 +154,50 @@ impl Archive {
     }
 
     /// Archives the next eligible segment. Returns false if there is none.
-    fn take_next(&self, partition: &Partition, end: i64) -> Result<bool, CopyError> {
+    fn copy_next_segment(&self, partition: &Partition, end: i64) -> Result<bool, CopyError> {
         let _copying = self.copying.lock();
-        let place = &partition.place;
-        let to = self.archived_to(place.topic_id, place.index).unwrap_or(0);
-        let Some(segment) = first_due(partition, to, end) else { return Ok(false) };
-        let Some(extract) = SegmentRange::whole(&segment)? else { return Ok(false) };
-        let topic = TopicManifest::folder(&self.config.dir, place.topic_id);
-        let folder = topic.join(place.index.to_string());
+        let partition_dir = &partition.partition_dir;
+        let from = self.archived_to(partition_dir.topic_id, partition_dir.index).unwrap_or(0);
+        let Some(segment) = first_closed_segment(partition, from, end) else { return Ok(false) };
+        let Some(range) = SegmentRange::whole(&segment)? else { return Ok(false) };
+        let topic = TopicManifest::folder(&self.config.dir, partition_dir.topic_id);
+        let folder = topic.join(partition_dir.index.to_string());
         for dir in [&topic, &folder] {
             make_folder(self.fs.as_ref(), dir)?;
             site!("archive.folder", atomic_file::sync_parent(self.fs.as_ref(), dir))?;
         }
 
-        let copy = extract.copy(self.fs.as_ref(), &place.dir, &folder, &self.progress)?;
+        let copy = range.copy(self.fs.as_ref(), &partition_dir.dir, &folder, &self.progress)?;
         let bytes = copy.bytes();
         let mut manifest = self.manifest_of(partition);
-        let index = usize::try_from(place.index).unwrap_or(0);
-        if let Some(kept) = manifest.partitions.get_mut(index) {
-            kept.next_offset = copy.next_offset;
+        let index = usize::try_from(partition_dir.index).unwrap_or(0);
+        if let Some(entry) = manifest.partitions.get_mut(index) {
+            entry.next_offset = copy.next_offset;
             let epochs = partition.epochs.read().below(copy.next_offset);
-            kept.epochs = merged(&kept.epochs, &epochs);
-            kept.segments.push(copy);
+            entry.epochs = merge_epochs(&entry.epochs, &epochs);
+            entry.segments.push(copy);
         }
 
         manifest::write(self.fs.as_ref(), &topic.join(MANIFEST), &manifest)?;
-        self.state.lock().topics.insert(place.topic_id, manifest);
+        self.state.lock().topics.insert(partition_dir.topic_id, manifest);
         counters::archived(bytes);
         Ok(true)
     }
 
+    /// Returns a copy of the topic's manifest, with its current settings and partition count.
     fn manifest_of(&self, partition: &Partition) -> TopicManifest {
-        let place = &partition.place;
-        let known = self.state.lock().topics.get(&place.topic_id).cloned();
+        let partition_dir = &partition.partition_dir;
+        let known = self.state.lock().topics.get(&partition_dir.topic_id).cloned();
         let mut manifest = known.unwrap_or_else(|| TopicManifest {
             cluster_id: self.cluster_id.clone(),
-            topic: place.topic.clone(),
-            topic_id: place.topic_id,
+            topic: partition_dir.topic.clone(),
+            topic_id: partition_dir.topic_id,
             config: partition.config().overrides().clone(),
             partitions: Vec::new(),
         });
         manifest.config = partition.config().overrides().clone();
         let empty = PartitionManifest { epochs: vec![(0, 0)], ..Default::default() };
-        manifest.partitions.resize(partition.siblings.max(manifest.partitions.len()), empty);
+        manifest.partitions.resize(partition.partition_count.max(manifest.partitions.len()), empty);
         manifest
     }
 
@@ -212,11 +219,12 @@ impl Archive {
         Ok(())
     }
 
+    /// Checks that the archive folder belongs to this cluster, or initializes it if it is new.
     fn claim(&self) -> Result<(), CopyError> {
         let fs = self.fs.as_ref();
         let dir = &self.config.dir;
         let path = dir.join(FILE);
-        let begun = self.data_dir.join(BEGUN);
+        let begun = self.data_dir.join(PATH_FILE);
         let ours = &self.cluster_id;
         if let Some(Owner { cluster_id }) = manifest::read(fs, &path)? {
             if cluster_id == *ours {
@@ -227,6 +235,7 @@ impl Archive {
             return Err(CopyError::OtherCluster { path: dir.clone(), found, ours });
         }
 
+        // The owner file is missing. If this log has used the folder before, the archive is lost.
         let name = dir.to_string_lossy().into_owned();
         if atomic_file::read_text(fs, &begun)?.is_some_and(|text| text.trim_end() == name) {
             return Err(CopyError::ArchiveGone { path: dir.clone(), file: path });
@@ -247,29 +256,32 @@ pub(crate) fn check_empty(
 ) -> Result<(), CopyError> {
     let entries = fs.list(dir).map_err(LogError::io("list", dir))?;
     // Ignore a volume's `lost+found`, and Highwater's lock and temporary files.
-    let ours = |name: &str| name == "lost+found" || name == ".lock" || name.ends_with(".tmp");
-    if entries.iter().all(|entry| ours(&entry.name)) {
+    let is_ignored = |name: &str| name == "lost+found" || name == ".lock" || name.ends_with(".tmp");
+    if entries.iter().all(|entry| is_ignored(&entry.name)) {
         return Ok(());
     }
     Err(CopyError::Foreign { path: dir.to_owned(), wanted })
 }
 
 /// Returns the first closed segment that begins at or above `from` and ends at or below `end`.
-fn first_due(partition: &Partition, from: i64, end: i64) -> Option<Arc<Segment>> {
+fn first_closed_segment(partition: &Partition, from: i64, end: i64) -> Option<Arc<Segment>> {
     let segments = partition.segments.read();
     let closed = segments.split_last()?.1;
-    let due = |segment: &&Arc<Segment>| {
+    let is_in_range = |segment: &&Arc<Segment>| {
         segment.base_offset >= from && segment.segment_end().next_offset <= end
     };
-    closed.iter().find(due).cloned()
+    closed.iter().find(is_in_range).cloned()
 }
 
 /// Merges the leader epochs in the archive with the partition's current ones. The partition forgets
 /// where old epochs started once their records are deleted.
-fn merged(kept: &[(i32, i64)], now: &[(i32, i64)]) -> Vec<(i32, i64)> {
-    let mut epochs: BTreeMap<i32, i64> = now.iter().copied().collect();
-    for (epoch, start) in kept {
-        epochs.entry(*epoch).and_modify(|now| *now = (*now).min(*start)).or_insert(*start);
+fn merge_epochs(archived: &[(i32, i64)], current: &[(i32, i64)]) -> Vec<(i32, i64)> {
+    let mut epochs: BTreeMap<i32, i64> = current.iter().copied().collect();
+    for (epoch, start) in archived {
+        epochs
+            .entry(*epoch)
+            .and_modify(|current| *current = (*current).min(*start))
+            .or_insert(*start);
     }
     let mut rising: Vec<(i32, i64)> = Vec::new();
     for (epoch, start) in epochs {
@@ -291,31 +303,38 @@ impl Partition {
             let wanted = config.archive == Some(true) && !config.cleanup.compact;
             return wanted.then_some(0);
         };
-        let to = || archive.archived_to(self.place.topic_id, self.place.index).unwrap_or(0);
-        archive.keeps(config).then(to)
+        let to = || {
+            archive.archived_to(self.partition_dir.topic_id, self.partition_dir.index).unwrap_or(0)
+        };
+        archive.is_enabled_for(config).then(to)
     }
 
     /// Archives the segments that a deletion below `offset` would remove.
     pub(crate) fn archive_below(&self, offset: i64) -> Result<(), LogError> {
         let config = self.config();
         let Some(bound) = self.archive_bound(&config) else { return Ok(()) };
-        let ends = |segment: &Arc<Segment>| {
+        let needs_archiving = |segment: &Arc<Segment>| {
             let next = segment.segment_end().next_offset;
             next <= offset && next > bound
         };
-        let closed = |segments: &[Arc<Segment>]| {
-            segments.split_last().is_some_and(|(_, closed)| closed.iter().any(ends))
+        let has_unarchived = |segments: &[Arc<Segment>]| {
+            segments.split_last().is_some_and(|(_, closed)| closed.iter().any(needs_archiving))
         };
-        if !closed(&self.segments.read()) {
+        if !has_unarchived(&self.segments.read()) {
             return Ok(());
         }
 
-        let waits =
-            |reason: String| LogError::ArchiveWaits { partition: self.place.name(), reason };
-        let Some(archive) = &self.archive else {
-            return Err(waits("archive.dir is not set".to_owned()));
+        let blocked_error = |reason: String| LogError::ArchiveWaits {
+            partition: self.partition_dir.name(),
+            reason,
         };
-        archive.take(self, offset).map(|_| ()).map_err(|error| waits(error.to_string()))
+        let Some(archive) = &self.archive else {
+            return Err(blocked_error("archive.dir is not set".to_owned()));
+        };
+        archive
+            .copy_closed_segments(self, offset)
+            .map(|_| ())
+            .map_err(|error| blocked_error(error.to_string()))
     }
 }
 
@@ -325,8 +344,8 @@ mod tests {
 
     #[test]
     fn merge_keeps_epochs_that_the_log_has_dropped() {
-        assert_eq!(merged(&[(0, 0)], &[(0, 0), (1, 9)]), [(0, 0), (1, 9)]);
-        assert_eq!(merged(&[(0, 0), (1, 9)], &[(1, 20), (2, 30)]), [(0, 0), (1, 9), (2, 30)]);
-        assert_eq!(merged(&[(0, 0)], &[(3, 0)]), [(3, 0)]);
+        assert_eq!(merge_epochs(&[(0, 0)], &[(0, 0), (1, 9)]), [(0, 0), (1, 9)]);
+        assert_eq!(merge_epochs(&[(0, 0), (1, 9)], &[(1, 20), (2, 30)]), [(0, 0), (1, 9), (2, 30)]);
+        assert_eq!(merge_epochs(&[(0, 0)], &[(3, 0)]), [(3, 0)]);
     }
 }

@@ -1,4 +1,6 @@
 //! Copying segments out of and into a log, and verifying the copies.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use crate::disk::fs::{File, FileSystem, OpenMode};
 use crate::segment::Segment;
 
 /// Bytes copied at a time.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// Progress counters and the cancellation flag of a backup, restore or archive copy.
 #[derive(Debug, Default)]
@@ -42,13 +44,13 @@ impl CopyProgress {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn expect(&self, bytes: u64) {
+    pub(crate) fn add_to_total(&self, bytes: u64) {
         self.total.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Adds `bytes` to the progress, whether they were copied or skipped. Fails if the operation
     /// was cancelled.
-    pub(crate) fn pass(&self, bytes: u64) -> Result<(), CopyError> {
+    pub(crate) fn advance(&self, bytes: u64) -> Result<(), CopyError> {
         self.done.fetch_add(bytes, Ordering::Relaxed);
         if self.stopped.load(Ordering::Relaxed) { Err(CopyError::Stopped) } else { Ok(()) }
     }
@@ -61,6 +63,7 @@ pub(crate) struct SegmentRange {
     /// Number of data bytes to copy.
     pub(crate) bytes: u64,
     pub(crate) next_offset: i64,
+    /// The range's fingerprint; see [`SegmentManifest::mark`].
     mark: u32,
     /// True for a closed segment, whose indexes are also copied. An active segment's indexes are
     /// rebuilt after a restore.
@@ -94,17 +97,19 @@ impl SegmentRange {
         is_closed: bool,
     ) -> Result<Option<Self>, LogError> {
         let Some(last) = last_below(segment, from, bytes)? else { return Ok(None) };
-        let mut text = [0; 16];
+
+        // The fingerprint covers the last batch's CRC and leader epoch, and the size of the range.
+        let mut fingerprint_input = [0; 16];
         let parts = [last.crc.to_be_bytes(), last.partition_leader_epoch.to_be_bytes()];
-        text[..8].copy_from_slice(&parts.concat());
-        text[8..].copy_from_slice(&bytes.to_be_bytes());
+        fingerprint_input[..8].copy_from_slice(&parts.concat());
+        fingerprint_input[8..].copy_from_slice(&bytes.to_be_bytes());
         let segment = Arc::clone(segment);
         let next_offset = last.next_offset();
         Ok(Some(Self {
             segment,
             bytes,
             next_offset,
-            mark: crc_fast::crc32_iscsi(&text),
+            mark: crc_fast::crc32_iscsi(&fingerprint_input),
             is_closed,
         }))
     }
@@ -115,7 +120,7 @@ impl SegmentRange {
 
     /// Returns true if the manifest entry `copy` describes this segment range: the offsets,
     /// fingerprint and size are equal.
-    pub(crate) fn is(&self, copy: &SegmentManifest) -> bool {
+    pub(crate) fn is_described_by(&self, copy: &SegmentManifest) -> bool {
         let ours = (self.base_offset(), self.next_offset, self.mark, self.bytes);
         ours == (copy.base_offset, copy.next_offset, copy.mark, copy.bytes())
     }
@@ -172,7 +177,7 @@ impl SegmentRange {
             files.push((FileKind::OffsetIndex, self.segment.offset_index.file().content()?));
             files.push((FileKind::TimeIndex, self.segment.time_index.file().content()?));
         }
-        for kind in file_name::BESIDE {
+        for kind in file_name::OPTIONAL_KINDS {
             let path = file_name::path(from, self.base_offset(), kind);
             let wanted = self.is_closed || kind == FileKind::Snapshot;
             if let Some(content) = atomic_file::read(fs, &path)?.filter(|_| wanted) {
@@ -222,7 +227,7 @@ pub(crate) fn verify(
 
 /// Returns true if every file of a backed-up or archived segment exists and has the expected size.
 /// The content is not read.
-pub(crate) fn is_there(
+pub(crate) fn has_all_files(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
     partition: &Path,
@@ -240,7 +245,7 @@ pub(crate) fn is_there(
 
 /// Copies a backed-up or archived segment into the partition folder `into`, and verifies its
 /// checksums. The new files are durable after the folder is synced.
-pub(crate) fn put_back(
+pub(crate) fn restore_segment(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
     partition: &Path,
@@ -299,18 +304,18 @@ fn copy_file(
     Ok(hex(&sum.finalize()))
 }
 
-/// Passes the first `bytes` bytes of a file to `show`, in chunks.
+/// Passes the first `bytes` bytes of a file to `visit`, in chunks.
 fn each_piece(
     path: &Path,
     file: &dyn File,
     bytes: u64,
     progress: &CopyProgress,
-    mut show: impl FnMut(&[u8], u64) -> Result<(), LogError>,
+    mut visit: impl FnMut(&[u8], u64) -> Result<(), LogError>,
 ) -> Result<(), CopyError> {
-    let mut piece = vec![0; PIECE];
+    let mut piece = vec![0; CHUNK_BYTES];
     let mut position = 0;
     while position < bytes {
-        let wanted = usize::try_from(bytes - position).unwrap_or(PIECE).min(PIECE);
+        let wanted = usize::try_from(bytes - position).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
         let piece = piece.get_mut(..wanted).unwrap_or_default();
         let read = file.read_at(piece, position).map_err(LogError::io("read", path))?;
         if read < wanted {
@@ -319,9 +324,9 @@ fn each_piece(
                 "the file was truncated while it was being read".to_owned(),
             ));
         }
-        show(piece, position)?;
+        visit(piece, position)?;
         position += read as u64;
-        progress.pass(read as u64)?;
+        progress.advance(read as u64)?;
     }
     Ok(())
 }

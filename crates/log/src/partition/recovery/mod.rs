@@ -8,6 +8,8 @@
 //! data is durable when recovery returns.
 //!
 //! Uses `disk`, `segment` and `producer` to rebuild the partition's state.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 mod producer_state;
 pub(crate) mod progress;
@@ -52,52 +54,57 @@ pub(crate) struct Recovered {
     /// True if the partition was closed cleanly.
     pub(crate) clean: bool,
     /// True if truncating the last segment also removed valid batches.
-    pub(crate) batches_cut: bool,
+    pub(crate) has_cut_batches: bool,
 }
 
 /// Recovers a partition from its files. `interval` is `index.interval.bytes`.
 pub(crate) fn recover(
-    place: &PartitionDir,
+    partition_dir: &PartitionDir,
     interval: u64,
-    ended: ShutdownKind,
+    shutdown: ShutdownKind,
     now_ms: i64,
 ) -> Result<Recovered, LogError> {
-    place.check_metadata()?;
+    partition_dir.check_metadata()?;
     // Complete swaps first, so that the set of segments is unambiguous.
-    place.end_swaps()?;
-    let mut epochs = place.read_epochs()?;
-    let ended = match ended {
-        ShutdownKind::Cut(_) => ended,
-        _ => place.noted_cut(epochs.current())?.map_or(ended, ShutdownKind::Cut),
+    partition_dir.end_swaps()?;
+    let mut epochs = partition_dir.read_epochs()?;
+    // A truncation that was recorded before the stop must still be completed.
+    let shutdown = match shutdown {
+        ShutdownKind::Cut(_) => shutdown,
+        _ => {
+            partition_dir.pending_truncation(epochs.current())?.map_or(shutdown, ShutdownKind::Cut)
+        }
     };
-    let log_start = place.read_log_start()?;
-    if let ShutdownKind::Cut(at) = ended {
-        // Truncate before `clear`: a segment after the truncation point must not make its
+    let log_start = partition_dir.read_log_start()?;
+    if let ShutdownKind::Cut(at) = shutdown {
+        // Truncate before `remove_obsolete_files`: a segment after the truncation point must not make its
         // predecessor look obsolete.
-        place.cut(&bases(&list(place)?), at)?;
+        partition_dir.truncate_to(&bases(&list(partition_dir)?), at)?;
     }
 
-    let bases = clear(place, log_start)?;
-    let reading = ScanOptions { interval, holes_below: place.read_compaction_point()? };
-    let Opened { segments, clean, batches_cut } = open_segments(place, &bases, reading, ended)?;
+    let bases = remove_obsolete_files(partition_dir, log_start)?;
+    let options = ScanOptions { interval, gaps_below: partition_dir.read_compaction_point()? };
+    let OpenedSegments { segments, clean, has_cut_batches } =
+        open_segments(partition_dir, &bases, options, shutdown)?;
     let log_end = segments.last().map_or(0, |segment| segment.segment_end().next_offset);
     if log_end < log_start {
         return Err(LogError::damaged(
-            &place.dir,
+            &partition_dir.dir,
             format!("the log end offset {log_end} is before the log start offset {log_start}"),
         ));
     }
 
-    if matches!(ended, ShutdownKind::Cut(_)) || epochs.passes(log_end) {
+    // Records were removed, so their offsets must be reused under a new epoch.
+    if matches!(shutdown, ShutdownKind::Cut(_)) || epochs.starts_after(log_end) {
         epochs.begin(log_end);
-        place.put_epochs(&epochs)?;
+        partition_dir.put_epochs(&epochs)?;
     }
 
-    let producers = producer_state::load(place, &segments, log_end, now_ms)?;
+    let producers = producer_state::load(partition_dir, &segments, log_end, now_ms)?;
     let unstable = producer_state::open_transactions(&segments, &producers, now_ms)?;
-    let cleaned_to = place.settle_cleaned(log_end)?;
-    place.forget_cut()?;
-    site!("recovered.folder", place.sync_dir())?;
+    let cleaned_to = partition_dir.clamp_compaction_offsets(log_end)?;
+    partition_dir.remove_truncation_markers()?;
+    site!("recovered.folder", partition_dir.sync_dir())?;
     Ok(Recovered {
         segments,
         log_start,
@@ -106,40 +113,46 @@ pub(crate) fn recover(
         unstable,
         cleaned_to,
         clean,
-        batches_cut,
+        has_cut_batches,
     })
 }
 
 /// Removes unfinished files and segments below the log start. Returns the remaining base offsets.
-fn clear(place: &PartitionDir, log_start: i64) -> Result<Vec<i64>, LogError> {
-    let files = list(place)?;
+fn remove_obsolete_files(
+    partition_dir: &PartitionDir,
+    log_start: i64,
+) -> Result<Vec<i64>, LogError> {
+    let files = list(partition_dir)?;
     let mut bases = bases(&files);
     // As in retention, a segment is obsolete if the next one begins at or below the log start.
-    let gone = bases.iter().skip(1).take_while(|base| **base <= log_start).count();
-    if gone > 0 {
+    let obsolete = bases.iter().skip(1).take_while(|base| **base <= log_start).count();
+    if obsolete > 0 {
         // The log start may exist only in the page cache. It must be durable before segments are
         // removed.
-        site!("found_start.folder", place.sync_dir())?;
+        site!("found_start.folder", partition_dir.sync_dir())?;
     }
 
-    bases.drain(..gone);
+    bases.drain(..obsolete);
     match bases.first() {
         Some(first) if *first <= log_start => {}
         Some(first) => {
             let reason = format!(
                 "the first segment starts at offset {first}, but the log start offset is {log_start}"
             );
-            return Err(LogError::damaged(&place.dir, reason));
+            return Err(LogError::damaged(&partition_dir.dir, reason));
         }
         None => {
-            return Err(LogError::damaged(&place.dir, "the partition has no segments".to_owned()));
+            return Err(LogError::damaged(
+                &partition_dir.dir,
+                "the partition has no segments".to_owned(),
+            ));
         }
     }
 
     for (offset, kind) in files {
         if kind != FileKind::Snapshot && !bases.contains(&offset) {
-            let path = file_name::path(&place.dir, offset, kind);
-            atomic_file::remove_if_there(place.fs.as_ref(), &path)?;
+            let path = file_name::path(&partition_dir.dir, offset, kind);
+            atomic_file::remove_if_exists(partition_dir.fs.as_ref(), &path)?;
         }
     }
     Ok(bases)
@@ -154,10 +167,16 @@ fn bases(files: &[(i64, FileKind)]) -> Vec<i64> {
 }
 
 /// Lists the files that are named after an offset, and removes temporary files.
-pub(crate) fn list(place: &PartitionDir) -> Result<Vec<(i64, FileKind)>, LogError> {
-    let entries = place.fs.list(&place.dir).map_err(LogError::io("list", &place.dir))?;
+pub(crate) fn list(partition_dir: &PartitionDir) -> Result<Vec<(i64, FileKind)>, LogError> {
+    let entries = partition_dir
+        .fs
+        .list(&partition_dir.dir)
+        .map_err(LogError::io("list", &partition_dir.dir))?;
     for entry in entries.iter().filter(|entry| entry.name.ends_with(UNFINISHED)) {
-        atomic_file::remove_if_there(place.fs.as_ref(), &place.dir.join(&entry.name))?;
+        atomic_file::remove_if_exists(
+            partition_dir.fs.as_ref(),
+            &partition_dir.dir.join(&entry.name),
+        )?;
     }
     Ok(entries.iter().filter_map(|entry| file_name::parse(&entry.name)).collect())
 }
@@ -169,29 +188,32 @@ struct ScanOptions {
     interval: u64,
     /// The offset below which compaction may have removed batches. Gaps between batches are allowed
     /// only below it.
-    holes_below: i64,
+    gaps_below: i64,
 }
 
-struct Opened {
+struct OpenedSegments {
     segments: Vec<Arc<Segment>>,
     clean: bool,
-    batches_cut: bool,
+    has_cut_batches: bool,
 }
 
 fn open_segments(
-    place: &PartitionDir,
+    partition_dir: &PartitionDir,
     bases: &[i64],
-    reading: ScanOptions,
-    ended: ShutdownKind,
-) -> Result<Opened, LogError> {
-    let mut opened =
-        Opened { segments: Vec::with_capacity(bases.len()), clean: true, batches_cut: false };
+    options: ScanOptions,
+    shutdown: ShutdownKind,
+) -> Result<OpenedSegments, LogError> {
+    let mut opened = OpenedSegments {
+        segments: Vec::with_capacity(bases.len()),
+        clean: true,
+        has_cut_batches: false,
+    };
     for (number, &base) in bases.iter().enumerate() {
         let segment = match bases.get(number + 1) {
-            Some(&next) => open_closed(place, base, next, reading)?,
+            Some(&next) => open_closed(partition_dir, base, next, options)?,
             None => {
-                let (active, clean) = open_active(place, base, reading, ended)?;
-                (opened.clean, opened.batches_cut) = (clean, active.batches_cut);
+                let (active, clean) = open_active(partition_dir, base, options, shutdown)?;
+                (opened.clean, opened.has_cut_batches) = (clean, active.has_cut_batches);
                 active.segment
             }
         };
@@ -201,18 +223,18 @@ fn open_segments(
 }
 
 fn open_closed(
-    place: &PartitionDir,
+    partition_dir: &PartitionDir,
     base: i64,
     next: i64,
-    reading: ScanOptions,
+    options: ScanOptions,
 ) -> Result<Segment, LogError> {
-    let fs = place.fs.as_ref();
-    let segment = match open_indexed(fs, &place.dir, base)? {
+    let fs = partition_dir.fs.as_ref();
+    let segment = match open_indexed(fs, &partition_dir.dir, base)? {
         Some(segment) => segment,
         None => {
-            let path = file_name::path(&place.dir, base, FileKind::Log);
+            let path = file_name::path(&partition_dir.dir, base, FileKind::Log);
             tracing::warn!(path = %path.display(), "segment indexes are missing or invalid; rebuilding them");
-            let segment = read(place, base, reading, Tail::Refuse)?.segment;
+            let segment = scan_and_rebuild(partition_dir, base, options, Tail::Refuse)?.segment;
             segment.finish(fs)?;
             segment.transactions.forget();
             segment
@@ -230,41 +252,41 @@ fn open_closed(
     ))
 }
 
-fn read(
-    place: &PartitionDir,
+fn scan_and_rebuild(
+    partition_dir: &PartitionDir,
     base: i64,
-    reading: ScanOptions,
+    options: ScanOptions,
     tail: Tail,
 ) -> Result<Rebuilt, LogError> {
-    let ScanOptions { interval, holes_below } = reading;
-    rebuild(place.fs.as_ref(), &place.dir, base, interval, holes_below, tail)
+    let ScanOptions { interval, gaps_below } = options;
+    rebuild(partition_dir.fs.as_ref(), &partition_dir.dir, base, interval, gaps_below, tail)
 }
 
 /// Opens a partition's last segment, scanning it if necessary. The returned boolean is true if the
 /// segment was closed cleanly.
 fn open_active(
-    place: &PartitionDir,
+    partition_dir: &PartitionDir,
     base: i64,
-    reading: ScanOptions,
-    ended: ShutdownKind,
+    options: ScanOptions,
+    shutdown: ShutdownKind,
 ) -> Result<(Rebuilt, bool), LogError> {
-    let fs = place.fs.as_ref();
-    if let ShutdownKind::Cleanly { log_end } = ended
-        && let Some(segment) = open_indexed(fs, &place.dir, base)?
+    let fs = partition_dir.fs.as_ref();
+    if let ShutdownKind::Cleanly { log_end } = shutdown
+        && let Some(segment) = open_indexed(fs, &partition_dir.dir, base)?
         && segment.segment_end().next_offset == log_end
     {
-        return Ok((Rebuilt { segment, batches_cut: false }, true));
+        return Ok((Rebuilt { segment, has_cut_batches: false }, true));
     }
 
-    let tail = match ended {
+    let tail = match shutdown {
         // A clean shutdown synced everything, so missing data cannot be a torn tail.
         ShutdownKind::Cleanly { .. } => Tail::Refuse,
-        ShutdownKind::Uncleanly => Tail::CutFrom(place.read_recovery_point()?),
+        ShutdownKind::Uncleanly => Tail::CutFrom(partition_dir.read_recovery_point()?),
         ShutdownKind::Cut(at) => Tail::CutFrom(at.offset),
     };
-    let rebuilt = read(place, base, reading, tail)?;
+    let rebuilt = scan_and_rebuild(partition_dir, base, options, tail)?;
     let segment = &rebuilt.segment;
-    match ended {
+    match shutdown {
         ShutdownKind::Cleanly { log_end } if segment.segment_end().next_offset != log_end => {
             let segment_end = segment.segment_end();
             let end = segment_end.next_offset;

@@ -24,32 +24,37 @@ use crate::segment::transaction_index::Entry;
 /// Also recreates missing producer snapshots and transaction indexes now, because that becomes
 /// impossible once retention deletes the earlier segments.
 pub(crate) fn load(
-    place: &PartitionDir,
+    partition_dir: &PartitionDir,
     segments: &[Arc<Segment>],
     log_end: i64,
     now_ms: i64,
 ) -> Result<ProducerStateManager, LogError> {
-    let snapshots = whole_snapshots(place, segments, log_end)?;
+    let snapshots = valid_snapshots(partition_dir, segments, log_end)?;
     let unindexed = without_transaction_index(segments)?;
+
+    // Every segment after the first should have a snapshot at its base offset.
     let mut later = segments.iter().skip(1).map(|segment| segment.base_offset);
-    let lost = later.find(|base| !snapshots.contains(base));
+    let first_without_snapshot = later.find(|base| !snapshots.contains(base));
     // Start from a snapshot that precedes everything that must be rebuilt.
-    let reach = unindexed.first().map_or(log_end, |base| *base);
-    let reach = lost.map_or(reach, |base| reach.min(base - 1));
+    let latest_start = unindexed.first().map_or(log_end, |base| *base);
+    let latest_start =
+        first_without_snapshot.map_or(latest_start, |base| latest_start.min(base - 1));
     let first = segments.first().map_or(0, |segment| segment.base_offset);
-    let from = snapshots.range(..=reach).next_back().copied().unwrap_or(first);
-    let known = if snapshots.contains(&from) { read_snapshot(place, from)? } else { None };
-    let mut producers = known.unwrap_or_default();
+    let from = snapshots.range(..=latest_start).next_back().copied().unwrap_or(first);
+
+    let snapshot_state =
+        if snapshots.contains(&from) { read_snapshot(partition_dir, from)? } else { None };
+    let mut producers = snapshot_state.unwrap_or_default();
     for (number, segment) in segments.iter().enumerate() {
         let base = segment.base_offset;
         let end = segment.segment_end().next_offset;
         if base > from && !snapshots.contains(&base) {
-            place.put_snapshot(&producers, base)?;
+            partition_dir.put_snapshot(&producers, base)?;
         }
         let aborted =
             if end > from { replay(segment, from, &mut producers, now_ms)? } else { Vec::new() };
         if unindexed.binary_search(&base).is_ok() {
-            put_transaction_index(place, segment, &aborted, number + 1 < segments.len())?;
+            put_transaction_index(partition_dir, segment, &aborted, number + 1 < segments.len())?;
         }
     }
     Ok(producers)
@@ -70,15 +75,15 @@ fn without_transaction_index(segments: &[Arc<Segment>]) -> Result<Vec<i64>, LogE
 /// Writes a segment's rebuilt transaction index. For a closed segment, even an empty index is
 /// written; otherwise the segment would be scanned again at every start.
 fn put_transaction_index(
-    place: &PartitionDir,
+    partition_dir: &PartitionDir,
     segment: &Segment,
     aborted: &[Entry],
     closed: bool,
 ) -> Result<(), LogError> {
     if aborted.is_empty() && !closed {
-        return segment.transactions.remove(place.fs.as_ref());
+        return segment.transactions.remove(partition_dir.fs.as_ref());
     }
-    segment.transactions.rewrite(place.fs.as_ref(), aborted)
+    segment.transactions.rewrite(partition_dir.fs.as_ref(), aborted)
 }
 
 /// Applies a segment's batches from offset `from` to the producer state. Returns the entries for
@@ -119,33 +124,33 @@ fn replay(
 
 /// Returns the offsets of the valid producer snapshots. Deletes any snapshot whose offset is
 /// neither a segment's base offset nor the log end offset.
-fn whole_snapshots(
-    place: &PartitionDir,
+fn valid_snapshots(
+    partition_dir: &PartitionDir,
     segments: &[Arc<Segment>],
     log_end: i64,
 ) -> Result<BTreeSet<i64>, LogError> {
-    let mut whole = BTreeSet::new();
-    for (offset, kind) in recovery::list(place)? {
+    let mut valid = BTreeSet::new();
+    for (offset, kind) in recovery::list(partition_dir)? {
         if kind != FileKind::Snapshot {
             continue;
         }
-        let begins = segments.iter().any(|segment| segment.base_offset == offset);
-        if offset > log_end || !(begins || offset == log_end) {
-            let path = file_name::path(&place.dir, offset, kind);
-            atomic_file::remove_if_there(place.fs.as_ref(), &path)?;
-        } else if read_snapshot(place, offset)?.is_some() {
-            whole.insert(offset);
+        let is_segment_base = segments.iter().any(|segment| segment.base_offset == offset);
+        if offset > log_end || !(is_segment_base || offset == log_end) {
+            let path = file_name::path(&partition_dir.dir, offset, kind);
+            atomic_file::remove_if_exists(partition_dir.fs.as_ref(), &path)?;
+        } else if read_snapshot(partition_dir, offset)?.is_some() {
+            valid.insert(offset);
         }
     }
-    Ok(whole)
+    Ok(valid)
 }
 
 fn read_snapshot(
-    place: &PartitionDir,
+    partition_dir: &PartitionDir,
     offset: i64,
 ) -> Result<Option<ProducerStateManager>, LogError> {
-    let path = file_name::path(&place.dir, offset, FileKind::Snapshot);
-    let content = atomic_file::read(place.fs.as_ref(), &path)?;
+    let path = file_name::path(&partition_dir.dir, offset, FileKind::Snapshot);
+    let content = atomic_file::read(partition_dir.fs.as_ref(), &path)?;
     Ok(content.as_deref().and_then(snapshot::decode))
 }
 
@@ -158,7 +163,8 @@ pub(crate) fn open_transactions(
 ) -> Result<UnstableTransactions, LogError> {
     let mut unstable = UnstableTransactions::default();
     for (first_offset, producer_id, producer) in producers.open() {
-        let (first, since_ms) = begin(segments, first_offset, producer.seen_ms.min(now_ms))?;
+        let (first, since_ms) =
+            locate_first_batch(segments, first_offset, producer.seen_ms.min(now_ms))?;
         let producer_epoch = producer.epoch;
         let transaction = OpenTransaction { producer_id, producer_epoch, first_offset, since_ms };
         unstable.begin(transaction, first);
@@ -170,7 +176,7 @@ pub(crate) fn open_transactions(
 /// position and its estimated append time.
 ///
 /// The estimate is `seen_ms` if the batch was deleted or has no timestamp.
-fn begin(
+fn locate_first_batch(
     segments: &[Arc<Segment>],
     offset: i64,
     seen_ms: i64,

@@ -61,7 +61,7 @@ impl RecoveryProgress {
         self.partitions.store(partitions, Ordering::Relaxed);
     }
 
-    pub(crate) fn one_more(&self, partition: String, clean: bool, found: RecoveryOutcome) {
+    pub(crate) fn record_outcome(&self, partition: String, clean: bool, found: RecoveryOutcome) {
         self.offline.fetch_add(usize::from(found == RecoveryOutcome::Offline), Ordering::Relaxed);
         if found == RecoveryOutcome::Cut {
             self.cut.lock().push(partition);

@@ -20,7 +20,7 @@ const FILE: &str = "recovery-point";
 const DIGITS: usize = 20;
 
 /// Minimum interval between writes of the recovery point file, in milliseconds.
-const EVERY_MS: u64 = 1000;
+const MIN_WRITE_INTERVAL_MS: u64 = 1000;
 
 /// The last recovery point written, and the time of the write.
 #[derive(Clone, Copy, Debug)]
@@ -65,19 +65,20 @@ impl PartitionDir {
     }
 
     /// Removes the recovery point. The removal is durable after the folder is synced.
-    pub(crate) fn forget_recovery_point(&self) -> Result<(), LogError> {
-        atomic_file::remove_if_there(self.fs.as_ref(), &self.dir.join(FILE))
+    pub(crate) fn remove_recovery_point(&self) -> Result<(), LogError> {
+        atomic_file::remove_if_exists(self.fs.as_ref(), &self.dir.join(FILE))
     }
 }
 
 impl Partition {
     /// Writes the synced offset to the recovery point file if the offset has changed, at most once
     /// a second.
-    pub(crate) fn keep_recovery_point(&self, now_ms: i64) {
+    pub(crate) fn update_recovery_point(&self, now_ms: i64) {
         // The writer lock prevents concurrent truncation.
         let mut writer = self.writer.lock();
-        let due =
-            writer.recovery_point.is_none_or(|written| now_ms.abs_diff(written.at_ms) >= EVERY_MS);
+        let due = writer
+            .recovery_point
+            .is_none_or(|written| now_ms.abs_diff(written.at_ms) >= MIN_WRITE_INTERVAL_MS);
         if due && self.check_usable().is_ok() {
             self.write_recovery_point(&mut writer, now_ms);
         }
@@ -88,11 +89,15 @@ impl Partition {
         if writer.recovery_point.is_some_and(|written| written.offset == offset) {
             return;
         }
-        match self.place.put_recovery_point(offset) {
+        match self.partition_dir.put_recovery_point(offset) {
             Ok(()) => writer.recovery_point = Some(Written { offset, at_ms: now_ms }),
             // A stale recovery point is safe, and housekeeping retries the write.
             Err(error) => {
-                tracing::debug!(partition = self.place.name(), %error, "the recovery point could not be written");
+                tracing::debug!(
+                    partition = self.partition_dir.name(),
+                    %error,
+                    "the recovery point could not be written"
+                );
             }
         }
     }

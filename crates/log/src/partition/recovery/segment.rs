@@ -1,4 +1,6 @@
 //! Opening a stored segment from its indexes, or by a full scan if they cannot be trusted.
+//!
+//! `site!` names a sync or truncation for mutation testing (see `mutants.rs`).
 
 use std::path::Path;
 
@@ -9,7 +11,7 @@ use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::file_name::{self, FileKind};
 use crate::disk::fs::{File, FileSystem, OpenMode};
-use crate::disk::sync_on_open::{copy_from, settle};
+use crate::disk::sync_on_open::{copy_from, sync_or_copy};
 use crate::segment::Segment;
 use crate::segment::end::{IndexPoint, SegmentEnd};
 use crate::segment::scan::{Depth, Scan, Step};
@@ -32,7 +34,7 @@ pub(crate) enum Tail {
 pub(crate) struct Rebuilt {
     pub(crate) segment: Segment,
     /// True if truncation also removed valid batches.
-    pub(crate) batches_cut: bool,
+    pub(crate) has_cut_batches: bool,
 }
 
 /// Opens a segment using its existing indexes. Only the batch headers after the last index entry
@@ -52,16 +54,16 @@ pub(crate) fn open_indexed(
     else {
         return Ok(None);
     };
-    let segment_end = indexed_tip(&segment)?;
+    let segment_end = end_from_indexes(&segment)?;
     Ok(segment_end.map(|segment_end| {
-        segment.set_tip(segment_end);
+        segment.set_end(segment_end);
         segment
     }))
 }
 
 /// Computes the segment's end from the indexes and the headers after their last entry. Returns
 /// `None` if they are inconsistent.
-fn indexed_tip(segment: &Segment) -> Result<Option<SegmentEnd>, LogError> {
+fn end_from_indexes(segment: &Segment) -> Result<Option<SegmentEnd>, LogError> {
     let len = segment.file().len().map_err(LogError::io("read", segment.path()))?;
     let mut segment_end = SegmentEnd::new(segment.base_offset);
     if let Some((last_offset, position)) = segment.offset_index.last()? {
@@ -85,7 +87,8 @@ fn indexed_tip(segment: &Segment) -> Result<Option<SegmentEnd>, LogError> {
     loop {
         match scan.step()? {
             Step::Batch { header, .. } => {
-                segment_end.take(&header, u64::MAX);
+                // The maximum interval means that no index entries are produced.
+                segment_end.advance(&header, u64::MAX);
             }
             Step::End => break,
             Step::Broken { .. } => return Ok(None),
@@ -94,6 +97,7 @@ fn indexed_tip(segment: &Segment) -> Result<Option<SegmentEnd>, LogError> {
     Ok((segment_end.greatest.last_offset <= segment_end.next_offset).then_some(segment_end))
 }
 
+/// Returns true if a batch starts at `position` and has this last offset.
 fn ends_at(segment: &Segment, position: u64, len: u64, last_offset: i64) -> bool {
     position < len
         && segment.header_at(position).is_ok_and(|header| header.last_offset() == last_offset)
@@ -101,28 +105,28 @@ fn ends_at(segment: &Segment, position: u64, len: u64, last_offset: i64) -> bool
 
 /// Scans a segment, verifies every batch and rewrites the segment's indexes.
 ///
-/// Gaps in the offsets are allowed below `holes_below`. The files are synced, but the caller must
+/// Gaps in the offsets are allowed below `gaps_below`. The files are synced, but the caller must
 /// sync the folder.
 pub(crate) fn rebuild(
     fs: &dyn FileSystem,
     dir: &Path,
     base_offset: i64,
     interval: u64,
-    holes_below: i64,
+    gaps_below: i64,
     tail: Tail,
 ) -> Result<Rebuilt, LogError> {
     let path = file_name::path(dir, base_offset, FileKind::Log);
     let file = fs.open(&path, OpenMode::Write).map_err(LogError::io("open", &path))?;
     let len = file.len().map_err(LogError::io("read", &path))?;
     let mut scan = Scan::new(&path, file.as_ref(), Depth::Checksums, 0, len);
-    let found = read_whole(&mut scan, base_offset, interval, holes_below)?;
+    let found = scan_valid_batches(&mut scan, base_offset, interval, gaps_below)?;
     found.check(&path, tail)?;
-    let mut batches_cut = false;
+    let mut has_cut_batches = false;
     if let Some((position, reason)) = &found.broken {
-        batches_cut = scan.holds_batch(position + 1, found.segment_end.next_offset)?;
-        if batches_cut {
+        has_cut_batches = scan.has_valid_batch(position + 1, found.segment_end.next_offset)?;
+        if has_cut_batches {
             let aside = file_name::path(dir, base_offset, FileKind::Cut);
-            keep_aside(fs, &path, file.as_ref(), *position, &aside)?;
+            save_truncated_bytes(fs, &path, file.as_ref(), *position, &aside)?;
             let bytes = len - position;
             let offset = found.segment_end.next_offset;
             warn!(path = %path.display(), position, bytes, offset, reason, kept = %aside.display(), "truncated a corrupt batch after the recovery point and the valid batches that followed it; a copy was saved");
@@ -132,18 +136,18 @@ pub(crate) fn rebuild(
         site!("torn.cut", file.set_len(*position)).map_err(LogError::io("truncate", &path))?;
     }
 
-    settle(fs, &path, file.as_ref())?;
+    sync_or_copy(fs, &path, file.as_ref())?;
     write_indexes(fs, dir, base_offset, &found)?;
     let segment = Segment::indexed(fs, dir, base_offset, found.segment_end)?
         .ok_or_else(|| LogError::damaged(&path, "the segment indexes could not be rebuilt"))?;
     // The transaction index may refer to truncated batches.
     segment.transactions.forget();
-    Ok(Rebuilt { segment, batches_cut })
+    Ok(Rebuilt { segment, has_cut_batches })
 }
 
 /// Durably saves the bytes that recovery is about to truncate from a segment to a `.cut` file.
 /// Replaces the segment's earlier `.cut` file, if any.
-fn keep_aside(
+fn save_truncated_bytes(
     fs: &dyn FileSystem,
     path: &Path,
     file: &dyn File,
@@ -154,9 +158,11 @@ fn keep_aside(
     site!("aside.folder", atomic_file::sync_parent(fs, aside))
 }
 
+/// The result of reading a segment up to its end or its first invalid batch.
 struct SegmentScan {
     segment_end: SegmentEnd,
     points: Vec<IndexPoint>,
+    /// The position of the first invalid batch, and the reason.
     broken: Option<(u64, String)>,
 }
 
@@ -181,18 +187,18 @@ impl SegmentScan {
     }
 }
 
-fn read_whole(
+fn scan_valid_batches(
     scan: &mut Scan<'_>,
     base_offset: i64,
     interval: u64,
-    holes_below: i64,
+    gaps_below: i64,
 ) -> Result<SegmentScan, LogError> {
     let mut found =
         SegmentScan { segment_end: SegmentEnd::new(base_offset), points: Vec::new(), broken: None };
     loop {
         match scan.step()? {
             Step::Batch { header, position }
-                if !follows(&header, &found.segment_end, holes_below) =>
+                if !follows(&header, &found.segment_end, gaps_below) =>
             {
                 let due = found.segment_end.next_offset;
                 let reason =
@@ -200,7 +206,7 @@ fn read_whole(
                 found.broken = Some((position, reason));
             }
             Step::Batch { header, .. } => {
-                found.points.extend(found.segment_end.take(&header, interval));
+                found.points.extend(found.segment_end.advance(&header, interval));
                 continue;
             }
             Step::End => {}
@@ -212,9 +218,9 @@ fn read_whole(
 
 /// Returns true if the batch has the expected offset, or follows a gap that compaction may have
 /// left.
-fn follows(header: &BatchHeader, segment_end: &SegmentEnd, holes_below: i64) -> bool {
+fn follows(header: &BatchHeader, segment_end: &SegmentEnd, gaps_below: i64) -> bool {
     let due = segment_end.next_offset;
-    header.base_offset == due || (due < header.base_offset && header.base_offset < holes_below)
+    header.base_offset == due || (due < header.base_offset && header.base_offset < gaps_below)
 }
 
 fn write_indexes(
