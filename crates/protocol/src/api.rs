@@ -16,6 +16,8 @@ use crate::writer::Writer;
 #[cfg(any(test, feature = "fuzz"))]
 type RoundTrip = fn(bytes::Bytes, i16);
 
+/// Declares [`ApiKey`] and implements the message traits. A row gives an API's name, key, supported
+/// versions, first flexible version, and request and response types.
 macro_rules! apis {
     ($( $name:ident = $key:literal, $versions:expr, flexible $flexible:literal, $request:ident => $response:ident; )*) => {
         /// A supported API, identified by its protocol key.

@@ -58,7 +58,7 @@ pub fn encode_request<R: Request>(
 ) {
     let client_id = client_id.map(str::to_owned);
     let header = RequestHeader { api_key: R::KEY, api_version: version, correlation_id, client_id };
-    let gaps = enclose(out, |out| {
+    let gaps = with_length_prefix(out, |out| {
         header.encode(out);
         request.encode_around(out, version)
     });
@@ -84,19 +84,23 @@ pub fn encode_around<M: Message>(
     correlation_id: i32,
     response: &M,
 ) -> Vec<Gap> {
-    enclose(out, |out| {
+    with_length_prefix(out, |out| {
         ResponseHeader { correlation_id }.encode(out, M::KEY, version);
         response.encode_around(out, version)
     })
 }
 
 /// Appends the output of `write` with a length prefix.
-fn enclose(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut) -> Vec<Gap>) -> Vec<Gap> {
+fn with_length_prefix(
+    out: &mut BytesMut,
+    write: impl FnOnce(&mut BytesMut) -> Vec<Gap>,
+) -> Vec<Gap> {
     let start = out.len();
+    // A placeholder for the length, which is known only afterwards.
     out.put_i32(0);
     let gaps = write(out);
-    let apart: usize = gaps.iter().map(|gap| gap.len).sum();
-    let length = i32::try_from(out.len() - start - PREFIX + apart).unwrap_or(i32::MAX);
+    let external_bytes: usize = gaps.iter().map(|gap| gap.len).sum();
+    let length = i32::try_from(out.len() - start - PREFIX + external_bytes).unwrap_or(i32::MAX);
     if let Some(prefix) = out.get_mut(start..start + PREFIX) {
         prefix.copy_from_slice(&length.to_be_bytes());
     }

@@ -57,11 +57,11 @@ fn response(input: &[u8]) {
 /// are dropped.
 fn group_metadata(input: &[u8]) {
     let bytes = Bytes::copy_from_slice(input);
-    if let Ok(told) = ConsumerSubscription::from_metadata(bytes.clone()) {
-        assert_eq!(ConsumerSubscription::from_metadata(told.to_metadata()), Ok(told));
+    if let Ok(decoded) = ConsumerSubscription::from_metadata(bytes.clone()) {
+        assert_eq!(ConsumerSubscription::from_metadata(decoded.to_metadata()), Ok(decoded));
     }
-    if let Ok(told) = ConsumerAssignment::from_assignment(bytes) {
-        assert_eq!(ConsumerAssignment::from_assignment(told.to_assignment()), Ok(told));
+    if let Ok(decoded) = ConsumerAssignment::from_assignment(bytes) {
+        assert_eq!(ConsumerAssignment::from_assignment(decoded.to_assignment()), Ok(decoded));
     }
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn round_trip<M: Message + PartialEq + std::fmt::Debug>(body: Bytes, 
 /// never have.
 fn record_batches(input: &[u8]) {
     walk(Bytes::copy_from_slice(input));
-    walk(mended(input.to_vec()).into());
+    walk(with_valid_crcs(input.to_vec()).into());
 }
 
 fn walk(bytes: Bytes) {
@@ -96,8 +96,9 @@ fn walk(bytes: Bytes) {
 }
 
 /// Puts the right CRC into each batch.
-fn mended(mut bytes: Vec<u8>) -> Vec<u8> {
+fn with_valid_crcs(mut bytes: Vec<u8>) -> Vec<u8> {
     let mut at = 0;
+    // The length field is at bytes 8..12 of a batch, and counts the bytes after it.
     while let Some(length) = bytes.get(at + 8..at + 12).and_then(|length| length.first_chunk()) {
         let size = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0) + 12;
         let Some(batch) = bytes.get_mut(at..at.saturating_add(size)) else { break };

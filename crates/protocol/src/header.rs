@@ -33,6 +33,7 @@ impl RequestHeader {
         let correlation_id = reader.i32()?;
         // The client id never uses a compact length, so that an old broker can read it.
         let client_id = read_nullable(&mut reader, true)?;
+        // Skip the tagged fields, of which none is known.
         reader.set_version(api_version, api_key.is_flexible(api_version));
         reader.tagged(|_, _| Ok(false))?;
         frame.advance(frame.len() - reader.left());

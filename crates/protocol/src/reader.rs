@@ -54,7 +54,11 @@ impl Reader {
 
     /// Charges `count` array elements of `size` bytes each to the memory budget, before they are
     /// allocated.
-    pub(crate) fn spend(&mut self, count: usize, size: usize) -> Result<(), DecodeError> {
+    pub(crate) fn charge_array_memory(
+        &mut self,
+        count: usize,
+        size: usize,
+    ) -> Result<(), DecodeError> {
         let spent = count.saturating_mul(size);
         self.array_memory = self
             .array_memory
@@ -120,23 +124,23 @@ impl Reader {
         self.bounded(length)
     }
 
-    /// Reads the tagged fields at the end of a flexible structure. `known` decodes a field and
+    /// Reads the tagged fields at the end of a flexible structure. `decode_field` decodes a field and
     /// returns whether it recognized the tag. Other fields are skipped.
     pub(crate) fn tagged(
         &mut self,
-        mut known: impl FnMut(u32, &mut Reader) -> Result<bool, DecodeError>,
+        mut decode_field: impl FnMut(u32, &mut Reader) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
         if !self.flexible {
             return Ok(());
         }
-        let mut lowest = 0;
+        let mut min_tag = 0;
         for _ in 0..self.uvarint()? {
             let tag = self.uvarint()?;
-            if u64::from(tag) < lowest {
+            if u64::from(tag) < min_tag {
                 return Err(DecodeError::Tag { tag });
             }
-            lowest = u64::from(tag) + 1;
-            self.tagged_field(tag, &mut known)?;
+            min_tag = u64::from(tag) + 1;
+            self.tagged_field(tag, &mut decode_field)?;
         }
         Ok(())
     }
@@ -144,12 +148,12 @@ impl Reader {
     fn tagged_field(
         &mut self,
         tag: u32,
-        known: &mut impl FnMut(u32, &mut Reader) -> Result<bool, DecodeError>,
+        decode_field: &mut impl FnMut(u32, &mut Reader) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
         let size = i64::from(self.uvarint()?);
         let size = self.bounded(size)?.ok_or(DecodeError::Null)?;
         let mut field = Reader { bytes: self.take(size)?, ..*self };
-        if known(tag, &mut field)? && field.left() > 0 {
+        if decode_field(tag, &mut field)? && field.left() > 0 {
             return Err(DecodeError::Tag { tag });
         }
         self.array_memory = field.array_memory;
@@ -157,9 +161,11 @@ impl Reader {
     }
 
     fn compact_length(&mut self) -> Result<i64, DecodeError> {
+        // A compact length is stored plus 1, so that 0 means null.
         Ok(i64::from(self.uvarint()?) - 1)
     }
 
+    /// Checks that a length fits the remaining input. Returns `None` for -1, which means null.
     fn bounded(&self, length: i64) -> Result<Option<usize>, DecodeError> {
         let left = self.left();
         match usize::try_from(length) {

@@ -85,6 +85,8 @@ macro_rules! schema {
         }
     };
 
+    // In the rules below, brackets hold a row's optional parts, and `[]` means that a part is absent.
+    // `@read` and `@write` skip tagged fields, which come at the end of the structure.
     (@read $to:expr, $reader:ident, $versions:expr, $null:tt, [$tag:literal]) => {};
     (@read $to:expr, $reader:ident, $versions:expr, [], []) => {
         if ($versions).contains(&$reader.version()) {

@@ -59,14 +59,14 @@ macro_rules! stored {
 }
 
 /// No version is flexible.
-const NEVER: i16 = i16::MAX;
+const NEVER_FLEXIBLE: i16 = i16::MAX;
 
 stored! {
-    OffsetCommitKey = 0..=1, flexible NEVER;
+    OffsetCommitKey = 0..=1, flexible NEVER_FLEXIBLE;
     OffsetCommitValue = 0..=4, flexible 4;
-    GroupMetadataKey = 2..=2, flexible NEVER;
+    GroupMetadataKey = 2..=2, flexible NEVER_FLEXIBLE;
     GroupMetadataValue = 0..=4, flexible 4;
-    TransactionLogKey = 0..=0, flexible NEVER;
+    TransactionLogKey = 0..=0, flexible NEVER_FLEXIBLE;
     TransactionLogValue = 0..=1, flexible 1;
 }
 
@@ -77,12 +77,12 @@ impl ConsumerSubscription {
     /// # Errors
     /// Any [`DecodeError`] if the bytes are not consumer metadata.
     pub fn from_metadata(metadata: Bytes) -> Result<Self, DecodeError> {
-        beginning(metadata)
+        read_version_0_fields(metadata)
     }
 
     /// Encodes the subscription as version 0 metadata.
     pub fn to_metadata(&self) -> Bytes {
-        write(self, 0, NEVER)
+        write(self, 0, NEVER_FLEXIBLE)
     }
 }
 
@@ -93,17 +93,17 @@ impl ConsumerAssignment {
     /// # Errors
     /// Any [`DecodeError`] if the bytes are not a consumer assignment.
     pub fn from_assignment(assignment: Bytes) -> Result<Self, DecodeError> {
-        if assignment.is_empty() { Ok(Self::default()) } else { beginning(assignment) }
+        if assignment.is_empty() { Ok(Self::default()) } else { read_version_0_fields(assignment) }
     }
 
     /// Encodes the assignment as version 0.
     pub fn to_assignment(&self) -> Bytes {
-        write(self, 0, NEVER)
+        write(self, 0, NEVER_FLEXIBLE)
     }
 }
 
 /// Decodes the fields of version 0, with which every version begins.
-fn beginning<T: Wire>(bytes: Bytes) -> Result<T, DecodeError> {
+fn read_version_0_fields<T: Wire>(bytes: Bytes) -> Result<T, DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;
     if version < 0 {

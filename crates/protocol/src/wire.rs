@@ -167,7 +167,7 @@ impl Counted for Secret {
 impl<T: Wire> Counted for Vec<T> {
     fn read_counted(reader: &mut Reader) -> Result<Option<Self>, DecodeError> {
         let Some(count) = reader.length()? else { return Ok(None) };
-        reader.spend(count, size_of::<T>())?;
+        reader.charge_array_memory(count, size_of::<T>())?;
         // Never preallocate more memory than the remaining input's size.
         let room = reader.left() / size_of::<T>().max(1);
         let mut elements = Self::with_capacity(count.min(room));

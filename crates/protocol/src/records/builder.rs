@@ -94,24 +94,30 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: impl ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
     ) {
-        self.count(timestamp);
-        let time = timestamp.wrapping_sub(self.header.base_timestamp);
-        let offset = i64::from(self.header.last_offset_delta);
-        let count = headers.len();
-        let in_headers: usize =
+        self.update_header(timestamp);
+
+        let timestamp_delta = timestamp.wrapping_sub(self.header.base_timestamp);
+        let offset_delta = i64::from(self.header.last_offset_delta);
+        let header_count = headers.len();
+        let headers_size: usize =
             headers.clone().map(|(name, value)| bytes_size(Some(name)) + bytes_size(value)).sum();
-        let size =
-            1 + varlong_size(time) + varlong_size(offset) + bytes_size(key) + bytes_size(value);
-        let size = size + length_size(count) + in_headers;
+        // The leading 1 is the attributes byte.
+        let size = 1
+            + varlong_size(timestamp_delta)
+            + varlong_size(offset_delta)
+            + bytes_size(key)
+            + bytes_size(value);
+        let size = size + length_size(header_count) + headers_size;
+
         let out = &mut self.batch;
         out.reserve(length_size(size) + size);
         put_length(out, size);
-        out.put_i8(0);
-        put_varlong(out, time);
-        put_varlong(out, offset);
+        out.put_i8(0); // attributes, which are unused
+        put_varlong(out, timestamp_delta);
+        put_varlong(out, offset_delta);
         put_bytes(out, key);
         put_bytes(out, value);
-        put_length(out, count);
+        put_length(out, header_count);
         for (name, value) in headers {
             put_bytes(out, Some(name));
             put_bytes(out, value);
@@ -168,7 +174,7 @@ impl BatchBuilder {
 
     /// Updates the header's count, last offset and timestamps for a new record.
     #[inline]
-    fn count(&mut self, timestamp: i64) {
+    fn update_header(&mut self, timestamp: i64) {
         if self.header.record_count == 0 {
             self.header.base_timestamp = timestamp;
             self.header.max_timestamp = timestamp;
@@ -205,6 +211,7 @@ fn length_size(length: usize) -> usize {
     varlong_size(i64::try_from(length).unwrap_or(i64::MAX))
 }
 
+/// Maps a signed integer to an unsigned one, so that small negative values stay short.
 #[inline]
 fn zigzag(value: i64) -> u64 {
     (value << 1 ^ value >> 63) as u64
@@ -212,6 +219,7 @@ fn zigzag(value: i64) -> u64 {
 
 #[inline]
 pub(super) fn varlong_size(value: i64) -> usize {
+    // Each byte carries 7 bits, and zero still takes one byte.
     let bits = u64::BITS - (zigzag(value) | 1).leading_zeros();
     bits.div_ceil(7) as usize
 }

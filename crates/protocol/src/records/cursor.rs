@@ -22,14 +22,14 @@ impl<'a> Cursor<'a> {
     /// Reads a 32-bit zigzag variable-length integer.
     #[inline(always)]
     pub(super) fn varint(&mut self) -> Option<i32> {
-        let raw = u32::try_from(self.base_128(5)?).ok()?;
+        let raw = u32::try_from(self.uvarint(5)?).ok()?;
         Some((raw >> 1) as i32 ^ -((raw & 1) as i32))
     }
 
     /// Reads a 64-bit zigzag variable-length integer.
     #[inline(always)]
     pub(super) fn varlong(&mut self) -> Option<i64> {
-        let raw = self.base_128(10)?;
+        let raw = self.uvarint(10)?;
         Some((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
@@ -49,8 +49,9 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// Reads an unsigned varint of at most `max_bytes` bytes, with fast paths for one and two bytes.
     #[inline(always)]
-    fn base_128(&mut self, longest: u32) -> Option<u64> {
+    fn uvarint(&mut self, max_bytes: u32) -> Option<u64> {
         match *self.0 {
             [low @ ..0x80, ref rest @ ..] => {
                 self.0 = rest;
@@ -60,13 +61,13 @@ impl<'a> Cursor<'a> {
                 self.0 = rest;
                 Some(u64::from(low & 0x7f) | u64::from(high) << 7)
             }
-            _ => self.long_base_128(longest),
+            _ => self.long_uvarint(max_bytes),
         }
     }
 
-    fn long_base_128(&mut self, longest: u32) -> Option<u64> {
+    fn long_uvarint(&mut self, max_bytes: u32) -> Option<u64> {
         let mut value = 0_u64;
-        for index in 0..longest {
+        for index in 0..max_bytes {
             let byte = u64::from(self.byte()?);
             // The tenth byte has room for one bit.
             if index == 9 && byte > 1 {

@@ -14,6 +14,7 @@ const OUTSIDE_LENGTH: usize = 12;
 pub(super) const CRC_AT: usize = 17;
 pub(super) const CRC_FROM: usize = 21;
 
+// The bits of the `attributes` field.
 const CODEC_BITS: i16 = 0b111;
 const LOG_APPEND_TIME: i16 = 1 << 3;
 const TRANSACTIONAL: i16 = 1 << 4;
@@ -151,7 +152,7 @@ impl BatchHeader {
         fields.put_i64(self.base_offset);
         fields.put_i32(self.batch_length);
         fields.put_i32(self.partition_leader_epoch);
-        fields.put_i8(2);
+        fields.put_i8(2); // magic: the format version
         fields.put_u32(self.crc);
         fields.put_i16(self.attributes);
         fields.put_i32(self.last_offset_delta);

@@ -45,7 +45,7 @@ impl Records {
         header: impl Fn(&[u8], Option<Bytes>) -> H,
     ) -> Option<Result<(Record, Vec<H>), BatchError>> {
         let view = self.walk.next(&self.body)?;
-        Some(view.map(|view| open(&self.body, view, header)))
+        Some(view.map(|view| to_record(&self.body, view, header)))
     }
 }
 
@@ -56,7 +56,7 @@ impl Iterator for Records {
         let view = self.walk.next(&self.body)?;
         Some(view.map(|view| {
             let header = |name: &[u8], value| (self.body.slice_ref(name), value);
-            let (record, headers) = open(&self.body, view, header);
+            let (record, headers) = to_record(&self.body, view, header);
             Record { headers, ..record }
         }))
     }
@@ -64,7 +64,7 @@ impl Iterator for Records {
 
 /// Converts a view into `body` to a record that shares its memory, and to a list of its headers.
 #[inline]
-fn open<H>(
+fn to_record<H>(
     body: &Bytes,
     view: RecordView<'_>,
     header: impl Fn(&[u8], Option<Bytes>) -> H,

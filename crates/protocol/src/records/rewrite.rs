@@ -35,7 +35,7 @@ pub struct Selection {
     header: BatchHeader,
     body: Bytes,
     /// Timestamp and byte range of each selected record.
-    chosen: Vec<(i64, Range<usize>)>,
+    selected: Vec<(i64, Range<usize>)>,
     has_tombstone: bool,
 }
 
@@ -67,20 +67,20 @@ impl Batch {
         mut keep: impl FnMut(RecordRef<'_>) -> bool,
     ) -> Result<Selection, BatchError> {
         let body = self.body(limit)?;
-        let mut chosen = Vec::new();
+        let mut selected = Vec::new();
         let mut has_tombstone = false;
         let mut walk = Walk::new(&self.header);
         let mut from = 0;
         while let Some(record) = walk.next(&body) {
             let record = RecordRef::of(&record?);
-            let place = from..walk.at();
-            from = place.end;
+            let range = from..walk.at();
+            from = range.end;
             if keep(record) {
                 has_tombstone |= !record.has_value;
-                chosen.push((record.timestamp, place));
+                selected.push((record.timestamp, range));
             }
         }
-        Ok(Selection { header: self.header, body, chosen, has_tombstone })
+        Ok(Selection { header: self.header, body, selected, has_tombstone })
     }
 
     /// Returns a copy of the batch with no records and the given maximum timestamp.
@@ -111,12 +111,12 @@ impl Batch {
 impl Selection {
     /// Returns the number of selected records.
     pub fn len(&self) -> usize {
-        self.chosen.len()
+        self.selected.len()
     }
 
     /// Returns true if no record was selected.
     pub fn is_empty(&self) -> bool {
-        self.chosen.is_empty()
+        self.selected.is_empty()
     }
 
     /// Returns true if all records were selected.
@@ -137,10 +137,11 @@ impl Selection {
     pub fn rewrite(&self, horizon: Option<i64>) -> Result<Bytes, BatchError> {
         let mut header = self.header;
         let mut body = BytesMut::with_capacity(self.body.len());
-        for (timestamp, place) in &self.chosen {
-            let record = self.body.get(place.clone()).unwrap_or_default();
+        for (timestamp, range) in &self.selected {
+            let record = self.body.get(range.clone()).unwrap_or_default();
             match horizon {
                 None => body.put_slice(record),
+                // The horizon replaces the base timestamp, so each delta must be recomputed.
                 Some(base) => put_with_delta(&mut body, record, timestamp.wrapping_sub(base)),
             }
         }
@@ -149,7 +150,8 @@ impl Selection {
             header.set_delete_horizon(horizon);
         }
         if header.timestamp_type() == TimestampType::CreateTime {
-            header.max_timestamp = self.chosen.iter().map(|chosen| chosen.0).max().unwrap_or(-1);
+            header.max_timestamp =
+                self.selected.iter().map(|selected| selected.0).max().unwrap_or(-1);
         }
 
         header.record_count = i32::try_from(self.len()).unwrap_or(i32::MAX);
@@ -173,9 +175,14 @@ impl<'a> RecordRef<'a> {
 
 /// Copies a validated record with a new timestamp delta.
 fn put_with_delta(out: &mut BytesMut, record: &[u8], delta: i64) {
+    // A record is a length prefix, an attributes byte, the timestamp delta and the other fields.
+    // Reading it as length-prefixed bytes strips the prefix.
     let mut cursor = Cursor(Cursor(record).bytes().unwrap_or_default());
     let attributes = cursor.byte().unwrap_or_default();
+    // Skip the old delta.
     cursor.varlong();
+
+    // The 1 is the attributes byte.
     put_length(out, 1 + varlong_size(delta) + cursor.0.len());
     out.put_u8(attributes);
     put_varlong(out, delta);
@@ -237,19 +244,19 @@ mod tests {
         #[test]
         fn rewrite_preserves_the_selected_records(
             batch in any_batch(),
-            chosen in any::<u16>(),
+            selected in any::<u16>(),
             horizon in prop::option::of(0..4_000_000_000_000i64),
         ) {
             let before = records(&batch);
             let mut number = 0u32;
             let selection = batch.select(DECOMPRESSED_MAX, |_| {
                 number += 1;
-                chosen >> (number - 1) & 1 == 1
+                selected >> (number - 1) & 1 == 1
             }).unwrap();
             let due: Vec<Record> = before
                 .iter()
                 .enumerate()
-                .filter(|(number, _)| chosen >> number & 1 == 1)
+                .filter(|(number, _)| selected >> number & 1 == 1)
                 .map(|(_, record)| record.clone())
                 .collect();
             prop_assert_eq!(selection.is_empty(), due.is_empty());

@@ -9,7 +9,7 @@ use snap::raw::{Decoder, Encoder, decompress_len};
 const FRAME_HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 
 /// The xerial magic bytes. As in Java's reader, the versions after them are ignored.
-const MARK: &[u8] = b"\x82SNAPPY\0";
+const MAGIC: &[u8] = b"\x82SNAPPY\0";
 
 /// The block size of Java's writer, in bytes before compression.
 const BLOCK: usize = 32 << 10;
@@ -30,24 +30,24 @@ pub(super) fn compress(bytes: &[u8]) -> io::Result<Vec<u8>> {
 /// Decompresses either format. Returns `None` if the result exceeds `limit` bytes.
 pub(super) fn decompress(bytes: &[u8], limit: usize) -> io::Result<Option<Vec<u8>>> {
     let mut out = Vec::new();
-    if !bytes.starts_with(MARK) {
-        return Ok(block(bytes, &mut out, limit)?.then_some(out));
+    if !bytes.starts_with(MAGIC) {
+        return Ok(decompress_block(bytes, &mut out, limit)?.then_some(out));
     }
-    let mut rest = bytes.get(FRAME_HEADER.len()..).ok_or_else(cut)?;
+    let mut rest = bytes.get(FRAME_HEADER.len()..).ok_or_else(truncated_error)?;
     while !rest.is_empty() {
-        let (length, behind) = rest.split_first_chunk::<4>().ok_or_else(cut)?;
+        let (length, after) = rest.split_first_chunk::<4>().ok_or_else(truncated_error)?;
         let length = usize::try_from(u32::from_be_bytes(*length)).map_err(io::Error::other)?;
-        let (compressed, behind) = behind.split_at_checked(length).ok_or_else(cut)?;
-        if !block(compressed, &mut out, limit)? {
+        let (compressed, after) = after.split_at_checked(length).ok_or_else(truncated_error)?;
+        if !decompress_block(compressed, &mut out, limit)? {
             return Ok(None);
         }
-        rest = behind;
+        rest = after;
     }
     Ok(Some(out))
 }
 
 /// Decompresses one raw block into `out`. Returns false if `out` would exceed `limit`.
-fn block(compressed: &[u8], out: &mut Vec<u8>, limit: usize) -> io::Result<bool> {
+fn decompress_block(compressed: &[u8], out: &mut Vec<u8>, limit: usize) -> io::Result<bool> {
     let start = out.len();
     let length = decompress_len(compressed)?;
     if length > limit.saturating_sub(start) {
@@ -60,6 +60,6 @@ fn block(compressed: &[u8], out: &mut Vec<u8>, limit: usize) -> io::Result<bool>
     Ok(true)
 }
 
-fn cut() -> io::Error {
+fn truncated_error() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "a block is truncated")
 }

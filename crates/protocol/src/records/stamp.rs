@@ -20,9 +20,9 @@ impl<'a> BatchMut<'a> {
         let header = BatchHeader::parse(bytes)?;
         let needed = header.size();
         let left = bytes.len();
-        let (batch, behind) =
+        let (batch, rest) =
             bytes.split_at_mut_checked(needed).ok_or(BatchError::Cut { needed, left })?;
-        Ok((Self { header, bytes: batch }, behind))
+        Ok((Self { header, bytes: batch }, rest))
     }
 
     /// Returns the current header.

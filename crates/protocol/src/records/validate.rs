@@ -27,7 +27,7 @@ impl Batch {
     /// Any [`BatchError`]. The batch must then be rejected.
     pub fn validate(&self, limit: usize) -> Result<Validated, BatchError> {
         let count = self.verified_count()?;
-        self.greatest(count, limit)
+        self.scan_timestamps(count, limit)
     }
 
     /// Validates a batch that this process has built with a [`BatchBuilder`](super::BatchBuilder),
@@ -45,7 +45,7 @@ impl Batch {
         let is_small = self.header.compression() == Ok(Compression::Zstd)
             && small_zstd_size(body, limit).is_some();
         if !is_small || self.header.base_timestamp != timestamp {
-            return self.greatest(count, limit);
+            return self.scan_timestamps(count, limit);
         }
 
         Ok(Validated {
@@ -78,7 +78,8 @@ impl Batch {
         Ok(count)
     }
 
-    fn greatest(&self, count: i32, limit: usize) -> Result<Validated, BatchError> {
+    /// Walks all records, which validates them, and finds their minimum and maximum timestamps.
+    fn scan_timestamps(&self, count: i32, limit: usize) -> Result<Validated, BatchError> {
         let body = self.body(limit)?;
         let mut walk = Walk::new(&self.header);
         let mut greatest: Option<Validated> = None;

@@ -34,6 +34,7 @@ pub(super) struct Walk {
     header: BatchHeader,
     at: usize,
     index: i32,
+    /// The previous record's offset delta, or -1.
     last_delta: i32,
     ended: bool,
 }
@@ -124,11 +125,11 @@ impl<'a> Headers<'a> {
     fn read(mut cursor: Cursor<'a>) -> Option<Self> {
         let count = usize::try_from(cursor.varint()?).ok()?;
         let mut headers = Self { count, cursor };
-        let whole = headers;
+        let unread = headers;
         for _ in 0..count {
             headers.header()?;
         }
-        headers.cursor.0.is_empty().then_some(whole)
+        headers.cursor.0.is_empty().then_some(unread)
     }
 
     #[inline(always)]
