@@ -15,7 +15,7 @@ pub(crate) async fn examine(service: &Service) -> Vec<Finding> {
         let TopicPartition { topic: trail, .. } = stream.resource.source();
         let finding = match service.log.topic(&trail).await {
             Ok(Some(_)) => {
-                findings.extend(of_warnings(&stream.name, service.warnings(&stream).await));
+                findings.extend(findings_for_warnings(&stream.name, service.warnings(&stream).await));
                 continue;
             }
             Ok(None) => Finding::new(
@@ -46,7 +46,7 @@ pub(crate) async fn examine(service: &Service) -> Vec<Finding> {
 }
 
 /// Returns one finding for each kind of warning.
-fn of_warnings(stream: &str, mut warnings: Vec<Warning>) -> Vec<Finding> {
+fn findings_for_warnings(stream: &str, mut warnings: Vec<Warning>) -> Vec<Finding> {
     let finding = |warnings: &[Warning]| {
         let code = warnings.first()?.code;
         let effect = match code {

@@ -39,21 +39,21 @@ fn token(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let sealer = Sealer::new("stream", &TopicPartition::first("topic"), Uuid::nil());
     // The fuzzer does not know the key, so any token that opens must be a genuine one.
-    if let Ok((place, dedup)) = sealer.open(text) {
-        assert_eq!(sealer.seal(&place, &dedup), text);
+    if let Ok((position, dedup)) = sealer.open(text) {
+        assert_eq!(sealer.seal(&position, &dedup), text);
     }
 }
 
 /// Fuzzes the decoder for the decrypted content of a resume token.
 fn body(input: &[u8]) {
-    let Some((place, dedup)) = token::decode(input) else { return };
+    let Some((position, dedup)) = token::decode(input) else { return };
     let mut body = Vec::new();
-    token::write_body(&mut body, &place, &dedup);
-    assert_eq!(token::decode(&body), Some((place, dedup.clone())));
+    token::write_body(&mut body, &position, &dedup);
+    assert_eq!(token::decode(&body), Some((position, dedup.clone())));
     let sealer = Sealer::new("stream", &TopicPartition::first("topic"), Uuid::nil());
-    let token = sealer.seal(&place, &dedup);
-    if token.len() <= token::LONGEST {
-        assert!(matches!(sealer.open(&token), Ok(opened) if opened == (place, dedup)));
+    let token = sealer.seal(&position, &dedup);
+    if token.len() <= token::MAX_TOKEN_BYTES {
+        assert!(matches!(sealer.open(&token), Ok(opened) if opened == (position, dedup)));
     }
 }
 

@@ -17,7 +17,7 @@ use crate::source::log::{Log, TopicPartition, first_record};
 const MEASURE_EVERY: Duration = Duration::from_secs(15);
 
 /// The length in seconds of the period over which a topic's recent write rate is measured.
-const RECENT: i64 = 3_600;
+const RECENT_SECONDS: i64 = 3_600;
 
 pub(crate) async fn measure(log: &dyn Log, stream: &Stream) -> Result<Retention, KafkaError> {
     let source = stream.resource.source();
@@ -26,10 +26,11 @@ pub(crate) async fn measure(log: &dyn Log, stream: &Stream) -> Result<Retention,
     let start = offset(OffsetSpec::Earliest).await?.unwrap_or(0);
     let end = offset(OffsetSpec::Latest).await?.unwrap_or(start);
     let recent =
-        offset(OffsetSpec::Timestamp((Timestamp::now().as_second() - RECENT) * 1_000)).await?;
+        offset(OffsetSpec::Timestamp((Timestamp::now().as_second() - RECENT_SECONDS) * 1_000))
+            .await?;
     let records = (end - start) as f64;
     let measured_seconds = age(log, &source, start).await?;
-    let recent_rate = (end - recent.unwrap_or(end)) as f64 / RECENT as f64;
+    let recent_rate = (end - recent.unwrap_or(end)) as f64 / RECENT_SECONDS as f64;
     let records_per_second = recent_rate.max(records / measured_seconds.max(1.0));
     let sessions = stream.sessions();
     Ok(Retention {
@@ -82,6 +83,7 @@ pub(crate) async fn lag(log: &dyn Log, stream: &Stream) -> Result<[f64; 2], Kafk
     let seconds = age(log, &source, next.max(start)).await?;
     let limits = limits(log, &source.topic).await?;
     let by_age = limits.limit_seconds.map_or(0.0, |limit| seconds / limit);
+    // Estimate the unread bytes from the share of the retained offsets that is unread.
     let by_size = match limits.limit_bytes {
         Some(limit) => {
             log.size(&source).await? as f64 * (end - next) as f64
@@ -90,30 +92,35 @@ pub(crate) async fn lag(log: &dyn Log, stream: &Stream) -> Result<[f64; 2], Kafk
         }
         None => 0.0,
     };
+    // The fraction is at least 1 if unread records have already been deleted.
     Ok([seconds, by_age.max(by_size).max(f64::from(next < start))])
 }
 
 /// Updates the lag gauges periodically while the service exists. A failed measurement is reported
 /// as NaN.
 pub(crate) async fn watch(service: Weak<Service>) {
-    let mut told = HashSet::new();
+    let mut reported = HashSet::new();
     while let Some(service) = service.upgrade() {
-        let mut deleted = std::mem::take(&mut told);
+        // A stream that was reported last time and no longer exists gets its gauges reset.
+        let mut deleted = std::mem::take(&mut reported);
         for stream in service.registry.all() {
-            tell(&stream.name, lag(service.log.as_ref(), &stream).await.unwrap_or([f64::NAN; 2]));
+            set_lag_gauges(
+                &stream.name,
+                lag(service.log.as_ref(), &stream).await.unwrap_or([f64::NAN; 2]),
+            );
             // Register the gauge even if no client has ever connected, which is the case that most
             // needs an alert.
             stream.gauge().increment(0.0);
             deleted.remove(&stream.name);
-            told.insert(stream.name.clone());
+            reported.insert(stream.name.clone());
         }
-        deleted.iter().for_each(|name| tell(name, [0.0; 2]));
+        deleted.iter().for_each(|name| set_lag_gauges(name, [0.0; 2]));
         drop(service);
         tokio::time::sleep(MEASURE_EVERY).await;
     }
 }
 
-fn tell(stream: &str, [seconds, share]: [f64; 2]) {
+fn set_lag_gauges(stream: &str, [seconds, share]: [f64; 2]) {
     gauge!("highwater_stream_lag_seconds", "stream" => stream.to_owned()).set(seconds);
     gauge!("highwater_stream_retention_used_ratio", "stream" => stream.to_owned()).set(share);
 }

@@ -50,8 +50,8 @@ pub(crate) struct LastPreview {
 impl Service {
     /// Returns a stream, even if another server has only just created it.
     pub(crate) async fn stream(&self, name: &str) -> Result<Arc<Stream>, ApiError> {
-        if self.config.is_shared && self.registry.known(name).is_err() {
-            drop(self.turn().await?);
+        if self.config.is_shared && self.registry.check_exists(name).is_err() {
+            drop(self.lock_changes().await?);
         }
         self.registry.get(name)
     }
@@ -84,7 +84,7 @@ impl Service {
     }
 
     /// Acquires the lock for changing streams, and first loads the changes made by other servers.
-    pub(crate) async fn turn(&self) -> Result<MutexGuard<'_, i64>, KafkaError> {
+    pub(crate) async fn lock_changes(&self) -> Result<MutexGuard<'_, i64>, KafkaError> {
         let mut followed = self.changing.lock().await;
         if self.config.is_shared {
             let log = self.log.as_ref();

@@ -23,7 +23,7 @@ use crate::source::schema_cache::SchemaCache;
 
 /// Maximum number of new connections that may scan a topic for their starting point at the same
 /// time. Further connections wait.
-const SCANS: usize = 4;
+const MAX_CONCURRENT_SCANS: usize = 4;
 
 /// The interval at which this server checks whether other servers have changed the stream
 /// definitions.
@@ -36,11 +36,14 @@ pub struct Streams {
     pub(crate) service: Arc<Service>,
 }
 
+/// Applies the changes that other servers make to streams and consumer names, while the service
+/// exists.
 async fn follow(service: Weak<Service>) {
     loop {
         tokio::time::sleep(FOLLOW_EVERY).await;
         let Some(service) = service.upgrade() else { return };
-        let streams = service.turn().await.map(drop);
+        // Taking the lock loads the changed streams.
+        let streams = service.lock_changes().await.map(drop);
         if let Err(error) = streams.and(service.leases.follow(service.log.as_ref()).await) {
             tracing::debug!(%error, "could not read stream changes made by other servers");
         }
@@ -86,7 +89,7 @@ impl Streams {
         let registry = Arc::new(Registry::new(config.limits.clone(), restored));
         let changing = Mutex::default();
         let schemas = Arc::new(SchemaCache::new(log.clone()));
-        let scans = Semaphore::new(SCANS);
+        let scans = Semaphore::new(MAX_CONCURRENT_SCANS);
         let claims = config.is_shared.then(|| format!("{}.consumers", config.state_topic));
         let leases = Leases::new(claims.as_deref());
         let service = Arc::new(Service {
@@ -132,7 +135,7 @@ impl Streams {
     /// Returns the same statuses without starting a check, which would log in to the sources.
     #[doc(hidden)]
     pub fn known_statuses(&self) -> Vec<StreamStatus> {
-        crate::api::status::known(&self.service)
+        crate::api::status::cached_statuses(&self.service)
     }
 
     /// Runs the stream health checks for `highwater doctor`.

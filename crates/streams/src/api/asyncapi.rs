@@ -14,9 +14,11 @@ use crate::resource::{BASE, Resource};
 /// Returns `None` if a field that operators may not edit has changed.
 pub(super) fn difference(mut before: Value, mut after: Value) -> Option<Value> {
     let mut patch = json!({});
-    for (name, place) in EDITABLE {
-        let take =
-            |document: &mut Value| document.pointer_mut(place)?.as_object_mut()?.shift_remove(name);
+    for (name, parent) in EDITABLE {
+        // Remove the editable member from both documents. Whatever remains must be equal.
+        let take = |document: &mut Value| {
+            document.pointer_mut(parent)?.as_object_mut()?.shift_remove(name)
+        };
         let old = take(&mut before);
         let new = take(&mut after);
         if old != new {
@@ -28,22 +30,22 @@ pub(super) fn difference(mut before: Value, mut after: Value) -> Option<Value> {
 
 /// Builds the document for a client that reaches the server at `host` over `protocol`.
 pub(crate) fn document(name: &str, resource: &Resource, host: &str, protocol: &str) -> Value {
-    let mut document = unedited(name, resource, host, protocol);
-    for (name, place) in EDITABLE {
+    let mut document = default_document(name, resource, host, protocol);
+    for (name, parent) in EDITABLE {
         let edit = resource.async_api.as_ref().and_then(|edits| edits.0.get(name));
-        if let Some((object, edit)) = document.pointer_mut(place).zip(edit) {
+        if let Some((object, edit)) = document.pointer_mut(parent).zip(edit) {
             object[name] = edit.clone();
         }
     }
     document
 }
 
-fn unedited(name: &str, resource: &Resource, host: &str, protocol: &str) -> Value {
+fn default_document(name: &str, resource: &Resource, host: &str, protocol: &str) -> Value {
     let schemas = schema::families(resource.encoding());
     let families =
         schemas.keys().map(|name| json!({"$ref": format!("#/components/schemas/{name}")}));
     let record = json!({"anyOf": families.collect::<Vec<_>>()});
-    let items = if resource.cloud_events_format { event(&record) } else { record };
+    let items = if resource.cloud_events_format { cloud_event_schema(&record) } else { record };
     json!({
         "asyncapi": "3.0.0",
         "info": {"title": format!("Data stream {name}"), "version": resource.contract().to_string()},
@@ -73,7 +75,8 @@ fn channel(name: &str) -> Value {
     })
 }
 
-fn event(data: &Value) -> Value {
+/// Returns the schema of a CloudEvent whose data has the schema `data`.
+fn cloud_event_schema(data: &Value) -> Value {
     json!({
         "type": "object",
         "properties": {

@@ -16,7 +16,7 @@ use highwater_cdc::decode::{DedupState, Operation, Overlap};
 use highwater_kafka::ReadRecord;
 use serde_json::Value;
 
-use super::rest::{JSON, checked, json_body};
+use super::rest::{JSON, json_body, parse_resource};
 use crate::api_error::ApiError;
 use crate::format::batch::{Batch, Piece};
 use crate::format::close_reason::CloseReason;
@@ -31,11 +31,11 @@ use crate::source::log::{Scan, TopicPartition, decode};
 pub(super) const PATH: &str = "/highwater/v1/topics/{topic}/stream-preview";
 
 /// The number of offsets that are read, and the maximum size of the records that are examined.
-const OFFSETS: i64 = 500;
+const MAX_OFFSETS: i64 = 500;
 const MAX_BYTES: usize = 16 << 20;
 
 /// The number of delivered records in the answer, and the size above which one is left out.
-const SHOWN: usize = 20;
+const MAX_SHOWN_RECORDS: usize = 20;
 const MAX_SHOWN_BYTES: usize = 32 << 10;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -47,24 +47,26 @@ const NAME: &str = "(preview)";
 pub(super) async fn run(
     State(service): State<Arc<Service>>,
     Path(topic): Path<String>,
-    pass: Option<Extension<UserSession>>,
+    user: Option<Extension<UserSession>>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<StreamPreview>, ApiError> {
-    let resource = checked(&json_body(&headers, &body, &[JSON])?)?;
+    let resource = parse_resource(&json_body(&headers, &body, &[JSON])?)?;
     if resource.source().topic != topic {
         let what = format!("source does not name the topic {topic}");
         let remedy = "name the same topic in the path and in source";
         return Err(ApiError::bad_request("configuration_invalid", what, remedy));
     }
-    let sight = pass.filter(|_| resource.require_grants).and_then(|pass| pass.sight());
+
+    // The user's grants limit the preview only if the stream requires grants.
+    let sight = user.filter(|_| resource.require_grants).and_then(|user| user.sight());
     let answer = tokio::time::timeout(TIMEOUT, Box::pin(answer(&service, &resource, sight))).await;
-    let late = |_| {
+    let timed_out = |_| {
         let what = format!("the preview did not finish within {} s", TIMEOUT.as_secs());
         let remedy = "retry in a few seconds";
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "log_unavailable", what, remedy)
     };
-    answer.map_err(late)?.map(Json)
+    answer.map_err(timed_out)?.map(Json)
 }
 
 async fn answer(
@@ -74,11 +76,12 @@ async fn answer(
 ) -> Result<StreamPreview, ApiError> {
     let log = &service.log;
     let source = resource.source();
-    let mut turn = service.previews.lock().await;
+    let mut last_preview = service.previews.lock().await;
     validate_topic::check(log.as_ref(), resource).await?;
     let topic = log.topic(&source.topic).await?;
     let topic = topic.ok_or_else(|| ApiError::trail_missing(&source.topic))?;
-    let records = newest(service, &source).await?;
+    let records = read_newest_records(service, &source).await?;
+
     let wait = service.config.limits.table_wait;
     let aliases = TableAliases::new(log.clone(), service.schemas.clone(), source.clone(), wait);
     let shape = resource.trial_shape().map_err(|what| {
@@ -88,6 +91,7 @@ async fn answer(
         .shaped_by(shape)
         .without_gaps();
     let mut processor = Processor::new(context, resource.quality_of_service, DedupState::default());
+
     let mut preview = StreamPreview::default();
     if let Err(CloseReason::Closed { code, what, remedy, .. }) =
         examine(&mut preview, service, &mut processor, &records).await
@@ -100,11 +104,12 @@ async fn answer(
     }
 
     // The checker remembers the source's answer, so that typing cannot load its database.
-    if turn.topic != source.topic {
-        (turn.topic, turn.checker) = (source.topic, Checker::default());
+    if last_preview.topic != source.topic {
+        (last_preview.topic, last_preview.checker) = (source.topic, Checker::default());
     }
 
-    let warnings = turn.checker.warnings(resource, None, &service.schemas, &service.config).await;
+    let warnings =
+        last_preview.checker.warnings(resource, None, &service.schemas, &service.config).await;
     let warnings = warnings
         .into_iter()
         .map(|it| build!(PreviewWarning { code: it.code.into(), what: it.what, sql: it.sql }));
@@ -113,11 +118,14 @@ async fn answer(
 }
 
 /// Returns the newest records of a partition, oldest first.
-async fn newest(service: &Service, source: &TopicPartition) -> Result<Vec<ReadRecord>, ApiError> {
+async fn read_newest_records(
+    service: &Service,
+    source: &TopicPartition,
+) -> Result<Vec<ReadRecord>, ApiError> {
     let log = service.log.as_ref();
     let end = log.end_offset(source).await?;
     let mut scan =
-        Scan::retained(log, source, log.start_offset(source).await?.max(end - OFFSETS)..end);
+        Scan::retained(log, source, log.start_offset(source).await?.max(end - MAX_OFFSETS)..end);
     let size = |record: &ReadRecord| record.value.as_ref().map_or(0, |value| value.len());
     let mut records = VecDeque::new();
     let mut bytes = 0;
@@ -131,6 +139,7 @@ async fn newest(service: &Service, source: &TopicPartition) -> Result<Vec<ReadRe
     Ok(records.into())
 }
 
+/// Passes each record through the processor, and adds the counts and the output to `preview`.
 async fn examine(
     preview: &mut StreamPreview,
     service: &Service,
@@ -139,8 +148,9 @@ async fn examine(
 ) -> Result<(), CloseReason> {
     while let [record, later @ ..] = records {
         let mut batch = processor.begin_batch();
+        // A `Needs…` outcome asks for more input. Supply it, then pass the same record again.
         let outcome = loop {
-            match processor.take(record, &mut batch)? {
+            match processor.process(record, &mut batch)? {
                 Outcome::NeedsTable(RequiredTable { key, server }) => {
                     let tables = service.schemas.of_server(&server).await?;
                     let table = tables.get(&key, service.config.limits.table_wait).await;
@@ -151,24 +161,25 @@ async fn examine(
                 Outcome::NeedsAliases(missing) => {
                     processor.context().load_aliases(&missing).await?;
                 }
-                Outcome::NeedsOverlap(_) => processor.recall(Overlap::default()),
+                Outcome::NeedsOverlap(_) => processor.set_overlap(Overlap::default()),
                 Outcome::NeedsEnd(mut extent) => {
                     while let Some(missing) = processor.extend(&mut extent, later)? {
                         processor.context().load_aliases(&missing).await?;
                     }
-                    processor.learn(extent);
+                    processor.set_extent(extent);
                 }
                 outcome => break outcome,
             }
         };
-        count(preview, record, &outcome);
-        keep(preview, record, batch);
+        count_outcome(preview, record, &outcome);
+        add_output(preview, record, batch);
         records = later;
     }
     Ok(())
 }
 
-fn count(preview: &mut StreamPreview, record: &ReadRecord, outcome: &Outcome) {
+/// Counts a record as a duplicate, or as delivered or excluded for its table.
+fn count_outcome(preview: &mut StreamPreview, record: &ReadRecord, outcome: &Outcome) {
     let Ok(change) = decode(record) else { return };
     // These records are delivered as part of another one.
     let is_part = change.operation == Operation::Tombstone
@@ -188,7 +199,8 @@ fn count(preview: &mut StreamPreview, record: &ReadRecord, outcome: &Outcome) {
     }
 }
 
-fn keep(preview: &mut StreamPreview, record: &ReadRecord, batch: Batch) {
+/// Adds a record's output to the preview, newest first. Output that is too large becomes null.
+fn add_output(preview: &mut StreamPreview, record: &ReadRecord, batch: Batch) {
     let offset = record.offset.to_string();
     for piece in batch.into_pieces() {
         let Piece::Run(run) = piece else { continue };
@@ -202,5 +214,5 @@ fn keep(preview: &mut StreamPreview, record: &ReadRecord, batch: Batch) {
                 .push_front(build!(PreviewRecord { offset: offset.clone(), record: sent }));
         }
     }
-    preview.records.truncate(SHOWN);
+    preview.records.truncate(MAX_SHOWN_RECORDS);
 }

@@ -81,7 +81,7 @@ async fn edit(
 ) -> Result<Response, ApiError> {
     check_media(&headers, &[YAML])?;
     let malformed = |what| {
-        let editable = EDITABLE.map(|(name, place)| format!("{place}/{name}")).join(", ");
+        let editable = EDITABLE.map(|(name, parent)| format!("{parent}/{name}")).join(", ");
         ApiError::bad_request(
             "body_malformed",
             what,
@@ -116,10 +116,10 @@ async fn show_or_connect(
     request: Request,
 ) -> Result<Response, ApiError> {
     let stream = service.stream(&name).await?;
-    if upgrade::is_asked_for(request.headers()) {
+    if upgrade::is_requested(request.headers()) {
         return upgrade::connect(&service, &stream, request).await;
     }
-    Ok(shown(&base_url(&service, request.headers()), StatusCode::OK, &stream))
+    Ok(stream_response(&base_url(&service, request.headers()), StatusCode::OK, &stream))
 }
 
 async fn create(
@@ -137,13 +137,13 @@ async fn create(
         ));
     }
 
-    let resource = checked(&json_body(&headers, &body, &[JSON])?)?;
+    let resource = parse_resource(&json_body(&headers, &body, &[JSON])?)?;
     if is_strict(&uri) {
         reject_mistakes(&service, &resource, &Rules::default()).await?;
     }
 
-    let _one_at_a_time = service.turn().await.map_err(not_stored)?;
-    if service.registry.known(&name).is_ok() {
+    let _changes_guard = service.lock_changes().await.map_err(not_stored)?;
+    if service.registry.check_exists(&name).is_ok() {
         return Err(ApiError::conflict(
             "stream_exists",
             format!("a stream named {name} already exists"),
@@ -161,7 +161,8 @@ async fn create(
 
     validate_topic::check(service.log.as_ref(), &resource).await?;
     let stream = put(&service, &name, resource).await?;
-    let mut response = stored(&service, &headers, StatusCode::CREATED, &stream).await;
+    let mut response =
+        response_with_warnings(&service, &headers, StatusCode::CREATED, &stream).await;
     let location = format!("{}{BASE}/{name}", base_url(&service, &headers));
     if let Ok(location) = HeaderValue::from_str(&location) {
         response.headers_mut().insert(header::LOCATION, location);
@@ -181,10 +182,10 @@ async fn change(
         let stored = service.stream(&name).await?;
         let mut document = stored.resource.to_json();
         merge(&mut document, &patch);
-        reject_mistakes(&service, &checked(&document)?, &stored.resource.rules).await?;
+        reject_mistakes(&service, &parse_resource(&document)?, &stored.resource.rules).await?;
     }
     let stream = apply(&service, &name, &patch).await?;
-    Ok(stored(&service, &headers, StatusCode::OK, &stream).await)
+    Ok(response_with_warnings(&service, &headers, StatusCode::OK, &stream).await)
 }
 
 /// Returns true if the request asks for an error instead of a warning about a mistaken rule.
@@ -206,7 +207,7 @@ async fn reject_mistakes(
 
 /// Builds the response to a request that creates or updates a stream. The response contains the
 /// stream and lists its warnings as messages.
-async fn stored(
+async fn response_with_warnings(
     service: &Service,
     headers: &HeaderMap,
     status: StatusCode,
@@ -223,11 +224,11 @@ async fn stored(
 /// Applies a JSON merge patch to a stream's configuration. If the patch changes anything, the
 /// stream's connections are closed.
 async fn apply(service: &Service, name: &str, patch: &Value) -> Result<Arc<Stream>, ApiError> {
-    let _one_at_a_time = service.turn().await.map_err(not_stored)?;
+    let _changes_guard = service.lock_changes().await.map_err(not_stored)?;
     let stream = service.registry.get(name)?;
     let mut document = stream.resource.to_json();
     merge(&mut document, patch);
-    let resource = checked(&document)?;
+    let resource = parse_resource(&document)?;
     if resource == stream.resource {
         return Ok(stream);
     }
@@ -239,8 +240,8 @@ async fn remove(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
 ) -> Result<Response, ApiError> {
-    let _one_at_a_time = service.turn().await.map_err(not_stored)?;
-    service.registry.known(&name)?;
+    let _changes_guard = service.lock_changes().await.map_err(not_stored)?;
+    service.registry.check_exists(&name)?;
     store::remove(service.log.as_ref(), &service.config.state_topic, &name)
         .await
         .map_err(not_stored)?;
@@ -250,8 +251,10 @@ async fn remove(
 
 /// Writes a stream's configuration to the state topic, then makes the stream available to clients.
 async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, ApiError> {
+    // Reject a shape that cannot be built, for example because its key cannot be resolved.
     service.shape(&resource)?;
 
+    // A stream keeps its creation properties for as long as it reads the same partition.
     let earlier = service.registry.get(name).ok();
     let earlier = earlier.filter(|earlier| earlier.resource.source() == resource.source());
     let mut creation = match &earlier {
@@ -274,7 +277,8 @@ async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<St
     Ok(stream)
 }
 
-/// Returns `None` if no rule tests values, or the log cannot be read.
+/// Returns the columns that got their names after their tables were first described. Returns `None`
+/// if no rule tests values, or the log cannot be read.
 async fn late_columns(service: &Service, resource: &Resource) -> Option<LateColumns> {
     if !resource.rules.filters_values() {
         return None;
@@ -283,7 +287,8 @@ async fn late_columns(service: &Service, resource: &Resource) -> Option<LateColu
     Some(LateColumns::of(&tables.unwrap_or_default()))
 }
 
-/// Also returns true if the answer is unknown, because each connection then asks again.
+/// Returns true if the trail begins with records that predate the source's current selection. Also
+/// returns true if the answer is unknown, because each connection then asks again.
 async fn has_hidden_history(service: &Service, resource: &Resource) -> bool {
     let baselines = service.config.baselines.as_deref().filter(|_| resource.reads_trail());
     let Some(baselines) = baselines else { return false };
@@ -294,8 +299,9 @@ fn not_stored(error: highwater_kafka::KafkaError) -> ApiError {
     ApiError::from(error).keeping("the stream is unchanged, as far as the server can tell")
 }
 
-pub(super) fn checked(document: &Value) -> Result<Resource, ApiError> {
+pub(super) fn parse_resource(document: &Value) -> Result<Resource, ApiError> {
     Resource::parse(document).map_err(|problems| {
+        // `later` marks an attribute that is recognized, but not supported yet.
         let all_later = problems.iter().all(|problem| problem.later);
         let code = if all_later { "not_available_yet" } else { "configuration_invalid" };
         let what = Problem::summary(&problems);
@@ -335,7 +341,7 @@ pub(super) fn json_body(
 pub(super) const JSON: &str = "application/json";
 const YAML: &str = "application/yaml";
 
-fn shown(base: &str, status: StatusCode, stream: &Stream) -> Response {
+fn stream_response(base: &str, status: StatusCode, stream: &Stream) -> Response {
     envelope(status, links(base, &stream.name), stream.resource.to_json())
 }
 

@@ -38,13 +38,13 @@ fn refresh_warnings(service: Arc<Service>) {
 
 pub(crate) fn all(service: &Arc<Service>) -> Vec<StreamStatus> {
     refresh_warnings(service.clone());
-    known(service)
+    cached_statuses(service)
 }
 
 /// Returns each stream's status, with the warnings of its last check.
-pub(crate) fn known(service: &Service) -> Vec<StreamStatus> {
+pub(crate) fn cached_statuses(service: &Service) -> Vec<StreamStatus> {
     let mut streams: Vec<StreamStatus> =
-        service.registry.all().iter().map(|stream| brief(stream)).collect();
+        service.registry.all().iter().map(|stream| summarize(stream)).collect();
     streams.extend(service.registry.unreadable().iter().map(|unreadable| {
         build!(StreamStatus {
             name: unreadable.stream.clone(),
@@ -61,7 +61,7 @@ pub(crate) async fn show(
     Path(name): Path<String>,
 ) -> Result<Json<StreamStatus>, ApiError> {
     let stream = service.stream(&name).await?;
-    let mut status = brief(&stream);
+    let mut status = summarize(&stream);
     let sessions = stream.sessions();
     status.sessions = Some(sessions.iter().map(|session| describe(session)).collect());
     status.trail = Some(trail(&service, &stream.resource.source()).await);
@@ -78,7 +78,7 @@ pub(crate) async fn retention(
     Ok(Json(retention::measure(service.log.as_ref(), &*service.stream(&name).await?).await?))
 }
 
-fn brief(stream: &Stream) -> StreamStatus {
+fn summarize(stream: &Stream) -> StreamStatus {
     let sessions = stream.sessions();
     let source = stream.resource.source();
     let mut clients: Vec<_> = sessions.iter().map(|it| (it.lag(), &it.consumer)).collect();
@@ -140,12 +140,12 @@ fn describe(session: &SessionStatus) -> StreamSession {
 /// error that prevented reading them.
 async fn trail(service: &Service, source: &TopicPartition) -> TrailOffsets {
     match service.log.watch(source).await {
-        Ok(edges) => {
-            let edges = *edges.borrow();
+        Ok(watermarks) => {
+            let watermarks = *watermarks.borrow();
             build!(TrailOffsets {
-                log_start: Some(edges.log_start.to_string()),
-                high_watermark: Some(edges.high_watermark.to_string()),
-                last_stable: Some(edges.last_stable.to_string()),
+                log_start: Some(watermarks.log_start.to_string()),
+                high_watermark: Some(watermarks.high_watermark.to_string()),
+                last_stable: Some(watermarks.last_stable.to_string()),
             })
         }
         Err(error) => build!(TrailOffsets { unknown: Some(error.to_string()) }),

@@ -35,8 +35,10 @@ fn write(text: &mut String, value: &Value, depth: usize) {
 }
 
 fn key(name: &str) -> String {
-    const NO_TEXTS: [&str; 10] = ["", "null", "true", "false", "yes", "no", "on", "off", "y", "n"];
+    // Without quotes, a YAML parser can read these as null or as a boolean.
+    const RESERVED_WORDS: [&str; 10] =
+        ["", "null", "true", "false", "yes", "no", "on", "off", "y", "n"];
     let is_word = name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_$".contains(&byte));
-    let is_plain = is_word && !NO_TEXTS.contains(&name.to_lowercase().as_str());
+    let is_plain = is_word && !RESERVED_WORDS.contains(&name.to_lowercase().as_str());
     if is_plain { name.to_owned() } else { Value::from(name).to_string() }
 }

@@ -67,7 +67,7 @@ impl ReadState {
         let read = match self.cursor.read().await {
             Ok(records) => {
                 let end = end(self.cursor.next());
-                self.take_all(&records, end, &mut batch, &mut suppressed).await
+                self.process_records(&records, end, &mut batch, &mut suppressed).await
             }
             Err(interruption) => self.interrupted(interruption, &mut batch).await,
         };
@@ -76,7 +76,9 @@ impl ReadState {
         Chunk { pieces: batch.into_pieces(), bytes, suppressed, next }
     }
 
-    async fn take_all(
+    /// Processes `records` until the offset `end` or the chunk's size limit is reached, but at least
+    /// one. The cursor is moved back to the first record that was not processed.
+    async fn process_records(
         &mut self,
         records: &[ReadRecord],
         end: i64,
@@ -91,7 +93,7 @@ impl ReadState {
             }
 
             // A `Needs…` outcome leaves the record in `rest`, so it is passed again after the load.
-            match self.processor.take(record, batch)? {
+            match self.processor.process(record, batch)? {
                 Outcome::NeedsTable(needed) => self.describe(&needed, batch).await?,
                 Outcome::NeedsAliases(missing) => {
                     self.processor.context().load_aliases(&missing).await?
@@ -136,10 +138,11 @@ impl ReadState {
         Ok(())
     }
 
+    /// Gives the processor the records before `offset` that were committed at time `from` or later.
     async fn read_back(&mut self, offset: i64, from: i64) -> Result<(), CloseReason> {
         let Cursor { log, source, limits, .. } = &self.cursor;
         let overlap = overlap::read_back(log.as_ref(), source, (offset, from), limits.look_back);
-        self.processor.recall(overlap.await?);
+        self.processor.set_overlap(overlap.await?);
         Ok(())
     }
 
@@ -150,7 +153,7 @@ impl ReadState {
         let timeout = ahead.limits.transaction_wait;
         let mut deadline = Instant::now() + timeout;
         // Records that are already in the log are read regardless of the timeout.
-        let known = ahead.edges().borrow().last_stable;
+        let stable_at_start = ahead.watermarks().borrow().last_stable;
 
         while extent.is_open() {
             let reached = extent.reached();
@@ -162,11 +165,11 @@ impl ReadState {
                     return Err(CloseReason::interrupted(&ahead, interruption));
                 }
             }
-            if extent.reached() > reached || ahead.next() < known {
+            if extent.reached() > reached || ahead.next() < stable_at_start {
                 deadline = Instant::now() + timeout;
             }
         }
-        self.processor.learn(extent);
+        self.processor.set_extent(extent);
         Ok(())
     }
 
@@ -191,7 +194,7 @@ impl ReadState {
         batch.add(
             &Gap::Purged { after: self.cursor.next() - 1, until }.record(self.processor.encoding()),
         );
-        self.processor.lose_track(Transactions::default());
+        self.processor.start_midstream(Transactions::default());
         self.cursor.skip_to(until);
         // A client that stored the old `pos` again would wrongly consider the gap handled.
         self.pos = None;

@@ -31,9 +31,9 @@ const CACHE_BYTES_PER_CONNECTION: usize = 2 << 20;
 const MAX_CACHE_BYTES: usize = 32 << 20;
 /// The estimated memory overhead in bytes of one cached chunk of records, in addition to its JSON
 /// text.
-const OVERHEAD: usize = 4 << 10;
+const CHUNK_OVERHEAD_BYTES: usize = 4 << 10;
 /// The cache of formatted records is emptied when no new record has arrived for this long.
-const QUIET: Duration = Duration::from_secs(2);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The options that determine a connection's output. Connections to one stream share formatted
 /// records only if their keys are equal.
@@ -49,7 +49,7 @@ pub(crate) struct FanoutKey {
     leader_epoch: Option<i32>,
     sight: Option<Sight>,
     shard: Option<Shard>,
-    asked: (QualityOfService, TransactionDelivery, OnGone),
+    delivery_options: (QualityOfService, TransactionDelivery, OnGone),
 }
 
 impl FanoutKey {
@@ -58,14 +58,14 @@ impl FanoutKey {
         request: &ConnectionRequest,
         leader_epoch: Option<i32>,
     ) -> Self {
-        let asked = (request.quality_of_service, request.transactions, request.on_gone);
+        let delivery_options = (request.quality_of_service, request.transactions, request.on_gone);
         Self {
             contract: context.contract,
             topic: (context.topic_id, context.partitions),
             leader_epoch,
             sight: context.redaction.sight.clone(),
             shard: context.shard,
-            asked,
+            delivery_options,
         }
     }
 }
@@ -76,7 +76,7 @@ impl FanoutKey {
 /// Each connection holds one `Arc` of the group, so the reference count is the number of
 /// connections.
 pub(crate) struct FanoutGroup {
-    pub(crate) terms: FanoutKey,
+    pub(crate) key: FanoutKey,
     pub(crate) log_status: LogStatusCache,
     cache: Mutex<ChunkCache>,
 }
@@ -93,31 +93,34 @@ pub(crate) struct PendingChunk {
 #[derive(Default)]
 struct ChunkCache {
     /// Weak references to the chunks that are in use or cached, keyed by each chunk's start offset.
-    known: BTreeMap<i64, Vec<Weak<PendingChunk>>>,
+    by_start_offset: BTreeMap<i64, Vec<Weak<PendingChunk>>>,
     /// The number of insertions left until the weak references to dropped chunks are removed from
-    /// `known`.
+    /// `by_start_offset`.
     until_sweep: usize,
     /// The most recently built chunks of formatted records, which are cached for slower
     /// connections. Each is paired with its size in bytes.
-    kept: VecDeque<(Arc<PendingChunk>, usize)>,
+    recent: VecDeque<(Arc<PendingChunk>, usize)>,
     bytes: usize,
 }
 
 impl FanoutGroup {
-    pub(crate) fn new(terms: FanoutKey) -> Arc<Self> {
-        Arc::new(Self { terms, log_status: LogStatusCache::default(), cache: Mutex::default() })
+    pub(crate) fn new(key: FanoutKey) -> Arc<Self> {
+        Arc::new(Self { key, log_status: LogStatusCache::default(), cache: Mutex::default() })
     }
 
     /// Returns the next chunk of formatted records for a connection whose read state is `from`.
     /// Starts building the chunk unless a matching one already exists.
     pub(crate) fn next(self: &Arc<Self>, from: &Arc<ReadState>) -> Arc<PendingChunk> {
         let mut cache = self.cache.lock();
-        let known = cache.known.get(&from.cursor.next()).into_iter().flatten().rev();
-        let found = known.filter_map(Weak::upgrade).find(|it| it.serves(from));
-        found.unwrap_or_else(|| cache.note(Arc::new_cyclic(|own| self.begin(from, own.clone()))))
+        let candidates = cache.by_start_offset.get(&from.cursor.next()).into_iter().flatten().rev();
+        let found = candidates.filter_map(Weak::upgrade).find(|it| it.serves(from));
+        found
+            .unwrap_or_else(|| cache.register(Arc::new_cyclic(|own| self.begin(from, own.clone()))))
     }
 
+    /// Spawns the task that builds a chunk. `own` refers to the `PendingChunk` that is returned.
     fn begin(self: &Arc<Self>, from: &Arc<ReadState>, own: Weak<PendingChunk>) -> PendingChunk {
+        // A `JoinSet` aborts its task when it is dropped.
         let mut task = JoinSet::new();
         task.spawn(build_chunk(Arc::downgrade(self), from.clone(), own));
         let chunk = async move { task.join_next().await?.ok() };
@@ -132,10 +135,11 @@ async fn build_chunk(
     own: Weak<PendingChunk>,
 ) -> Arc<Chunk> {
     // The chunk ends where a known chunk starts, so that a slow connection shares chunks again.
-    let shared_start = |end| group.upgrade()?.cache.lock().last_beginning(from.cursor.next(), end);
+    let shared_start =
+        |end| group.upgrade()?.cache.lock().last_start_offset(from.cursor.next(), end);
     let mut reading =
         Box::pin(ReadState::clone(&from).read(|end| shared_start(end).unwrap_or(end)));
-    let chunk = match timeout(QUIET, &mut reading).await {
+    let chunk = match timeout(IDLE_TIMEOUT, &mut reading).await {
         Ok(chunk) => chunk,
         Err(_) => {
             if let Some(group) = group.upgrade() {
@@ -146,10 +150,10 @@ async fn build_chunk(
     };
 
     // A single connection shares nothing, so it gets no cache.
-    let room =
+    let capacity =
         MAX_CACHE_BYTES.min(group.strong_count().saturating_sub(1) * CACHE_BYTES_PER_CONNECTION);
     if let Some(group) = group.upgrade() {
-        group.cache.lock().keep(&own, chunk.bytes + OVERHEAD, room);
+        group.cache.lock().retain_chunk(&own, chunk.bytes + CHUNK_OVERHEAD_BYTES, capacity);
     }
     Arc::new(chunk)
 }
@@ -165,8 +169,12 @@ impl PendingChunk {
 }
 
 impl ChunkCache {
-    fn note(&mut self, pending: Arc<PendingChunk>) -> Arc<PendingChunk> {
-        self.known.entry(pending.from.cursor.next()).or_default().push(Arc::downgrade(&pending));
+    /// Makes a new chunk available to the other connections, and returns it.
+    fn register(&mut self, pending: Arc<PendingChunk>) -> Arc<PendingChunk> {
+        self.by_start_offset
+            .entry(pending.from.cursor.next())
+            .or_default()
+            .push(Arc::downgrade(&pending));
         self.until_sweep = self.until_sweep.checked_sub(1).unwrap_or_else(|| self.sweep());
         pending
     }
@@ -174,28 +182,29 @@ impl ChunkCache {
     /// Removes the weak references to chunks that were dropped. Returns the number of start offsets
     /// that still have a chunk.
     fn sweep(&mut self) -> usize {
-        for chunks in self.known.values_mut() {
+        for chunks in self.by_start_offset.values_mut() {
             chunks.retain(|chunk| chunk.strong_count() > 0);
         }
-        self.known.retain(|_, all| !all.is_empty());
-        self.known.len()
+        self.by_start_offset.retain(|_, all| !all.is_empty());
+        self.by_start_offset.len()
     }
 
     /// Returns the highest start offset of a known chunk that is greater than `from` and at most
     /// `end`.
-    fn last_beginning(&self, from: i64, end: i64) -> Option<i64> {
-        Some(*self.known.range(..=end).next_back()?.0).filter(|offset| *offset > from)
+    fn last_start_offset(&self, from: i64, end: i64) -> Option<i64> {
+        Some(*self.by_start_offset.range(..=end).next_back()?.0).filter(|offset| *offset > from)
     }
 
-    fn keep(&mut self, pending: &Weak<PendingChunk>, weight: usize, room: usize) {
+    /// Caches a finished chunk, and evicts the oldest chunks until at most `capacity` bytes remain.
+    fn retain_chunk(&mut self, pending: &Weak<PendingChunk>, weight: usize, capacity: usize) {
         let Some(pending) = pending.upgrade() else { return };
-        self.kept.push_back((pending, weight));
+        self.recent.push_back((pending, weight));
         self.bytes += weight;
-        self.trim(room);
+        self.trim(capacity);
     }
 
-    fn trim(&mut self, room: usize) {
-        while let Some((_, weight)) = self.kept.pop_front_if(|_| self.bytes > room) {
+    fn trim(&mut self, capacity: usize) {
+        while let Some((_, weight)) = self.recent.pop_front_if(|_| self.bytes > capacity) {
             self.bytes -= weight;
         }
     }

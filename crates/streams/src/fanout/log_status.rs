@@ -17,7 +17,7 @@ use crate::time;
 
 /// The time for which the status reported in heartbeats is cached. It is also the timeout for
 /// querying that status.
-const FRESH: Duration = Duration::from_secs(1);
+const CACHE_TIME: Duration = Duration::from_secs(1);
 
 /// Status fields of a heartbeat. Each is null if it does not apply or is unknown.
 #[derive(Clone)]
@@ -26,7 +26,7 @@ pub(crate) struct LogStatus {
     pub(crate) capture: Value,
     pub(crate) held_by: Value,
     log_start: Option<i64>,
-    made: Instant,
+    queried_at: Instant,
 }
 
 /// A cache of the latest `LogStatus`.
@@ -39,30 +39,32 @@ impl LogStatusCache {
         log: &dyn Log,
         writer_of: &WriterOf,
         context: &StreamContext,
-        edges: Watermarks,
+        watermarks: Watermarks,
     ) -> LogStatus {
         let mut newest = self.0.lock().await;
-        match newest.as_ref().filter(|status| status.made.elapsed() < FRESH) {
+        match newest.as_ref().filter(|status| status.queried_at.elapsed() < CACHE_TIME) {
             Some(status) => status.clone(),
             // Boxed, or every connection would permanently reserve memory for this future.
             None => {
-                let status = Box::pin(make(log, writer_of, context, edges, newest.as_ref())).await;
+                let status =
+                    Box::pin(query_status(log, writer_of, context, watermarks, newest.as_ref()))
+                        .await;
                 newest.insert(status).clone()
             }
         }
     }
 }
 
-async fn make(
+async fn query_status(
     log: &dyn Log,
     writer_of: &WriterOf,
     context: &StreamContext,
-    edges: Watermarks,
-    before: Option<&LogStatus>,
+    watermarks: Watermarks,
+    previous: Option<&LogStatus>,
 ) -> LogStatus {
     let (oldest, held_by) = tokio::join!(
-        timeout(FRESH, oldest(log, context, before)),
-        timeout(FRESH, held_by(log, context, edges))
+        timeout(CACHE_TIME, oldest(log, context, previous)),
+        timeout(CACHE_TIME, held_by(log, context, watermarks))
     );
     let (log_start, oldest) = oldest.ok().flatten().unzip();
     let writer = writer_of(&context.source.topic);
@@ -72,7 +74,7 @@ async fn make(
         log_start,
         capture,
         held_by: json!(held_by.ok()),
-        made: Instant::now(),
+        queried_at: Instant::now(),
     }
 }
 
@@ -81,11 +83,11 @@ async fn make(
 async fn oldest(
     log: &dyn Log,
     context: &StreamContext,
-    before: Option<&LogStatus>,
+    previous: Option<&LogStatus>,
 ) -> Option<(i64, Value)> {
     let start = log.list_offset(&context.source, OffsetSpec::Earliest).await.ok()??.offset;
-    let oldest = match before.filter(|before| before.log_start == Some(start)) {
-        Some(before) => before.oldest.clone(),
+    let oldest = match previous.filter(|previous| previous.log_start == Some(start)) {
+        Some(previous) => previous.oldest.clone(),
         None => json!(bounds::oldest(log, context, start).await.ok()??),
     };
     Some((start, oldest))
@@ -95,8 +97,8 @@ async fn oldest(
 ///
 /// Readers cannot see newer records until that transaction ends (rule L8 in
 /// `docs/reference/invariants.md`).
-async fn held_by(log: &dyn Log, context: &StreamContext, edges: Watermarks) -> Option<Value> {
-    if edges.last_stable >= edges.high_watermark {
+async fn held_by(log: &dyn Log, context: &StreamContext, watermarks: Watermarks) -> Option<Value> {
+    if watermarks.last_stable >= watermarks.high_watermark {
         return None;
     }
     let open = log.oldest_open_transaction(&context.source).await.ok()??;

@@ -12,7 +12,7 @@ use crate::format::cloud_event;
 
 /// Maximum size in bytes of a group of records that is sent together (`Run`), chosen to fit the
 /// smallest allowed WebSocket message. A single record may exceed it.
-const LONGEST_RUN: usize = 60 << 10;
+const MAX_RUN_BYTES: usize = 60 << 10;
 
 /// The log offset and the resume token (`pos`) of a formatted record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,6 +62,7 @@ impl Batch {
         Self { event_source, ..Self::default() }
     }
 
+    /// Appends a record to the current run. If the run becomes too long, the record starts a new one.
     fn push(&mut self, kind: &str, id: impl FnOnce() -> String, write: impl FnOnce(&mut Vec<u8>)) {
         let begin = self.text.len();
         self.text.push(if self.records == 0 { b'[' } else { b',' });
@@ -70,14 +71,15 @@ impl Batch {
             None => write(&mut self.text),
         }
         self.bytes += self.text.len() - begin;
-        if self.records > 0 && self.text.len() > LONGEST_RUN {
+        if self.records > 0 && self.text.len() > MAX_RUN_BYTES {
             self.begin_run_at(begin);
         }
         self.records += 1;
     }
 
+    /// Ends the current run at the separator at index `comma`, and moves the last record to a new run.
     fn begin_run_at(&mut self, comma: usize) {
-        let mut text = Vec::with_capacity(LONGEST_RUN.next_power_of_two());
+        let mut text = Vec::with_capacity(MAX_RUN_BYTES.next_power_of_two());
         text.push(b'[');
         text.extend_from_slice(&self.text[comma + 1..]);
         self.text.truncate(comma);

@@ -163,12 +163,12 @@ impl CloseReason {
         )
     }
 
-    pub(super) fn too_large(offset: i64, most: usize) -> Self {
+    pub(super) fn too_large(offset: i64, max_bytes: usize) -> Self {
         Self::closed(
             CloseCode::RecordTooLarge,
             "record_oversize",
             format!(
-                "the record at offset {offset} exceeds {most} bytes even after its large values are truncated"
+                "the record at offset {offset} exceeds {max_bytes} bytes even after its large values are truncated"
             ),
             "raise maxRecordSize or set truncateOrChunk to chunk, then reconnect with the last pos",
         )

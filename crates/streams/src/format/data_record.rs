@@ -30,7 +30,7 @@ pub(super) const SCHEMA_CHANGE: &str = "schema_change";
 struct Omitted {
     /// The original size in bytes of each truncated value. Covers the `ddl` and `schema_change`
     /// members, and the columns of the before and after images.
-    cut: Map<String, Value>,
+    truncated: Map<String, Value>,
     withheld: BTreeSet<String>,
     masked: BTreeSet<String>,
 }
@@ -70,7 +70,7 @@ pub(crate) struct DataRecord<'a> {
     pub(crate) info: TransactionInfo,
     /// The size in bytes to which large column values and DDL text are truncated, so that the
     /// record fits `maxRecordSize`. `None` unless the record was too large.
-    pub(crate) longest: Option<u64>,
+    pub(crate) max_value_bytes: Option<u64>,
 }
 
 impl DataRecord<'_> {
@@ -79,16 +79,16 @@ impl DataRecord<'_> {
         let mut record = ObjectWriter::begin(out);
         let mut omissions = Omissions::default();
         self.write_meta(&mut record, pos);
-        self.write_further_meta(&mut record);
-        self.write_marks(&mut record, &mut omissions);
+        self.write_optional_meta(&mut record);
+        self.write_operation_fields(&mut record, &mut omissions);
         self.write_images(&mut record, &mut omissions);
         let states = &self.change.states;
         record.optional(Some("unchanged"), Some(&states.unchanged).filter(|it| !it.is_empty()));
         record.optional(Some("unavailable"), Some(&states.unavailable).filter(|it| !it.is_empty()));
-        if let Some(Omitted { cut, withheld, masked }) = omissions.as_deref() {
+        if let Some(Omitted { truncated, withheld, masked }) = omissions.as_deref() {
             record.optional(Some("withheld"), Some(withheld).filter(|it| !it.is_empty()));
             record.optional(Some("masked"), Some(masked).filter(|it| !it.is_empty()));
-            record.optional(Some("_truncated"), Some(cut).filter(|it| !it.is_empty()));
+            record.optional(Some("_truncated"), Some(truncated).filter(|it| !it.is_empty()));
         }
         // A static field named `code` or `key` must not replace the gap's own member.
         if self.change.operation != Operation::Gap {
@@ -130,7 +130,7 @@ impl DataRecord<'_> {
     }
 
     /// Writes the metadata fields that are disabled by default.
-    fn write_further_meta(&self, record: &mut ObjectWriter<'_>) {
+    fn write_optional_meta(&self, record: &mut ObjectWriter<'_>) {
         if let (Some(name), Some(table)) = (self.name(Meta::PrimaryKeys), self.table) {
             let keys = table.columns.iter().filter(|column| column.key).map(|column| &column.name);
             record.value(name, &keys.collect::<Vec<_>>());
@@ -153,7 +153,7 @@ impl DataRecord<'_> {
 
     /// Writes the JSON fields that only some kinds of record have, such as `snapshot` for a
     /// snapshot row or the statement of a DDL record.
-    fn write_marks(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
+    fn write_operation_fields(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
         let envelope = &self.change.envelope;
         match self.change.operation {
             Operation::SnapshotRow => record.value("snapshot", &true),
@@ -166,7 +166,7 @@ impl DataRecord<'_> {
                 record.value("what", envelope.what.as_deref().unwrap_or_default());
                 // A key cannot be truncated, so it is left out of an oversized record.
                 if let Some(key) = self.change.key
-                    && self.longest.is_none()
+                    && self.max_value_bytes.is_none()
                 {
                     self.write_key(record, "key", key, omissions);
                 }
@@ -205,10 +205,10 @@ impl DataRecord<'_> {
     fn write_ddl(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
         let envelope = &self.change.envelope;
         let ddl = envelope.ddl.map_or("null", RawValue::get);
-        match self.cut(ddl, self.encoding.max_ddl_text_size) {
+        match self.truncate(ddl, self.encoding.max_ddl_text_size) {
             Some((beginning, size)) => {
                 record.value("ddl", &beginning);
-                omissions.get_or_insert_default().cut.insert("ddl".to_owned(), json!(size));
+                omissions.get_or_insert_default().truncated.insert("ddl".to_owned(), json!(size));
             }
             None => record.raw("ddl", ddl),
         }
@@ -221,10 +221,10 @@ impl DataRecord<'_> {
             return;
         };
 
-        if self.longest.is_some_and(|longest| json.len() as u64 > longest) {
+        if self.max_value_bytes.is_some_and(|max_value_bytes| json.len() as u64 > max_value_bytes) {
             omissions
                 .get_or_insert_default()
-                .cut
+                .truncated
                 .insert(SCHEMA_CHANGE.to_owned(), json!(json.len()));
         } else {
             record.raw(SCHEMA_CHANGE, &json);
@@ -240,7 +240,9 @@ impl DataRecord<'_> {
             [(&encoding.before_image_name, before), (&encoding.after_image_name, after)]
         {
             let Some(image) = image else { continue };
-            match self.changes_images().then(|| Image::parse(image)).flatten() {
+            // `None` means that the image needs no rewriting, or cannot be parsed. If an image must
+            // be redacted but cannot be parsed, its content is left out.
+            match self.must_rewrite_images().then(|| Image::parse(image)).flatten() {
                 None if self.is_redacted() => record.raw(name, "{}"),
                 None => record.raw(name, image.get()),
                 Some(columns) if encoding.has_images() => {
@@ -255,14 +257,14 @@ impl DataRecord<'_> {
 
     /// Returns true if the record's before and after images must be rewritten column by column, for
     /// example to mask a value. Otherwise their JSON is copied unchanged.
-    fn changes_images(&self) -> bool {
+    fn must_rewrite_images(&self) -> bool {
         let Self { encoding, change, .. } = self;
         !change.states.is_empty()
             || !encoding.has_images()
             || encoding.omit_null_column_values
             || encoding.treat_all_columns_as_strings
             || encoding.typed_values
-            || encoding.max_lob_size.or(self.longest).is_some()
+            || encoding.max_lob_size.or(self.max_value_bytes).is_some()
             || self.is_redacted()
     }
 
@@ -303,7 +305,7 @@ impl DataRecord<'_> {
             let member = (!encoding.has_images()).then(|| encoding.member(image, column));
             let name = member.as_deref().unwrap_or(column);
             if let Some(size) = self.write_value(out, name, (column, value), omissions) {
-                omissions.get_or_insert_default().cut.entry(image).or_insert(Value::Null)
+                omissions.get_or_insert_default().truncated.entry(image).or_insert(Value::Null)
                     [&**column] = json!(size);
             }
         }
@@ -318,7 +320,8 @@ impl DataRecord<'_> {
         (column, value): (&str, &str),
         omissions: &mut Omissions,
     ) -> Option<usize> {
-        let cut = || self.cut(value, self.encoding.max_lob_size).filter(|_| self.is_large(column));
+        let truncate =
+            || self.truncate(value, self.encoding.max_lob_size).filter(|_| self.is_large(column));
         if let Some(mask) =
             self.redaction.masks.find(self.change.qualified_table(), self.aliases, column)
         {
@@ -326,7 +329,7 @@ impl DataRecord<'_> {
                 omissions.get_or_insert_default().masked.insert(column.to_owned());
                 out.value(name, &mask.apply(value));
             }
-        } else if let Some((beginning, size)) = cut() {
+        } else if let Some((beginning, size)) = truncate() {
             out.value(name, &beginning);
             return Some(size);
         } else if let Some(typed) = self.typed(column, value) {
@@ -342,6 +345,7 @@ impl DataRecord<'_> {
         None
     }
 
+    /// Returns a column's value as typed JSON, if `typedValues` is set and the value converts.
     fn typed(&self, name: &str, json: &str) -> Option<String> {
         if !self.encoding.typed_values {
             return None;
@@ -364,13 +368,13 @@ impl DataRecord<'_> {
 
     /// Truncates a JSON string that exceeds the byte limit, at a character boundary. Returns the
     /// prefix and the original size, or None if nothing is truncated.
-    fn cut(&self, json: &str, most: Option<u64>) -> Option<(String, usize)> {
-        let most = most.into_iter().chain(self.longest).min();
-        let most = usize::try_from(most?).ok().filter(|most| json.len() > *most)?;
+    fn truncate(&self, json: &str, limit: Option<u64>) -> Option<(String, usize)> {
+        let limit = limit.into_iter().chain(self.max_value_bytes).min();
+        let limit = usize::try_from(limit?).ok().filter(|limit| json.len() > *limit)?;
         let mut text: String = serde_json::from_str(json).ok()?;
         let size = text.len();
-        text.truncate(text.floor_char_boundary(most));
-        (size > most).then_some((text, size))
+        text.truncate(text.floor_char_boundary(limit));
+        (size > limit).then_some((text, size))
     }
 }
 

@@ -36,17 +36,18 @@ impl Gap {
     /// token until it processes another record.
     pub(crate) fn record(self, encoding: &Encoding) -> Value {
         let op_type = encoding.meta_fields.name_or_default(Meta::OpType);
-        let told = |code: &str, what: &str| json!({op_type: "GAP", "code": code, "what": what});
+        let gap_record =
+            |code: &str, what: &str| json!({op_type: "GAP", "code": code, "what": what});
         match self {
-            Self::Withdrawn => told(
+            Self::Withdrawn => gap_record(
                 "grant_withdrawn",
                 "data that is no longer granted is omitted from this point on",
             ),
-            Self::ShardKeyChanged => told(
+            Self::ShardKeyChanged => gap_record(
                 "shard_key_changed",
                 "the key columns of a table changed, so its existing rows belong to other shards",
             ),
-            Self::Cut => told(
+            Self::Cut => gap_record(
                 "transaction_incomplete",
                 "the source restarted in the middle of a transaction",
             ),
@@ -54,7 +55,7 @@ impl Gap {
                 let what = format!(
                     "records between offset {after} and offset {until} were deleted and cannot be delivered"
                 );
-                let mut record = told("records_purged", &what);
+                let mut record = gap_record("records_purged", &what);
                 record["after_offset"] = json!(after.to_string());
                 record["until_offset"] = json!(until.to_string());
                 record

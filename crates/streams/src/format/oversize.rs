@@ -11,29 +11,30 @@ use crate::resource::metafields::Meta;
 
 /// The number of bytes reserved for the JSON fields of a `CHUNK` record, which carries one piece of
 /// an oversized record.
-const FRAME: usize = 1 << 10;
+const CHUNK_OVERHEAD_BYTES: usize = 1 << 10;
 
-/// Adds a record to `out`. A record larger than `most` bytes is truncated or split into pieces, as
+/// Adds a record to `out`. A record larger than `max_bytes` bytes is truncated or split into pieces, as
 /// the stream's encoding specifies.
 pub(crate) fn add(
     mut record: DataRecord<'_>,
-    most: usize,
+    max_bytes: usize,
     sent: Sent,
     out: &mut Batch,
 ) -> Result<(), CloseReason> {
     let mut text = Vec::new();
     record.write(&mut text, &sent.pos);
-    if text.len() > most && record.encoding.truncate_or_chunk == Some(Oversize::Chunk) {
-        for chunk in chunks(&String::from_utf8_lossy(&text), most, record.encoding) {
+    if text.len() > max_bytes && record.encoding.truncate_or_chunk == Some(Oversize::Chunk) {
+        for chunk in chunks(&String::from_utf8_lossy(&text), max_bytes, record.encoding) {
             out.add(&chunk);
         }
         return Ok(());
     }
 
-    while text.len() > most {
-        record.longest = match record.longest {
-            Some(0) => return Err(CloseReason::too_large(sent.offset, most)),
-            longest => Some(longest.unwrap_or(most as u64) / 2),
+    // Halve the limit on large values until the record fits. Give up once the limit is zero.
+    while text.len() > max_bytes {
+        record.max_value_bytes = match record.max_value_bytes {
+            Some(0) => return Err(CloseReason::too_large(sent.offset, max_bytes)),
+            max_value_bytes => Some(max_value_bytes.unwrap_or(max_bytes as u64) / 2),
         };
         text.clear();
         record.write(&mut text, &sent.pos);
@@ -44,9 +45,9 @@ pub(crate) fn add(
 
 /// Splits the JSON text of an oversized record into smaller records, which the client reassembles.
 /// Only the reassembled record has a resume token (`pos`).
-fn chunks(mut json: &str, most: usize, encoding: &Encoding) -> impl Iterator<Item = Value> {
+fn chunks(mut json: &str, max_bytes: usize, encoding: &Encoding) -> impl Iterator<Item = Value> {
     // Escaping JSON text inside a string at most doubles its size.
-    let length = (most - FRAME) / 2;
+    let length = (max_bytes - CHUNK_OVERHEAD_BYTES) / 2;
     let op_type = encoding.meta_fields.name_or_default(Meta::OpType);
     (0_u64..).map_while(move |index| {
         let text;

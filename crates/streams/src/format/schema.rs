@@ -11,7 +11,7 @@ use crate::resource::metafields::Meta;
 const DRAFT: &str = "http://json-schema.org/draft-04/schema#";
 
 /// The name and JSON type of each data record member that a stream's configuration cannot rename.
-const MARKS: [(&str, &str); 4] = [
+const FIXED_MEMBERS: [(&str, &str); 4] = [
     ("opOrdinal", "integer"),
     ("headless", "boolean"),
     ("unfinished", "boolean"),
@@ -154,16 +154,17 @@ pub(crate) fn families(encoding: &Encoding) -> Map<String, Value> {
     let text = json!({"type": "string"});
     let number = json!({"type": "integer"});
     let name = |meta| encoding.meta_fields.name_or_default(meta);
-    let own = |labels: &[&str], mut properties: Value| {
+    // Builds the schema of a record type that the server generates, from its `op_type` labels.
+    let generated = |labels: &[&str], mut properties: Value| {
         properties[op_type(encoding)] = json!({"enum": labels});
         json!({"type": "object", "properties": properties, "required": [op_type(encoding)]})
     };
     let commit =
         json!({name(Meta::Csn): text, "count": number, "total": {"type": ["integer", "null"]}});
-    let told = json!({"type": ["object", "null"]});
+    let nullable = json!({"type": ["object", "null"]});
     let heartbeat = json!({
         name(Meta::Pos): text, "time": text, "lag": text, "held_back": text,
-        "held_by": told, "oldest": told, "capture": told,
+        "held_by": nullable, "oldest": nullable, "capture": nullable,
     });
     let chunk = json!({"index": number, "last": {"type": "boolean"}, "text": text});
     let gap = json!({
@@ -180,11 +181,11 @@ pub(crate) fn families(encoding: &Encoding) -> Map<String, Value> {
             "snapshot",
             json!({"type": "object", "properties": meta(encoding, &["SNAPSHOT_BEGIN", "SNAPSHOT_END"]), "required": ["point"]}),
         ),
-        ("commit", own(&["COMMIT"], commit)),
-        ("heartbeat", own(&["CAUGHT_UP", "HEARTBEAT"], heartbeat)),
-        ("chunk", own(&["CHUNK"], chunk)),
-        ("gap", own(&["GAP"], gap)),
-        ("error", own(&["ERROR"], error)),
+        ("commit", generated(&["COMMIT"], commit)),
+        ("heartbeat", generated(&["CAUGHT_UP", "HEARTBEAT"], heartbeat)),
+        ("chunk", generated(&["CHUNK"], chunk)),
+        ("gap", generated(&["GAP"], gap)),
+        ("error", generated(&["ERROR"], error)),
         ("streamMetadata", stream_metadata("", encoding)),
         ("objectMetadata", object_metadata("", encoding)),
         (
@@ -192,13 +193,13 @@ pub(crate) fn families(encoding: &Encoding) -> Map<String, Value> {
             json!({"type": "object", "required": ["id", "$schema", "type", "properties"]}),
         ),
     ];
-    let unnamed = |(name, mut schema): (&str, Value)| {
+    let without_id = |(name, mut schema): (&str, Value)| {
         if let Some(members) = schema.as_object_mut() {
             members.retain(|member, _| member != "id" && member != "$schema");
         }
         (name.to_owned(), schema)
     };
-    families.into_iter().map(unnamed).collect()
+    families.into_iter().map(without_id).collect()
 }
 
 fn any_row(encoding: &Encoding) -> Value {
@@ -251,7 +252,7 @@ fn meta(encoding: &Encoding, labels: &[&str]) -> Map<String, Value> {
     ]
     .into_iter()
     .filter_map(|(kind, schema)| Some((encoding.meta_fields.name(kind)?.to_owned(), schema)))
-    .chain(MARKS.map(|(name, kind)| (name.to_owned(), json!({"type": kind}))))
+    .chain(FIXED_MEMBERS.map(|(name, kind)| (name.to_owned(), json!({"type": kind}))))
     .collect()
 }
 

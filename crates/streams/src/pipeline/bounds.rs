@@ -19,12 +19,12 @@ pub(crate) struct Bounds {
     /// A source connector starts a new generation when it does not continue where it stopped, for
     /// example after an operator moves its offset.
     generation: Option<String>,
-    oldest: Option<Edge>,
-    newest: Option<Edge>,
+    oldest: Option<BoundaryRecord>,
+    newest: Option<BoundaryRecord>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(crate) struct Edge {
+pub(crate) struct BoundaryRecord {
     offset: String,
     /// The time at which the record's change was committed in the source database, in ISO 8601
     /// format.
@@ -40,15 +40,15 @@ pub(crate) struct Edge {
 pub(crate) async fn read(
     log: &dyn Log,
     context: &StreamContext,
-    edges: Watermarks,
+    watermarks: Watermarks,
     look_back: u64,
 ) -> Result<Bounds, KafkaError> {
-    let oldest = oldest(log, context, edges.log_start).await?;
-    let (dedup, _, last) = scan(log, context, edges, look_back).await?;
+    let oldest = oldest(log, context, watermarks.log_start).await?;
+    let (dedup, _, last) = scan(log, context, watermarks, look_back).await?;
     Ok(Bounds {
         generation: dedup.generation.map(|generation| generation.to_string()),
         oldest,
-        newest: last.and_then(|record| edge(context, &record, &dedup, "now")),
+        newest: last.and_then(|record| describe_boundary(context, &record, &dedup, "now")),
     })
 }
 
@@ -58,7 +58,7 @@ pub(crate) async fn oldest(
     log: &dyn Log,
     context: &StreamContext,
     log_start: i64,
-) -> Result<Option<Edge>, KafkaError> {
+) -> Result<Option<BoundaryRecord>, KafkaError> {
     // Its `pos` would lead into the hidden history.
     if context.skips_hidden_history {
         return Ok(None);
@@ -69,17 +69,17 @@ pub(crate) async fn oldest(
     let Ok(change) = decode(&record) else { return Ok(None) };
     let mut dedup = DedupState::default();
     context.load_and_advance(&mut dedup, &record, &change).await?;
-    Ok(edge(context, &record, &dedup, "earliest"))
+    Ok(describe_boundary(context, &record, &dedup, "earliest"))
 }
 
-fn edge(
+fn describe_boundary(
     context: &StreamContext,
     record: &ReadRecord,
     dedup: &DedupState,
     begin: &'static str,
-) -> Option<Edge> {
+) -> Option<BoundaryRecord> {
     let change = decode(record).ok()?;
-    Some(Edge {
+    Some(BoundaryRecord {
         offset: record.offset.to_string(),
         time: change.commit_time_us().and_then(time::iso),
         pos: context.pos(record, &change, dedup, None),
@@ -92,15 +92,15 @@ fn edge(
 pub(crate) async fn scan(
     log: &dyn Log,
     context: &StreamContext,
-    edges: Watermarks,
+    watermarks: Watermarks,
     look_back: u64,
 ) -> Result<(DedupState, Transactions, Option<ReadRecord>), KafkaError> {
-    let reach = i64::try_from(look_back).unwrap_or(i64::MAX);
-    let from = edges.log_start.max(edges.last_stable.saturating_sub(reach));
+    let look_back_offsets = i64::try_from(look_back).unwrap_or(i64::MAX);
+    let from = watermarks.log_start.max(watermarks.last_stable.saturating_sub(look_back_offsets));
     let mut dedup = DedupState::default();
     let mut transactions = Transactions::default();
     let mut last = None;
-    let mut scan = Scan::retained(log, &context.source, from..edges.last_stable);
+    let mut scan = Scan::retained(log, &context.source, from..watermarks.last_stable);
     loop {
         let next = scan.next().await?;
         if scan.take_skipped() {

@@ -44,6 +44,8 @@ pub(crate) enum KeyChangePart {
 }
 
 impl HeldDelete {
+    /// Returns the role of `change` in this key change. All of its records have the same source
+    /// position.
     pub(crate) fn part(&self, change: &ChangeEvent<'_>) -> KeyChangePart {
         let mine = &self.hw;
         let other = &change.hw;

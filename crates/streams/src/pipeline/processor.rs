@@ -44,10 +44,10 @@ pub(crate) enum Outcome {
     /// Call [`StreamContext::load_aliases`], then pass the record again.
     NeedsAliases(MissingAliases),
     /// The record cannot be processed until the end of its transaction is known. Read ahead, give
-    /// the result to [`Processor::learn`], then pass the record again.
+    /// the result to [`Processor::set_extent`], then pass the record again.
     NeedsEnd(TransactionExtent),
     /// The record cannot be checked for being a duplicate yet. Load the earlier records committed
-    /// since this time (in Unix microseconds), and give them to [`Processor::recall`].
+    /// since this time (in Unix microseconds), and give them to [`Processor::set_overlap`].
     NeedsOverlap(i64),
 }
 
@@ -111,7 +111,7 @@ impl Processor {
         self.snapshots.as_ref().map(|snapshots| snapshots.until)
     }
 
-    /// Takes the state of a consumer that did not start from snapshots, so that both get the same
+    /// Resets to the state of a consumer that did not start from snapshots, so that both get the same
     /// tokens and share their chunks.
     fn leave_snapshots(&mut self) {
         self.snapshots = None;
@@ -125,7 +125,8 @@ impl Processor {
         }
     }
 
-    /// Returns false for another consumer's baseline, and for a table that has not started yet.
+    /// Returns false for a record of a baseline (a snapshot taken for new consumers) from which this
+    /// consumer did not start, and for a record of a table whose snapshot has not started yet.
     fn admits(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> bool {
         let is_baseline = is_baseline(&record.headers);
         match &self.snapshots {
@@ -143,22 +144,22 @@ impl Processor {
 
     /// Records that the client starts reading here without having received the preceding records.
     ///
-    /// `known` lists the transactions that are open at this point. They are marked as missing their
+    /// `open` lists the transactions that are open at this point. They are marked as missing their
     /// beginning.
-    pub(crate) fn lose_track(&mut self, known: Transactions) {
+    pub(crate) fn start_midstream(&mut self, open: Transactions) {
         if self.reads_ahead() {
-            self.transactions = known.unseen(&self.dedup);
+            self.transactions = open.with_missing_beginnings(&self.dedup);
         }
     }
 
     /// Stores the result of reading ahead to a transaction's end.
-    pub(crate) fn learn(&mut self, extent: TransactionExtent) {
-        self.transactions.learn(extent);
+    pub(crate) fn set_extent(&mut self, extent: TransactionExtent) {
+        self.transactions.set_extent(extent);
     }
 
     /// Stores the records that were recently seen in the topic. They are used to detect duplicates
     /// from a source whose changes have no fixed order, such as ServiceNow.
-    pub(crate) fn recall(&mut self, overlap: Overlap) {
+    pub(crate) fn set_overlap(&mut self, overlap: Overlap) {
         self.overlap = Some(overlap);
     }
 
@@ -226,7 +227,7 @@ impl Processor {
             if let Some(missing) = self.context.missing_aliases(&change) {
                 return Ok(Some(missing));
             }
-            extent.take(&change.hw, || {
+            extent.observe(&change.hw, || {
                 self.admits(record, &change) && self.context.shows(record, &change)
             });
         }
@@ -237,7 +238,7 @@ impl Processor {
     ///
     /// # Errors
     /// Fails if the record is not a valid Highwater change record.
-    pub(crate) fn take(
+    pub(crate) fn process(
         &mut self,
         record: &ReadRecord,
         out: &mut Batch,
@@ -258,12 +259,12 @@ impl Processor {
         if let Some(from) = change.hw.repeats_from_us
             && self.qos.suppresses()
         {
-            return self.show_unordered(record, &change, from, out);
+            return self.emit_unordered(record, &change, from, out);
         }
 
         // On a per-table topic, a key change is a delete, a tombstone and a create (rule R3).
         // The delete is held until a later record shows whether the create follows.
-        let Some(held) = self.held.take() else { return self.show(record, &change, out) };
+        let Some(held) = self.held.take() else { return self.emit(record, &change, out) };
         match held.part(&change) {
             KeyChangePart::Again => {
                 self.hold(record, &change);
@@ -278,13 +279,13 @@ impl Processor {
             // The source is replaying from an earlier point, so the held delete will be repeated
             // too.
             KeyChangePart::Other if self.dedup.is_duplicate(&change.hw) => {
-                let outcome = self.show(record, &change, out);
+                let outcome = self.emit(record, &change, out);
                 self.held.get_or_insert(held);
                 outcome
             }
             KeyChangePart::Other => match self.release(held, out)? {
                 Some(needed) => Ok(Outcome::NeedsTable(needed)),
-                None => self.show(record, &change, out),
+                None => self.emit(record, &change, out),
             },
         }
     }
@@ -308,7 +309,7 @@ impl Processor {
 
     /// Emits a record from a source whose changes have no fixed order, such as ServiceNow. Does not
     /// emit a record that was seen before.
-    fn show_unordered(
+    fn emit_unordered(
         &mut self,
         record: &ReadRecord,
         change: &ChangeEvent<'_>,
@@ -318,7 +319,7 @@ impl Processor {
         let outcome = match &self.overlap {
             None => Outcome::NeedsOverlap(from),
             Some(overlap) if overlap.contains(&change.hw) => Outcome::Suppressed,
-            Some(_) => self.show(record, change, out)?,
+            Some(_) => self.emit(record, change, out)?,
         };
         if let (Some(overlap), Outcome::Sent | Outcome::Passed) = (&mut self.overlap, &outcome) {
             overlap.insert(&change.hw, from);
@@ -327,7 +328,7 @@ impl Processor {
     }
 
     /// Emits an ordinary record, meaning one that does not complete a buffered primary key change.
-    fn show(
+    fn emit(
         &mut self,
         record: &ReadRecord,
         change: &ChangeEvent<'_>,
@@ -344,11 +345,12 @@ impl Processor {
             return Ok(Outcome::Suppressed);
         }
 
-        let is_followed = self.reads_ahead() && !duplicate;
+        // Update the transaction state first. Records that are not sent can also end a transaction.
+        let is_tracked = self.reads_ahead() && !duplicate;
         let is_admitted = self.admits(record, change);
         let is_shown = is_admitted && self.context.shows(record, change);
-        if is_followed {
-            if self.transactions.are_cut_by(&change.hw)
+        if is_tracked {
+            if self.transactions.discard_earlier_generations(&change.hw)
                 && self.sending == TransactionDelivery::Whole
             {
                 out.add(&Gap::Cut.record(self.encoding()));
@@ -367,15 +369,16 @@ impl Processor {
             return Ok(Outcome::Passed);
         }
 
-        if let Some(needed) = self.needed(change) {
+        // The record will be sent, now or as part of a key change, so its table must be described.
+        if let Some(needed) = self.required_table(change) {
             return Ok(Outcome::NeedsTable(needed));
         }
         if self.awaits_create(change) {
             self.hold(record, change);
             return Ok(Outcome::Passed);
         }
-        if is_followed {
-            return self.show_in_transaction(record, change, out);
+        if is_tracked {
+            return self.emit_in_transaction(record, change, out);
         }
 
         // When transactions are tracked, a duplicate is sent outside of any transaction.
@@ -384,12 +387,12 @@ impl Processor {
         } else {
             TransactionInfo::of(&change.hw)
         };
-        let sent = self.pass(record, change);
+        let sent = self.advance_past(record, change);
         self.write(record, change, info, sent, out)?;
         Ok(Outcome::Sent)
     }
 
-    fn show_in_transaction(
+    fn emit_in_transaction(
         &mut self,
         record: &ReadRecord,
         change: &ChangeEvent<'_>,
@@ -400,11 +403,11 @@ impl Processor {
             return Ok(Outcome::NeedsEnd(TransactionExtent::from(hw)));
         }
 
-        let info = self.transactions.info(hw, self.shown(hw));
-        let sent = self.pass(record, change);
+        let info = self.transactions.info(hw, self.shown_count(hw));
+        let sent = self.advance_past(record, change);
         let written = self.write(record, change, info, sent, out)?;
 
-        self.transactions.shown(hw, written == Operation::Gap);
+        self.transactions.mark_sent(hw, written == Operation::Gap);
         if let Some(last) = self.transactions.end(hw, info) {
             self.commit(last, out);
         }
@@ -413,7 +416,7 @@ impl Processor {
 
     /// Returns how many records of this record's transaction the filter rules have let through so
     /// far. Returns `None` if the stream does not count them.
-    fn shown(&self, hw: &Hw) -> Option<u64> {
+    fn shown_count(&self, hw: &Hw) -> Option<u64> {
         if !self.counts() {
             return None;
         }
@@ -423,12 +426,12 @@ impl Processor {
     fn commit(&self, last: &Hw, out: &mut Batch) {
         // Released clients close the transaction at a GAP, and reject a COMMIT that follows directly.
         if self.sending == TransactionDelivery::Whole && !self.transactions.ends_in_gap(last) {
-            out.add(&transaction::commit(last, self.shown(last), self.encoding()));
+            out.add(&transaction::commit(last, self.shown_count(last), self.encoding()));
         }
     }
 
     fn hold(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) {
-        let sent = self.pass(record, change);
+        let sent = self.advance_past(record, change);
         self.held = Some(HeldDelete { record: record.clone(), hw: change.hw.clone(), sent });
     }
 
@@ -455,7 +458,7 @@ impl Processor {
         create: ChangeEvent<'_>,
         out: &mut Batch,
     ) -> Result<Outcome, CloseReason> {
-        if let Some(needed) = self.needed(&create) {
+        if let Some(needed) = self.required_table(&create) {
             self.held = Some(held);
             return Ok(Outcome::NeedsTable(needed));
         }
@@ -465,7 +468,7 @@ impl Processor {
         update.envelope.before = delete.envelope.before;
 
         // The duplicate-suppression state advances even if the rules exclude the update.
-        let sent = self.pass(record, &update);
+        let sent = self.advance_past(record, &update);
         if !self.context.shows(record, &update) {
             return Ok(Outcome::Passed);
         }
@@ -481,7 +484,7 @@ impl Processor {
         out: &mut Batch,
     ) -> Result<Option<RequiredTable>, CloseReason> {
         let delete = self.decode(&held.record)?;
-        if let Some(needed) = self.needed(&delete) {
+        if let Some(needed) = self.required_table(&delete) {
             self.held = Some(held);
             return Ok(Some(needed));
         }
@@ -496,7 +499,7 @@ impl Processor {
     ///
     /// The state includes the preceding records whether or not they were sent, so a record always
     /// gets the same token (rule S1 in `docs/reference/invariants.md`).
-    fn pass(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Sent {
+    fn advance_past(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Sent {
         let counts = self.counts();
         self.context.advance(&mut self.dedup, record, change, counts);
         Sent {
@@ -572,16 +575,16 @@ impl Processor {
         }
 
         let record =
-            DataRecord { encoding, redaction, change, table, aliases, info, longest: None };
+            DataRecord { encoding, redaction, change, table, aliases, info, max_value_bytes: None };
         match encoding.max_record_size {
-            Some(most) => oversize::add(record, most, sent, out)?,
+            Some(max_bytes) => oversize::add(record, max_bytes, sent, out)?,
             None => out.add_change(&change.id, sent, |out, pos| record.write(out, pos)),
         }
         Ok(())
     }
 
     /// Returns the table description that must be sent before the record, if any.
-    fn needed(&self, change: &ChangeEvent<'_>) -> Option<RequiredTable> {
+    fn required_table(&self, change: &ChangeEvent<'_>) -> Option<RequiredTable> {
         let (table, version) = change.table_key().filter(|key| self.must_describe(*key))?;
         let server = change.server().unwrap_or(&self.context.source.topic).to_owned();
         Some(RequiredTable { key: TableKey { table: table.to_owned(), version }, server })

@@ -64,8 +64,9 @@ impl StreamContext {
         }
     }
 
-    /// Returns true for a schema change that ends the connection. It does so even if the rules leave out
-    /// DDL, because it decides about all later rows, as a gap does.
+    /// Returns true for a schema change that ends the connection. It does so even if the rules exclude
+    /// DDL, because it affects all later rows of the table. The rules are therefore evaluated as for a
+    /// gap.
     pub(super) fn fails_at_schema_change(
         &self,
         record: &ReadRecord,

@@ -55,23 +55,28 @@ pub(super) fn share(
         key.iter()
             .filter(|column| !redaction.hides(change.qualified_table(), aliases, &column.name))
     };
-    let has_new = shard.owns(visible().map(|column| column.new));
-    let has_moved = key.iter().any(|column| column.old != column.new);
-    let has_old = if has_moved { shard.owns(visible().map(|column| column.old)) } else { has_new };
-    if has_old == has_new {
-        return if has_new { Share::Whole } else { Share::Nothing };
+    // An update can change the key, so the old and the new key may be in different shards.
+    let owns_new = shard.owns(visible().map(|column| column.new));
+    let has_key_changed = key.iter().any(|column| column.old != column.new);
+    let owns_old =
+        if has_key_changed { shard.owns(visible().map(|column| column.old)) } else { owns_new };
+    if owns_old == owns_new {
+        return if owns_new { Share::Whole } else { Share::Nothing };
     }
 
     let other_key =
-        key.iter().map(|column| (&*column.name, if has_new { column.old } else { column.new }));
+        key.iter().map(|column| (&*column.name, if owns_new { column.old } else { column.new }));
     Share::Half(Half {
-        operation: if has_new { Operation::Insert } else { Operation::Delete },
+        operation: if owns_new { Operation::Insert } else { Operation::Delete },
         other_key: object(other_key),
-        completed: before.zip(after).and_then(|(before, after)| complete(change, &before, &after)),
+        completed: before
+            .zip(after)
+            .and_then(|(before, after)| complete_new_row(change, &before, &after)),
     })
 }
 
-/// Reads the key's values from the images, because a record's key ignores the connector's masks.
+/// Returns the key columns with their old and new values. The values are read from the images,
+/// because a record's key ignores the connector's masks.
 fn key<'a>(
     change: &ChangeEvent<'a>,
     before: Option<&Image<'a>>,
@@ -89,6 +94,7 @@ fn key<'a>(
     let column = |name: Cow<'a, str>| {
         let old = before.and_then(|row| row.value(&name));
         let new = after.filter(|_| !change.lacks(&name)).and_then(|row| row.value(&name));
+        // Use the record's key only for a value that the images cannot supply.
         let fallback = recorded.as_ref().filter(|_| name == ROW_ID || change.lacks(&name));
         let new = new.or(old).or_else(|| fallback?.value(&name))?;
         Some(KeyColumn { name, old: old.unwrap_or(new), new })
@@ -96,18 +102,20 @@ fn key<'a>(
     names.into_iter().filter_map(column).collect()
 }
 
-fn complete(
+/// Returns the new row, with its unchanged values filled in from the old row.
+fn complete_new_row(
     change: &ChangeEvent<'_>,
     before: &Image<'_>,
     after: &Image<'_>,
 ) -> Option<Box<RawValue>> {
     let sent = after.0.iter().map(|(name, value)| (&**name, *value));
-    let kept = change.states.unchanged.iter().filter_map(|name| {
+    let unchanged = change.states.unchanged.iter().filter_map(|name| {
         // Equal values are placeholders.
         let old = before.value(name).filter(|old| after.value(name) != Some(old))?;
         Some((name.as_str(), old))
     });
-    RawValue::from_string(object(sent.filter(|(name, _)| !change.lacks(name)).chain(kept))).ok()
+    RawValue::from_string(object(sent.filter(|(name, _)| !change.lacks(name)).chain(unchanged)))
+        .ok()
 }
 
 fn object<'a>(columns: impl Iterator<Item = (&'a str, &'a str)>) -> String {

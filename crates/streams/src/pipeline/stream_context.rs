@@ -129,6 +129,8 @@ impl StreamContext {
         batch.take()
     }
 
+    /// Returns true if the connection receives the change. A change that must end the connection
+    /// counts as received even if the rules exclude it, so that the error is raised.
     pub(crate) fn shows(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> bool {
         self.redaction.shows(change)
             && (self.rules.show(change, self.aliases_of(change).as_deref())
@@ -248,18 +250,18 @@ impl StreamContext {
     /// Returns a copy of the resume token `pos` that also records that no offset between its record
     /// and `next` has anything to deliver. Returns `None` if the token is invalid.
     pub(crate) fn pos_up_to(&self, pos: &str, next: i64) -> Option<String> {
-        let (place, dedup) = self.sealer.open(pos).ok()?;
-        let vacant = u32::try_from(next - place.offset - 1).unwrap_or(0).max(place.vacant);
-        Some(self.sealer.seal(&RecordPosition { vacant, ..place }, &dedup))
+        let (position, dedup) = self.sealer.open(pos).ok()?;
+        let vacant = u32::try_from(next - position.offset - 1).unwrap_or(0).max(position.vacant);
+        Some(self.sealer.seal(&RecordPosition { vacant, ..position }, &dedup))
     }
 
     /// Returns true if the client still has all the read permissions that it had when this resume
     /// position was issued.
-    pub(crate) fn has_grants_of(&self, place: &RecordPosition) -> bool {
+    pub(crate) fn has_grants_of(&self, position: &RecordPosition) -> bool {
         self.redaction
             .sight
             .as_ref()
-            .is_none_or(|sight| place.grants.is_some_and(|it| sight.has_grown_from(it)))
+            .is_none_or(|sight| position.grants.is_some_and(|it| sight.has_grown_from(it)))
     }
 
     /// Returns the resume token (`pos`) of a record. `dedup` is the duplicate-suppression state
@@ -271,7 +273,7 @@ impl StreamContext {
         dedup: &DedupState,
         snapshots_until: Option<SnapshotsEnd>,
     ) -> String {
-        let place = RecordPosition {
+        let position = RecordPosition {
             offset: record.offset,
             leader_epoch: record.leader_epoch,
             contract: self.contract,
@@ -281,6 +283,6 @@ impl StreamContext {
             shard: self.shard,
             snapshots_until,
         };
-        self.sealer.seal(&place, dedup)
+        self.sealer.seal(&position, dedup)
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct MissingAliases {
 
 /// The result of looking up the former names of a table and its columns in the schema topic.
 #[derive(Clone)]
-enum Loaded {
+enum AliasLookup {
     Found(Arc<Aliases>),
     /// The schema topic has no description of the table version.
     ///
@@ -56,7 +56,7 @@ pub(crate) struct TableAliases {
     topic: Mutex<Option<(String, Arc<SchemaTopic>)>>,
     /// The same topic, for callers that cannot wait.
     loaded_topic: RwLock<Option<Arc<SchemaTopic>>>,
-    loaded: RwLock<HashMap<String, HashMap<u32, Loaded>>>,
+    loaded: RwLock<HashMap<String, HashMap<u32, AliasLookup>>>,
 }
 
 impl fmt::Debug for TableAliases {
@@ -87,7 +87,7 @@ impl TableAliases {
         self.loaded_topic.read().clone()
     }
 
-    fn lookup(&self, (table, version): (&str, u32)) -> Option<Loaded> {
+    fn lookup(&self, (table, version): (&str, u32)) -> Option<AliasLookup> {
         self.loaded.read().get(table)?.get(&version).cloned()
     }
 
@@ -95,9 +95,9 @@ impl TableAliases {
     /// loaded, or if the schema topic does not describe the table.
     pub(crate) fn of(&self, change: &ChangeEvent<'_>) -> Option<Arc<Aliases>> {
         match (self.lookup(version_of(change)?)?, change.operation) {
-            (Loaded::Found(aliases), _) => Some(aliases),
+            (AliasLookup::Found(aliases), _) => Some(aliases),
             (
-                Loaded::Undescribed { earlier, .. },
+                AliasLookup::Undescribed { earlier, .. },
                 Operation::Ddl | Operation::SnapshotBegin | Operation::SnapshotEnd,
             ) => earlier,
             _ => None,
@@ -106,8 +106,8 @@ impl TableAliases {
 
     pub(crate) fn of_version(&self, version: (&str, u32)) -> Option<Arc<Aliases>> {
         match self.lookup(version)? {
-            Loaded::Found(aliases) => Some(aliases),
-            Loaded::Undescribed { .. } => None,
+            AliasLookup::Found(aliases) => Some(aliases),
+            AliasLookup::Undescribed { .. } => None,
         }
     }
 
@@ -118,8 +118,8 @@ impl TableAliases {
         let has_row = change.table_key().is_some();
         let is_missing = match self.lookup((table, version)) {
             None => true,
-            Some(Loaded::Undescribed { has_waited, .. }) => has_row && !has_waited,
-            Some(Loaded::Found(_)) => false,
+            Some(AliasLookup::Undescribed { has_waited, .. }) => has_row && !has_waited,
+            Some(AliasLookup::Found(_)) => false,
         };
         is_missing.then(|| MissingAliases {
             key: TableKey { table: table.to_owned(), version },
@@ -137,24 +137,24 @@ impl TableAliases {
         let MissingAliases { key, server, has_row } = missing;
         let topic = self.topic(server.as_deref()).await?;
         let aliases = if key.table == TOMBSTONES {
-            self.read_on(&topic).await?;
+            self.read_new_records(&topic).await?;
             Some(topic.merged_aliases())
         } else {
             topic.get(key, if *has_row { self.wait } else { Duration::ZERO }).await;
             topic.aliases(key)
         };
         let loaded = match aliases {
-            Some(aliases) => Loaded::Found(Arc::new(aliases)),
+            Some(aliases) => AliasLookup::Found(Arc::new(aliases)),
             None => {
                 let earlier = topic.aliases_before(key).map(Arc::new);
-                Loaded::Undescribed { has_waited: *has_row, earlier }
+                AliasLookup::Undescribed { has_waited: *has_row, earlier }
             }
         };
         let mut all = self.loaded.write();
         all.entry(key.table.clone()).or_default().insert(key.version, loaded);
         // Replaced instead of removed, because a record that is being processed relies on them.
         if let Some(tombstones) = all.get_mut(TOMBSTONES) {
-            let merged = Loaded::Found(Arc::new(topic.merged_aliases()));
+            let merged = AliasLookup::Found(Arc::new(topic.merged_aliases()));
             for loaded in tombstones.values_mut() {
                 loaded.clone_from(&merged);
             }
@@ -175,7 +175,7 @@ impl TableAliases {
         };
         let topic = self.schemas.of_server(&server).await?;
         // Masks use later names too, which a topic that other connections share may not have read.
-        self.read_on(&topic).await?;
+        self.read_new_records(&topic).await?;
         *self.loaded_topic.write() = Some(topic.clone());
         *last = Some((server, topic.clone()));
         Ok(topic)
@@ -183,9 +183,9 @@ impl TableAliases {
 
     /// Reads the table descriptions that were added to a schema topic since the last read. Does
     /// nothing if the topic does not exist.
-    async fn read_on(&self, topic: &SchemaTopic) -> Result<(), KafkaError> {
+    async fn read_new_records(&self, topic: &SchemaTopic) -> Result<(), KafkaError> {
         if self.log.topic(topic.topic()).await?.is_some() {
-            topic.read_on().await?;
+            topic.read_new_records().await?;
         }
         Ok(())
     }

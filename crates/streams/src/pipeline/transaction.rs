@@ -37,6 +37,7 @@ fn is_last(hw: &Hw) -> bool {
     hw.count.is_some_and(|count| hw.index.saturating_add(1) >= count)
 }
 
+/// Returns the `transInd` value: W (whole), B (begin), E (end) or M (middle).
 const fn indicator(is_first: bool, is_last: bool) -> &'static str {
     match (is_first, is_last) {
         (true, true) => "W",
@@ -60,6 +61,7 @@ pub(crate) struct TransactionExtent {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ExtentEnd {
+    /// The end has not been read yet.
     Ahead,
     Found,
     /// The transaction's end will never arrive, because the source connector restarted from a
@@ -86,10 +88,10 @@ impl TransactionExtent {
 
     /// Examines the next record in the search for a transaction's end. The record may be a
     /// duplicate or belong to another transaction, because such records can be interleaved.
-    pub(crate) fn take(&mut self, hw: &Hw, is_shown: impl FnOnce() -> bool) {
+    pub(crate) fn observe(&mut self, hw: &Hw, is_shown: impl FnOnce() -> bool) {
         if hw.generation != self.reached.generation {
             self.end = ExtentEnd::Cut;
-        } else if self.has(hw) && hw.index > self.reached.index {
+        } else if self.contains_record(hw) && hw.index > self.reached.index {
             let last_shown = if is_shown() { hw.index } else { self.last_shown };
             *self = Self { last_shown, ..Self::from(hw) };
         } else if hw.lane == self.reached.lane && hw.position > self.reached.position {
@@ -98,7 +100,8 @@ impl TransactionExtent {
         }
     }
 
-    fn has(&self, hw: &Hw) -> bool {
+    /// Returns true if the record belongs to this transaction.
+    fn contains_record(&self, hw: &Hw) -> bool {
         let own = &self.reached;
         (own.generation, &own.lane, &own.position) == (hw.generation, &hw.lane, &hw.position)
     }
@@ -111,6 +114,7 @@ pub(crate) struct Transactions {
     extents: HashMap<String, TransactionExtent>,
     /// The lanes whose open transaction began before the client's first record.
     headless: HashSet<String>,
+    /// The lanes in which a transaction has begun and not yet ended.
     open: HashSet<String>,
     /// The lanes in which the last record sent to the client was a `GAP` record. A lane is an
     /// independently ordered sequence of the source's changes.
@@ -120,7 +124,7 @@ pub(crate) struct Transactions {
 impl Transactions {
     /// Marks the open transactions as missing their beginning, because the client did not receive
     /// the preceding records.
-    pub(super) fn unseen(self, dedup: &DedupState) -> Self {
+    pub(super) fn with_missing_beginnings(self, dedup: &DedupState) -> Self {
         Self { headless: dedup.lanes.keys().cloned().collect(), ..self }
     }
 
@@ -128,7 +132,7 @@ impl Transactions {
     /// as `hw.generation` shows.
     ///
     /// Returns true if one of those transactions never reached its end.
-    pub(super) fn are_cut_by(&mut self, hw: &Hw) -> bool {
+    pub(super) fn discard_earlier_generations(&mut self, hw: &Hw) -> bool {
         let earlier =
             self.extents.extract_if(|_, extent| extent.reached.generation != hw.generation);
         earlier.filter(|(_, extent)| extent.end != ExtentEnd::Found).count() > 0
@@ -150,7 +154,7 @@ impl Transactions {
     }
 
     /// Records whether the record just sent to the client was a gap record.
-    pub(super) fn shown(&mut self, hw: &Hw, is_gap: bool) {
+    pub(super) fn mark_sent(&mut self, hw: &Hw, is_gap: bool) {
         let Some(lane) = &hw.lane else { return };
         set_member(&mut self.after_gap, lane, is_gap);
     }
@@ -173,16 +177,16 @@ impl Transactions {
     /// client, because the record can then mark the end.
     pub(super) fn late_end(&mut self, hw: &Hw, is_shown: bool) -> Option<Hw> {
         let extent = self.extents.get_mut(hw.lane.as_ref()?)?;
-        if !extent.is_open() || (is_shown && extent.has(hw)) {
+        if !extent.is_open() || (is_shown && extent.contains_record(hw)) {
             return None;
         }
-        extent.take(hw, || false);
+        extent.observe(hw, || false);
         (extent.end == ExtentEnd::Found).then(|| extent.reached.clone())
     }
 
     fn extent(&self, hw: &Hw) -> Option<&TransactionExtent> {
         let extent = self.extents.get(hw.lane.as_ref()?)?;
-        (extent.has(hw) && hw.index <= extent.reached()).then_some(extent)
+        (extent.contains_record(hw) && hw.index <= extent.reached()).then_some(extent)
     }
 
     /// Returns true if the server must read ahead to find the end of this record's transaction
@@ -191,7 +195,7 @@ impl Transactions {
         hw.lane.is_some() && self.extent(hw).is_none()
     }
 
-    pub(crate) fn learn(&mut self, extent: TransactionExtent) {
+    pub(crate) fn set_extent(&mut self, extent: TransactionExtent) {
         if let Some(lane) = extent.reached.lane.clone() {
             self.extents.insert(lane, extent);
         }

@@ -6,7 +6,7 @@ use highwater_cdc::rules::fields::choose;
 use jiff::Timestamp;
 
 use super::shard::{MAX_SHARDS, Shard};
-use super::token::LONGEST;
+use super::token::MAX_TOKEN_BYTES;
 use crate::api_error::ApiError;
 use crate::resource::qos::{OnGone, QualityOfService};
 
@@ -70,32 +70,37 @@ impl ConnectionRequest {
         pairs: &[(String, String)],
         default: QualityOfService,
     ) -> Result<Self, ApiError> {
-        if let Some((name, _)) = pairs.iter().find(|(name, _)| !KNOWN.contains(&name.as_str())) {
+        if let Some((name, _)) = pairs.iter().find(|(name, _)| !PARAMETERS.contains(&name.as_str()))
+        {
             return Err(ApiError::bad_request(
                 "parameter_unknown",
                 format!("unknown query parameter {name}"),
-                format!("use only {}", KNOWN.join(", ")),
+                format!("use only {}", PARAMETERS.join(", ")),
             ));
         }
 
-        let quality_of_service = quality_of_service(one(pairs, "qualityOfService")?, default)?;
+        let quality_of_service =
+            quality_of_service(single_value(pairs, "qualityOfService")?, default)?;
         Ok(Self {
-            begin: begin(one(pairs, "begin")?)?,
+            begin: begin(single_value(pairs, "begin")?)?,
             quality_of_service,
-            on_gone: on_gone(one(pairs, "onGone")?, quality_of_service)?,
-            transactions: transactions(one(pairs, "transactions")?)?,
-            heartbeat: one(pairs, "heartbeat")?.map(heartbeat).transpose()?,
-            consumer: one(pairs, "consumer")?.map(consumer).transpose()?,
-            shard: one(pairs, "shard")?.map(shard).transpose()?,
+            on_gone: on_gone(single_value(pairs, "onGone")?, quality_of_service)?,
+            transactions: transactions(single_value(pairs, "transactions")?)?,
+            heartbeat: single_value(pairs, "heartbeat")?.map(heartbeat).transpose()?,
+            consumer: single_value(pairs, "consumer")?.map(consumer).transpose()?,
+            shard: single_value(pairs, "shard")?.map(shard).transpose()?,
         })
     }
 }
 
-const KNOWN: [&str; 7] =
+const PARAMETERS: [&str; 7] =
     ["begin", "onGone", "qualityOfService", "transactions", "heartbeat", "consumer", "shard"];
 
 /// Returns the value of a parameter, and rejects a repeated one.
-fn one<'a>(pairs: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, ApiError> {
+fn single_value<'a>(
+    pairs: &'a [(String, String)],
+    name: &str,
+) -> Result<Option<&'a str>, ApiError> {
     let mut values = pairs.iter().filter(|(given, _)| given == name).map(|(_, value)| value);
     let first = values.next().map(String::as_str);
     match values.next() {
@@ -141,25 +146,27 @@ fn transactions(value: Option<&str>) -> Result<TransactionDelivery, ApiError> {
     match value {
         None => Ok(TransactionDelivery::AsTheyCome),
         Some("whole") => Ok(TransactionDelivery::Whole),
-        Some(other) => Err(one_of("transactions", other, "whole")),
+        Some(other) => Err(invalid_value("transactions", other, "whole")),
     }
 }
 
 fn heartbeat(value: &str) -> Result<Duration, ApiError> {
     let seconds = value.parse().ok().filter(|seconds| (1..=3_600).contains(seconds));
-    seconds.map(Duration::from_secs).ok_or_else(|| one_of("heartbeat", value, "1 to 3600 seconds"))
+    seconds
+        .map(Duration::from_secs)
+        .ok_or_else(|| invalid_value("heartbeat", value, "1 to 3600 seconds"))
 }
 
 fn shard(value: &str) -> Result<Shard, ApiError> {
     let valid = || format!("0/n to n-1/n, such as 0/4, where n is at most {MAX_SHARDS}");
-    Shard::parse(value).ok_or_else(|| one_of("shard", value, &valid()))
+    Shard::parse(value).ok_or_else(|| invalid_value("shard", value, &valid()))
 }
 
 fn consumer(name: &str) -> Result<String, ApiError> {
     let fits = (1..=64).contains(&name.len())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     fits.then(|| name.to_owned())
-        .ok_or_else(|| one_of("consumer", name, "1 to 64 letters, digits and - _ ."))
+        .ok_or_else(|| invalid_value("consumer", name, "1 to 64 letters, digits and - _ ."))
 }
 
 /// Returns true if the value starts like a date: `YYYY-MM-`.
@@ -172,7 +179,7 @@ fn looks_like_time(value: &str) -> bool {
 /// Returns true if a `begin` value looks like a resume token: it has only characters that tokens
 /// use, and is longer than keywords such as `earliest`.
 fn looks_like_token(value: &str) -> bool {
-    (16..=LONGEST).contains(&value.len())
+    (16..=MAX_TOKEN_BYTES).contains(&value.len())
         && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
 }
 
@@ -182,7 +189,7 @@ fn quality_of_service(
 ) -> Result<QualityOfService, ApiError> {
     let Some(value) = value else { return Ok(default) };
     let wanted = choose(QualityOfService::CHOICES, value)
-        .map_err(|names| one_of("qualityOfService", value, &names))?;
+        .map_err(|names| invalid_value("qualityOfService", value, &names))?;
     if wanted < default {
         return Err(ApiError::bad_request(
             "quality_of_service_weaker",
@@ -198,10 +205,10 @@ fn quality_of_service(
 
 fn on_gone(value: Option<&str>, qos: QualityOfService) -> Result<OnGone, ApiError> {
     let Some(value) = value else { return Ok(qos.on_gone()) };
-    choose(OnGone::CHOICES, value).map_err(|names| one_of("onGone", value, &names))
+    choose(OnGone::CHOICES, value).map_err(|names| invalid_value("onGone", value, &names))
 }
 
-fn one_of(name: &str, value: &str, names: &str) -> ApiError {
+fn invalid_value(name: &str, value: &str, names: &str) -> ApiError {
     ApiError::bad_request(
         "parameter_malformed",
         format!("{name} has the invalid value {value:?}"),

@@ -12,7 +12,7 @@ use super::token::RecordPosition;
 /// missing, [`decide`] asks its caller to look it up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LogState {
-    pub(crate) edges: Watermarks,
+    pub(crate) watermarks: Watermarks,
     pub(crate) record: Option<RecordAtOffset>,
     pub(crate) epoch: Option<Epoch>,
     /// True if the server has already waited for the end of the log to reach the client's resume
@@ -63,25 +63,27 @@ pub(crate) enum Decision {
     AheadOfLog,
 }
 
-/// Decides whether a client can resume at the saved position `place`. If `facts` is not sufficient,
+/// Decides whether a client can resume at the saved `position`. If `facts` is not sufficient,
 /// the result names the lookup that the caller must perform first.
-pub(crate) fn decide(place: &RecordPosition, facts: &LogState) -> Decision {
-    if place.offset >= facts.edges.last_stable {
-        ahead(place, facts)
-    } else if place.offset < facts.edges.log_start {
-        below(place, facts)
+pub(crate) fn decide(position: &RecordPosition, facts: &LogState) -> Decision {
+    if position.offset >= facts.watermarks.last_stable {
+        decide_ahead_of_log(position, facts)
+    } else if position.offset < facts.watermarks.log_start {
+        decide_below_log_start(position, facts)
     } else {
-        inside(place, facts)
+        decide_within_log(position, facts)
     }
 }
 
 /// Decides how to handle a resume position at or beyond the end of the log. Either the log was
 /// truncated, or this server's copy of the log has not caught up yet.
-fn ahead(place: &RecordPosition, facts: &LogState) -> Decision {
+fn decide_ahead_of_log(position: &RecordPosition, facts: &LogState) -> Decision {
     let Some(Epoch { end, current }) = facts.epoch else { return Decision::AskEpoch };
-    let left = current.is_some_and(|current| current > place.leader_epoch)
-        || (end.end_offset >= 0 && end.end_offset < facts.edges.high_watermark);
-    match (left && end.end_offset <= place.offset, facts.held) {
+    // The position's epoch has ended if a newer epoch exists, or if the log continues past its end.
+    // If it ended at or before the position, the position's record was truncated.
+    let has_epoch_ended = current.is_some_and(|current| current > position.leader_epoch)
+        || (end.end_offset >= 0 && end.end_offset < facts.watermarks.high_watermark);
+    match (has_epoch_ended && end.end_offset <= position.offset, facts.held) {
         (true, _) => Decision::HistoryChanged,
         (false, false) => Decision::Hold,
         (false, true) => Decision::AheadOfLog,
@@ -92,14 +94,15 @@ fn ahead(place: &RecordPosition, facts: &LogState) -> Decision {
 ///
 /// The client can resume only if no record after that position was deleted. For example, a client
 /// that had read to the end before all records expired has missed nothing.
-fn below(place: &RecordPosition, facts: &LogState) -> Decision {
-    let log_start = facts.edges.log_start;
-    if log_start - place.offset - 1 > place.vacant.into() {
+fn decide_below_log_start(position: &RecordPosition, facts: &LogState) -> Decision {
+    let log_start = facts.watermarks.log_start;
+    // `vacant` offsets after the position held nothing to deliver, so their deletion loses nothing.
+    if log_start - position.offset - 1 > position.vacant.into() {
         return Decision::Gone;
     }
     match facts.epoch {
         None => Decision::AskEpoch,
-        Some(epoch) if epoch.holds(&RecordPosition { offset: log_start - 1, ..*place }) => {
+        Some(epoch) if epoch.holds(&RecordPosition { offset: log_start - 1, ..*position }) => {
             Decision::Resume(log_start)
         }
         Some(_) => Decision::Gone,
@@ -110,18 +113,18 @@ fn below(place: &RecordPosition, facts: &LogState) -> Decision {
 ///
 /// The record at that offset must match the token's fingerprint. If compaction removed the record,
 /// the token's leader epoch is checked instead.
-fn inside(place: &RecordPosition, facts: &LogState) -> Decision {
+fn decide_within_log(position: &RecordPosition, facts: &LogState) -> Decision {
     match (facts.record, facts.epoch) {
         (None, _) => Decision::AskRecord,
         (Some(RecordAtOffset::Record(fingerprint)), _)
-            if fingerprint == Some(place.fingerprint) =>
+            if fingerprint == Some(position.fingerprint) =>
         {
-            Decision::Resume(place.offset + 1)
+            Decision::Resume(position.offset + 1)
         }
         (Some(RecordAtOffset::Record(_)), _) => Decision::HistoryChanged,
         (Some(RecordAtOffset::Nothing), None) => Decision::AskEpoch,
-        (Some(RecordAtOffset::Nothing), Some(epoch)) if epoch.holds(place) => {
-            Decision::Resume(place.offset + 1)
+        (Some(RecordAtOffset::Nothing), Some(epoch)) if epoch.holds(position) => {
+            Decision::Resume(position.offset + 1)
         }
         (Some(RecordAtOffset::Nothing), Some(_)) => Decision::HistoryChanged,
     }
@@ -130,8 +133,8 @@ fn inside(place: &RecordPosition, facts: &LogState) -> Decision {
 impl Epoch {
     /// Returns true if the resume position's leader epoch ends after the position's offset. This
     /// shows that the log was not truncated at or before that offset.
-    fn holds(&self, place: &RecordPosition) -> bool {
-        self.end.leader_epoch == place.leader_epoch && self.end.end_offset > place.offset
+    fn holds(&self, position: &RecordPosition) -> bool {
+        self.end.leader_epoch == position.leader_epoch && self.end.end_offset > position.offset
     }
 }
 
@@ -143,7 +146,7 @@ mod tests {
     const MINE: Fingerprint = Fingerprint([1; 8]);
     const OTHER: Fingerprint = Fingerprint([2; 8]);
 
-    fn place(offset: i64, leader_epoch: i32) -> RecordPosition {
+    fn position(offset: i64, leader_epoch: i32) -> RecordPosition {
         RecordPosition {
             offset,
             leader_epoch,
@@ -157,8 +160,8 @@ mod tests {
     }
 
     fn log(log_start: i64, end: i64) -> LogState {
-        let edges = Watermarks { log_start, high_watermark: end, last_stable: end };
-        LogState { edges, record: None, epoch: None, held: false }
+        let watermarks = Watermarks { log_start, high_watermark: end, last_stable: end };
+        LogState { watermarks, record: None, epoch: None, held: false }
     }
 
     fn epoch(leader_epoch: i32, end_offset: i64, current: Option<i32>) -> Option<Epoch> {
@@ -168,52 +171,52 @@ mod tests {
     #[test]
     fn matching_record_resumes_at_the_next_offset() {
         let facts = log(0, 10);
-        assert_eq!(decide(&place(5, 3), &facts), Decision::AskRecord);
+        assert_eq!(decide(&position(5, 3), &facts), Decision::AskRecord);
         let facts = LogState { record: Some(RecordAtOffset::Record(Some(MINE))), ..facts };
-        assert_eq!(decide(&place(5, 3), &facts), Decision::Resume(6));
-        assert_eq!(decide(&place(0, 3), &facts), Decision::Resume(1));
-        assert_eq!(decide(&place(9, 3), &facts), Decision::Resume(10));
+        assert_eq!(decide(&position(5, 3), &facts), Decision::Resume(6));
+        assert_eq!(decide(&position(0, 3), &facts), Decision::Resume(1));
+        assert_eq!(decide(&position(9, 3), &facts), Decision::Resume(10));
     }
 
     #[test]
     fn different_record_means_history_changed() {
         for found in [Some(OTHER), None] {
             let facts = LogState { record: Some(RecordAtOffset::Record(found)), ..log(0, 10) };
-            assert_eq!(decide(&place(5, 3), &facts), Decision::HistoryChanged);
+            assert_eq!(decide(&position(5, 3), &facts), Decision::HistoryChanged);
         }
     }
 
     #[test]
     fn a_compacted_record_resumes_while_its_epoch_covers_it() {
         let facts = LogState { record: Some(RecordAtOffset::Nothing), ..log(0, 10) };
-        assert_eq!(decide(&place(5, 3), &facts), Decision::AskEpoch);
+        assert_eq!(decide(&position(5, 3), &facts), Decision::AskEpoch);
         let covered = LogState { epoch: epoch(3, 6, Some(4)), ..facts };
-        assert_eq!(decide(&place(5, 3), &covered), Decision::Resume(6));
+        assert_eq!(decide(&position(5, 3), &covered), Decision::Resume(6));
         for lost in [epoch(3, 5, Some(4)), epoch(2, 9, Some(4)), epoch(-1, -1, None)] {
             let facts = LogState { epoch: lost, ..facts };
-            assert_eq!(decide(&place(5, 3), &facts), Decision::HistoryChanged, "{lost:?}");
+            assert_eq!(decide(&position(5, 3), &facts), Decision::HistoryChanged, "{lost:?}");
         }
     }
 
     #[test]
     fn ended_epoch_beyond_the_log_end_means_history_changed() {
         let facts = log(0, 10);
-        assert_eq!(decide(&place(10, 3), &facts), Decision::AskEpoch);
+        assert_eq!(decide(&position(10, 3), &facts), Decision::AskEpoch);
         for ended in [epoch(3, 8, Some(4)), epoch(3, 10, Some(4)), epoch(2, 8, Some(4))] {
             let facts = LogState { epoch: ended, ..facts };
-            assert_eq!(decide(&place(10, 3), &facts), Decision::HistoryChanged, "{ended:?}");
+            assert_eq!(decide(&position(10, 3), &facts), Decision::HistoryChanged, "{ended:?}");
         }
         let silent = LogState { epoch: epoch(3, 8, None), ..facts };
-        assert_eq!(decide(&place(10, 3), &silent), Decision::HistoryChanged);
+        assert_eq!(decide(&position(10, 3), &silent), Decision::HistoryChanged);
     }
 
     #[test]
     fn position_ahead_in_the_same_epoch_waits_and_then_fails() {
         for same in [epoch(3, 10, Some(3)), epoch(2, 10, Some(2)), epoch(3, 10, None)] {
             let waiting = LogState { epoch: same, ..log(0, 10) };
-            assert_eq!(decide(&place(12, 3), &waiting), Decision::Hold, "{same:?}");
+            assert_eq!(decide(&position(12, 3), &waiting), Decision::Hold, "{same:?}");
             let held = LogState { held: true, ..waiting };
-            assert_eq!(decide(&place(12, 3), &held), Decision::AheadOfLog, "{same:?}");
+            assert_eq!(decide(&position(12, 3), &held), Decision::AheadOfLog, "{same:?}");
         }
     }
 
@@ -221,23 +224,23 @@ mod tests {
     fn ended_epoch_that_covers_the_position_still_waits() {
         // The record is in the log but not yet readable.
         let waiting = LogState { epoch: epoch(3, 15, Some(4)), ..log(0, 10) };
-        assert_eq!(decide(&place(12, 3), &waiting), Decision::Hold);
+        assert_eq!(decide(&position(12, 3), &waiting), Decision::Hold);
     }
 
     #[test]
     fn position_before_the_log_start_is_gone() {
         let facts = LogState { epoch: epoch(3, 20, Some(3)), ..log(10, 20) };
-        assert_eq!(decide(&place(8, 3), &facts), Decision::Gone);
-        assert_eq!(decide(&place(0, 3), &facts), Decision::Gone);
+        assert_eq!(decide(&position(8, 3), &facts), Decision::Gone);
+        assert_eq!(decide(&position(0, 3), &facts), Decision::Gone);
     }
 
     #[test]
     fn position_just_before_the_log_start_resumes_if_the_epoch_is_known() {
         let facts = log(10, 10);
-        assert_eq!(decide(&place(9, 3), &facts), Decision::AskEpoch);
+        assert_eq!(decide(&position(9, 3), &facts), Decision::AskEpoch);
         let known = LogState { epoch: epoch(3, 10, Some(3)), ..facts };
-        assert_eq!(decide(&place(9, 3), &known), Decision::Resume(10));
+        assert_eq!(decide(&position(9, 3), &known), Decision::Resume(10));
         let unknown = LogState { epoch: epoch(-1, -1, Some(4)), ..facts };
-        assert_eq!(decide(&place(9, 3), &unknown), Decision::Gone);
+        assert_eq!(decide(&position(9, 3), &unknown), Decision::Gone);
     }
 }

@@ -29,7 +29,7 @@ pub(crate) enum Lookup {
 pub(crate) async fn by_time(
     log: &dyn Log,
     source: &TopicPartition,
-    edges: Watermarks,
+    watermarks: Watermarks,
     time: Timestamp,
     slack: Duration,
 ) -> Result<Lookup, KafkaError> {
@@ -37,10 +37,13 @@ pub(crate) async fn by_time(
     // Negative timestamps have special meanings in ListOffsets.
     let entry =
         log.list_offset(source, OffsetSpec::Timestamp(appended.as_millisecond().max(0))).await?;
-    let entry = entry.map_or(edges.last_stable, |entry| entry.offset.min(edges.last_stable));
+    let entry =
+        entry.map_or(watermarks.last_stable, |entry| entry.offset.min(watermarks.last_stable));
+    // True once it is certain that retention has deleted no matching record: nothing was deleted, the
+    // log still has an earlier record, or the time is in the future.
     let mut is_covered =
-        edges.log_start == 0 || entry > edges.log_start || appended > Timestamp::now();
-    let mut scan = Scan::new(log, source, entry..edges.last_stable);
+        watermarks.log_start == 0 || entry > watermarks.log_start || appended > Timestamp::now();
+    let mut scan = Scan::new(log, source, entry..watermarks.last_stable);
     let offset = loop {
         let Some(record) = scan.next().await? else { break scan.reached() };
         if is_baseline(&record.headers) {

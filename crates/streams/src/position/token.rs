@@ -31,7 +31,7 @@ const VERSION: u8 = 1;
 /// Header size in bytes: the version, three 4-byte hashes and a 3-byte checksum.
 const HEAD: usize = 16;
 /// Maximum token length in bytes. It bounds how much a request can make the server decode.
-pub(crate) const LONGEST: usize = 16 << 10;
+pub(crate) const MAX_TOKEN_BYTES: usize = 16 << 10;
 
 /// A record's location in the log and its identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -110,12 +110,12 @@ impl Sealer {
         Self { head, cipher: cipher.map(|key| Arc::new(LessSafeKey::new(key))) }
     }
 
-    /// Returns the resume token for the record at `place`. `dedup` is the duplicate-suppression
+    /// Returns the resume token for the record at `position`. `dedup` is the duplicate-suppression
     /// state after that record.
-    pub(crate) fn seal(&self, place: &RecordPosition, dedup: &DedupState) -> String {
+    pub(crate) fn seal(&self, position: &RecordPosition, dedup: &DedupState) -> String {
         let mut token = Vec::with_capacity(160);
         token.extend_from_slice(&self.head);
-        write_body(&mut token, place, dedup);
+        write_body(&mut token, position, dedup);
 
         let (head, body) = token.split_at_mut(HEAD);
         // The cipher fails only for messages of many gigabytes.
@@ -132,7 +132,8 @@ impl Sealer {
     /// # Errors
     /// Fails if the token is damaged, has another version, or belongs to another stream or topic.
     pub(crate) fn open(&self, token: &str) -> Result<(RecordPosition, DedupState), TokenError> {
-        let bytes = if token.len() > LONGEST { None } else { URL_SAFE_NO_PAD.decode(token).ok() };
+        let bytes =
+            if token.len() > MAX_TOKEN_BYTES { None } else { URL_SAFE_NO_PAD.decode(token).ok() };
         let mut bytes = bytes.ok_or(TokenError::Damaged)?;
         let (head, sealed) = bytes.split_first_chunk_mut::<HEAD>().ok_or(TokenError::Damaged)?;
         self.check_head(head)?;
@@ -170,35 +171,35 @@ fn checksum(head: &[u8; HEAD]) -> [u8; 3] {
 }
 
 /// Encodes a token's body as varints, fixed-size fields and length-prefixed strings.
-pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &DedupState) {
-    varint(out, place.offset as u64);
-    varint(out, u64::from(place.leader_epoch as u32));
-    out.extend_from_slice(&place.contract.0);
-    out.extend_from_slice(&place.fingerprint.0);
+pub(crate) fn write_body(out: &mut Vec<u8>, position: &RecordPosition, dedup: &DedupState) {
+    varint(out, position.offset as u64);
+    varint(out, u64::from(position.leader_epoch as u32));
+    out.extend_from_slice(&position.contract.0);
+    out.extend_from_slice(&position.fingerprint.0);
 
     // One bit for each optional field. The first flag is the lowest bit.
     let flags = [
         dedup.generation.is_some(),
-        place.grants.is_some(),
-        place.vacant > 0,
-        place.shard.is_some(),
-        place.snapshots_until.is_some(),
-        place.snapshots_until.is_some_and(|end| end.mark.is_some()),
+        position.grants.is_some(),
+        position.vacant > 0,
+        position.shard.is_some(),
+        position.snapshots_until.is_some(),
+        position.snapshots_until.is_some_and(|end| end.mark.is_some()),
     ];
     out.push(flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag)));
 
-    if let Some(grants) = place.grants {
+    if let Some(grants) = position.grants {
         varint(out, grants);
     }
-    if place.vacant > 0 {
-        varint(out, place.vacant.into());
+    if position.vacant > 0 {
+        varint(out, position.vacant.into());
     }
 
-    if let Some(Shard { index, count }) = place.shard {
+    if let Some(Shard { index, count }) = position.shard {
         varint(out, index.into());
         varint(out, count.into());
     }
-    if let Some(until) = place.snapshots_until {
+    if let Some(until) = position.snapshots_until {
         varint(out, until.offset as u64);
         if let Some(mark) = until.mark {
             out.extend_from_slice(&mark.0);
@@ -222,6 +223,7 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
     }
 }
 
+/// Decodes a body that [`write_body`] encoded. Returns `None` if it is malformed.
 pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
     let mut body = TokenBody(body);
     let offset = i64::try_from(body.varint()?).ok()?;
@@ -238,7 +240,7 @@ pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
     let until = if has_snapshots { Some(i64::try_from(body.varint()?).ok()?) } else { None };
     let mark = if has_mark { Some(Fingerprint(body.array()?)) } else { None };
     let snapshots_until = until.map(|offset| SnapshotsEnd { offset, mark });
-    let place = RecordPosition {
+    let position = RecordPosition {
         offset,
         leader_epoch,
         contract,
@@ -254,10 +256,10 @@ pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
         DedupState { generation: has_generation.then_some(generation), lanes: Default::default() };
     for _ in 0..body.varint()? {
         let lane = body.text()?;
-        let position = body.text()?;
+        let source_position = body.text()?;
         let index = body.varint()?;
         let part = u32::try_from(body.varint()?).ok()?;
-        dedup.lanes.insert(lane, LaneMark { position, index, part, shown: 0 });
+        dedup.lanes.insert(lane, LaneMark { position: source_position, index, part, shown: 0 });
     }
 
     if !body.0.is_empty() {
@@ -265,7 +267,7 @@ pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
             mark.shown = body.varint()?;
         }
     }
-    body.0.is_empty().then_some((place, dedup))
+    body.0.is_empty().then_some((position, dedup))
 }
 
 /// Appends an unsigned LEB128 integer.
@@ -277,6 +279,7 @@ fn varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
+/// Appends a string with its length as a prefix.
 fn text(out: &mut Vec<u8>, text: &str) {
     varint(out, text.len() as u64);
     out.extend_from_slice(text.as_bytes());

@@ -20,8 +20,9 @@ pub(crate) struct Lease(oneshot::Receiver<Infallible>);
 
 /// Waits until another connection takes over the lease's consumer name, and returns the reason to
 /// close.
-pub(crate) async fn loss(lease: Option<Lease>) -> CloseReason {
+pub(crate) async fn wait_for_loss(lease: Option<Lease>) -> CloseReason {
     let Some(Lease(taken)) = lease else { return std::future::pending().await };
+    // Nothing is ever sent. The wait ends when the sender is dropped.
     let Err(_) = taken.await;
     let what = "a newer connection is using the same consumer name";
     let remedy = "stop this instance of the client, or give each instance its own consumer name and checkpoint";
@@ -37,7 +38,7 @@ pub(crate) struct Leases {
     ///
     /// The lock stays held while a new owner is announced to the other servers, so that this
     /// server's announcements are written in order.
-    book: Mutex<LeaseTable>,
+    table: Mutex<LeaseTable>,
 }
 
 #[derive(Default)]
@@ -59,50 +60,54 @@ struct Holder {
 
 impl Leases {
     pub(crate) fn new(topic: Option<&str>) -> Self {
-        Self { topic: topic.map(TopicPartition::first), book: Mutex::default() }
+        Self { topic: topic.map(TopicPartition::first), table: Mutex::default() }
     }
 
     /// Takes over a consumer name. The connection that held the name before is closed.
     pub(crate) async fn claim(&self, log: &dyn Log, name: &str) -> Result<Lease, KafkaError> {
-        let mut book = self.book.lock().await;
+        let mut table = self.table.lock().await;
         let claim = Uuid::new_v4();
-        book.holders.retain(|_, holder| !holder.lease.is_closed());
+        table.holders.retain(|_, holder| !holder.lease.is_closed());
         if let Some(at @ TopicPartition { topic, .. }) = &self.topic {
-            if book.holders.is_empty() {
+            // The topic is not read while there are no holders, so skip its earlier claims.
+            if table.holders.is_empty() {
                 log.create_topic(&NewTopic::of_one(topic)).await?;
-                book.followed = log.end_offset(at).await?;
+                table.followed = log.end_offset(at).await?;
             }
             log.put(topic, name, Some(claim.into())).await?;
         }
         let (lease, taken) = oneshot::channel();
-        book.holders.insert(name.into(), Holder { unread: Some(claim), lease });
+        table.holders.insert(name.into(), Holder { unread: Some(claim), lease });
         Ok(Lease(taken))
     }
 
     /// Reads the consumer names that connections on other servers have taken. Closes this server's
     /// older connections with those names.
     pub(crate) async fn follow(&self, log: &dyn Log) -> Result<(), KafkaError> {
-        let mut book = self.book.lock().await;
-        let Some(topic) = self.topic.as_ref().filter(|_| !book.holders.is_empty()) else {
+        let mut table = self.table.lock().await;
+        let Some(topic) = self.topic.as_ref().filter(|_| !table.holders.is_empty()) else {
             return Ok(());
         };
         let start = log.start_offset(topic).await?;
-        let mut claims = Scan::retained(log, topic, book.followed.max(start)..i64::MAX);
+        let mut claims = Scan::retained(log, topic, table.followed.max(start)..i64::MAX);
         while let Some(claim) = claims.next().await? {
-            book.take(&claim);
+            table.apply_claim(&claim);
         }
         Ok(())
     }
 }
 
 impl LeaseTable {
-    fn take(&mut self, claim: &ReadRecord) {
+    /// Applies a claim that was read from the shared topic.
+    fn apply_claim(&mut self, claim: &ReadRecord) {
         self.followed = claim.offset + 1;
         let name = claim.key.as_deref().unwrap_or_default();
         let Some(holder) = self.holders.get_mut(name) else { return };
         match holder.unread {
             Some(own) if claim.value.as_deref() == Some(own.as_bytes()) => holder.unread = None,
+            // This claim precedes the holder's own, so the holder keeps the name.
             Some(_) => {}
+            // This claim is newer. Dropping the holder's sender closes its connection.
             None => drop(self.holders.remove(name)),
         }
     }

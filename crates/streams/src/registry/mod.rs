@@ -66,7 +66,7 @@ pub(crate) struct SessionStatus {
     pub(crate) shard: Option<Shard>,
     pub(crate) quality_of_service: QualityOfService,
     pub(crate) progress: Mutex<Progress>,
-    pub(crate) edges: Mutex<Option<watch::Receiver<Watermarks>>>,
+    pub(crate) watermarks: Mutex<Option<watch::Receiver<Watermarks>>>,
 }
 
 /// A connection's delivery progress.
@@ -89,8 +89,9 @@ pub(crate) struct Progress {
 impl Progress {
     /// Minimum time in seconds over which a connection's catch-up rate is measured. A shorter
     /// measurement would only show how fast the network buffers fill.
-    const LONG_ENOUGH: f64 = 5.0;
+    const MIN_RATE_SECONDS: f64 = 5.0;
 
+    /// Records the next offset to read, and measures the catch-up rate while the client is behind.
     pub(crate) fn reach(&mut self, next: i64, is_drained: bool) {
         self.next = next;
         if is_drained {
@@ -98,7 +99,8 @@ impl Progress {
             return;
         }
         let (since, from) = *self.behind.get_or_insert_with(|| (Instant::now(), next));
-        let seconds = Some(since.elapsed().as_secs_f64()).filter(|it| *it >= Self::LONG_ENOUGH);
+        let seconds =
+            Some(since.elapsed().as_secs_f64()).filter(|it| *it >= Self::MIN_RATE_SECONDS);
         self.drain_rate = seconds.map(|seconds| (next - from) as f64 / seconds).or(self.drain_rate);
     }
 }
@@ -107,7 +109,7 @@ impl SessionStatus {
     /// Returns the number of offsets between the read position and the last stable offset, or
     /// `None` if unknown.
     pub(crate) fn lag(&self) -> Option<i64> {
-        let last_stable = self.edges.lock().as_ref()?.borrow().last_stable;
+        let last_stable = self.watermarks.lock().as_ref()?.borrow().last_stable;
         Some((last_stable - self.progress.lock().next).max(0))
     }
 }
@@ -136,12 +138,12 @@ impl Stream {
 
     /// Returns the fan-out group (connections that share formatted records) for this key, and
     /// creates it if necessary.
-    pub(crate) fn group(&self, terms: FanoutKey) -> Arc<FanoutGroup> {
+    pub(crate) fn group(&self, key: FanoutKey) -> Arc<FanoutGroup> {
         let mut all = self.groups.lock();
         all.retain(|group| group.strong_count() > 0);
-        let found = all.iter().filter_map(Weak::upgrade).find(|group| group.terms == terms);
+        let found = all.iter().filter_map(Weak::upgrade).find(|group| group.key == key);
         found.unwrap_or_else(|| {
-            let group = FanoutGroup::new(terms);
+            let group = FanoutGroup::new(key);
             all.push(Arc::downgrade(&group));
             group
         })
@@ -164,6 +166,7 @@ pub(crate) struct Registry {
     /// Stored streams that this release cannot read, by name.
     unreadable: RwLock<BTreeMap<String, Unreadable>>,
     next_session: AtomicU64,
+    /// The number of open connections across all streams.
     open: watch::Sender<usize>,
 }
 
@@ -205,9 +208,9 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if there is no such stream.
-    pub(crate) fn known(&self, name: &str) -> Result<(), ApiError> {
-        let known = self.unreadable.read().contains_key(name);
-        if known { Ok(()) } else { self.get(name).map(drop) }
+    pub(crate) fn check_exists(&self, name: &str) -> Result<(), ApiError> {
+        let is_unreadable = self.unreadable.read().contains_key(name);
+        if is_unreadable { Ok(()) } else { self.get(name).map(drop) }
     }
 
     /// Returns true if the stream limit has been reached.
@@ -295,7 +298,7 @@ impl Registry {
             shard: request.shard,
             quality_of_service: request.quality_of_service,
             progress: Mutex::default(),
-            edges: Mutex::default(),
+            watermarks: Mutex::default(),
         });
         stream.sessions.lock().insert(status.id, status.clone());
         stream.gauge().increment(1.0);

@@ -39,8 +39,9 @@ pub(crate) struct Creation {
     /// stream must keep the tokens that it has issued (rule S1).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) fingerprints_snapshots: bool,
-    /// The late columns that the rules tested when they were written, or `None` if unknown. New
-    /// rules replace them, because they also invalidate the consumers' tokens.
+    /// The late columns (added or renamed after their table was first described) that the rules
+    /// tested when they were written, or `None` if unknown. New rules replace them, because they also
+    /// invalidate the consumers' tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) late_columns: Option<BTreeSet<String>>,
 }
@@ -141,13 +142,14 @@ async fn read_newest(
     log: &dyn Log,
     topic: &str,
 ) -> Result<BTreeMap<String, ReadRecord>, KafkaError> {
-    const AT_ONCE: u32 = 1 << 20;
+    const FETCH_BYTES: u32 = 1 << 20;
     let at = TopicPartition::first(topic);
     let end = log.end_offset(&at).await?;
     let mut next = log.start_offset(&at).await?;
     let mut newest = BTreeMap::new();
     while next < end {
-        let Fetched { records, next_offset, watermarks } = log.fetch(&at, next, AT_ONCE).await?;
+        let Fetched { records, next_offset, watermarks } =
+            log.fetch(&at, next, FETCH_BYTES).await?;
         if next_offset <= next && watermarks.last_stable >= end {
             // Compaction has left nothing from here to the end.
             break;

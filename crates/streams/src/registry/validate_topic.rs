@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 
 use crate::api_error::ApiError;
 use crate::resource::Resource;
-use crate::source::log::{Log, TopicPartition, decode, ends};
+use crate::source::log::{Log, TopicPartition, decode, first_and_last_records};
 
 /// Checks that the topic and partition exist, and that the first and last records can be decoded.
 ///
@@ -62,8 +62,8 @@ fn check_partition(resource: &Resource, partitions: i32) -> Result<(), ApiError>
 }
 
 async fn check_records(log: &dyn Log, source: &TopicPartition) -> Result<(), ApiError> {
-    let ends = ends(log, source).await?;
-    match ends.iter().find_map(|record| decode(record).err()) {
+    let records = first_and_last_records(log, source).await?;
+    match records.iter().find_map(|record| decode(record).err()) {
         None => Ok(()),
         Some(error) => Err(refused(
             "trail_undecodable",

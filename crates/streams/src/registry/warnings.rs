@@ -63,6 +63,7 @@ impl Checker {
         self.latest.lock().started.is_none_or(|started| started.elapsed() >= REFRESH_INTERVAL)
     }
 
+    /// Returns all warnings about a stream, and remembers their texts for [`Self::latest`].
     pub(crate) async fn warnings(
         &self,
         resource: &Resource,
@@ -75,6 +76,7 @@ impl Checker {
         if let Some(creation) = creation.filter(|_| resource.rules.filters_values())
             && let Ok(Some(tables)) = schemas.tables_of(&resource.source()).await
         {
+            // A late column got its name after its table was first described, so older rows lack it.
             let late = LateColumns::of(&tables);
             // Only a trail can show that a rule of unknown age has met no earlier rows.
             let assumed = (!resource.reads_trail()).then(BTreeSet::new);
@@ -93,7 +95,8 @@ impl Checker {
         found
     }
 
-    /// Searches the stream's topic, so only streams with a late column should ask.
+    /// Returns the table versions of the rows in the trail. This searches the stream's topic, so only
+    /// streams whose rules test a late column should call it.
     pub(crate) async fn row_versions(
         &self,
         resource: &Resource,
@@ -106,6 +109,7 @@ impl Checker {
             .await
     }
 
+    /// Checks the rules and masks against the table descriptions, and asks the source if necessary.
     pub(crate) async fn review(
         &self,
         resource: &Resource,
@@ -128,6 +132,7 @@ impl Checker {
                 return review;
             }
         };
+        // The tables whose old rows the source does not log, or `None` if the source did not answer.
         let partial = match rules.tests_columns() {
             true => {
                 self.old_values
@@ -161,7 +166,7 @@ impl Checker {
 async fn shape_warnings(resource: &Resource, schemas: &SchemaCache) -> Option<Vec<Warning>> {
     let shape = resource.trial_shape().ok().filter(|shape| !shape.is_empty())?;
     let topic = schemas.of_server(&resource.source().topic).await.ok()?;
-    topic.read_on().await.ok()?;
+    topic.read_new_records().await.ok()?;
 
     let warnings = topic.with_lineage(|lineage| shape.warnings(lineage));
     Some(warnings.into_iter().map(|what| Warning::new(Warning::UNMATCHED, what)).collect())

@@ -19,7 +19,7 @@ impl ContractHash {
     /// buffer sizes are not hashed, because they do not affect the content of records.
     pub(crate) fn of(encoding: &Encoding) -> Self {
         // Serializing strings and booleans cannot fail.
-        let text = serde_json::to_vec(&encoding.contracted()).unwrap_or_default();
+        let text = serde_json::to_vec(&encoding.contract_settings()).unwrap_or_default();
         Self(first(&Sha256::new().chain_update(b"contract 1").chain_update(text).finalize()))
     }
 

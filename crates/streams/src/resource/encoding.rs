@@ -39,7 +39,7 @@ const FIXED_LABELS: [&str; 10] = [
 ];
 /// Maximum number of static fields (fields with a configured, constant value) that a stream may add
 /// to its records.
-const MOST_STATIC_FIELDS: usize = 64;
+const MAX_STATIC_FIELDS: usize = 64;
 
 /// The JSON encoding settings, with all defaults filled in.
 ///
@@ -238,7 +238,7 @@ impl Encoding {
     ///
     /// The record size limit is left out. A client that was stopped by an oversized record can
     /// therefore still use its token after the limit is changed.
-    pub(super) fn contracted(&self) -> Self {
+    pub(super) fn contract_settings(&self) -> Self {
         Self { max_record_size: None, truncate_or_chunk: None, delimiter: None, ..self.clone() }
     }
 
@@ -297,8 +297,8 @@ impl Encoding {
 
 fn static_fields(value: &Value) -> Result<Map<String, Value>, String> {
     let constants = value.as_object().ok_or("must be an object")?;
-    if constants.len() > MOST_STATIC_FIELDS {
-        return Err(format!("may have at most {MOST_STATIC_FIELDS} fields"));
+    if constants.len() > MAX_STATIC_FIELDS {
+        return Err(format!("may have at most {MAX_STATIC_FIELDS} fields"));
     }
     match constants.iter().find(|(_, value)| value.is_array() || value.is_object()) {
         Some((name, _)) => Err(format!("must contain only scalar values; {name} is not a scalar")),

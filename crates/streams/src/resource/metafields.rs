@@ -48,7 +48,7 @@ const ALL: [(Meta, &str, &str); 16] = [
 
 /// Names of metadata fields that the configuration parser knows, but that are not supported because
 /// no source connector provides their values.
-const LATER: [&str; 4] = ["tokens", "userTokens", "env", "sys"];
+const UNSUPPORTED: [&str; 4] = ["tokens", "userTokens", "env", "sys"];
 
 impl Meta {
     /// Returns true if records include this metadata field by default.
@@ -64,17 +64,17 @@ impl Meta {
 /// The names of the enabled metadata fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MetaFields {
-    names: [Option<Name>; ALL.len()],
+    names: [Option<MetaFieldName>; ALL.len()],
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Name {
+struct MetaFieldName {
     text: String,
     /// The field's name, encoded as a JSON string and followed by a colon.
     member: String,
 }
 
-impl Name {
+impl MetaFieldName {
     fn new(text: &str) -> Self {
         Self { text: text.to_owned(), member: format!("{}:", Value::from(text)) }
     }
@@ -82,7 +82,9 @@ impl Name {
 
 impl Default for MetaFields {
     fn default() -> Self {
-        Self { names: ALL.map(|(meta, _, name)| meta.is_default().then(|| Name::new(name))) }
+        Self {
+            names: ALL.map(|(meta, _, name)| meta.is_default().then(|| MetaFieldName::new(name))),
+        }
     }
 }
 
@@ -115,14 +117,14 @@ impl MetaFields {
     pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
         let mut parsed = Self::default();
         for ((_, attribute, default), name) in ALL.iter().zip(parsed.names.iter_mut()) {
-            match fields.get(attribute).map(|value| switch(value, default)) {
+            match fields.get(attribute).map(|value| parse_entry(value, default)) {
                 None => {}
-                Some(Ok(chosen)) => *name = chosen.as_deref().map(Name::new),
+                Some(Ok(chosen)) => *name = chosen.as_deref().map(MetaFieldName::new),
                 Some(Err(message)) => fields.wrong(attribute, message),
             }
         }
 
-        for attribute in LATER {
+        for attribute in UNSUPPORTED {
             fields.later(
                 attribute,
                 &json!(false),
@@ -135,7 +137,7 @@ impl MetaFields {
 
 /// Parses one entry of the `metaFields` attribute. Returns the field's name in records, or `None`
 /// if the entry disables the field.
-fn switch(value: &Value, default: &str) -> Result<Option<String>, &'static str> {
+fn parse_entry(value: &Value, default: &str) -> Result<Option<String>, &'static str> {
     let name = match value {
         Value::Bool(on) => return Ok(on.then(|| default.to_owned())),
         Value::Object(form) if form.len() == 1 => form.get("name").and_then(Value::as_str),

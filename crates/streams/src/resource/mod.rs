@@ -174,18 +174,21 @@ impl Resource {
         &self.encoding.json
     }
 
+    /// Returns the hash of the settings that affect the content of records. Rules and restrictions are
+    /// hashed only if the stream has them. `StreamContext::shaped_by` adds the shape.
     pub(crate) fn contract(&self) -> ContractHash {
         let plain = ContractHash::of(self.encoding());
         let is_plain = self.rules.is_empty() && !self.cloud_events_format;
-        let ruled =
+        let with_rules =
             if is_plain { plain } else { plain.and(&(&self.rules, self.cloud_events_format)) };
         if self.is_restricted() {
-            ruled.and(&(self.masks.as_required(), self.require_grants))
+            with_rules.and(&(self.masks.as_required(), self.require_grants))
         } else {
-            ruled
+            with_rules
         }
     }
 
+    /// Returns true if grants, masks or a shape can hide values from readers.
     pub(crate) fn is_restricted(&self) -> bool {
         self.require_grants || !self.masks.is_empty() || !self.shape.is_empty()
     }
@@ -213,11 +216,12 @@ fn shape(fields: &mut Fields<'_>) -> ShapeSpec {
 }
 
 fn source(fields: &mut Fields<'_>) -> Source {
-    const NOTHING: Source = Source::Trail { trail: String::new(), path: None };
+    // Returned after a problem has been reported, so it is never used.
+    const PLACEHOLDER: Source = Source::Trail { trail: String::new(), path: None };
     let Some(value) = fields.get("source") else {
         let example = "is required, for example {\"trail\": \"NAME OF THE TOPIC\"}";
         fields.wrong("source", example);
-        return NOTHING;
+        return PLACEHOLDER;
     };
 
     fields.object("source", value, |source| {
@@ -239,11 +243,11 @@ fn source(fields: &mut Fields<'_>) -> Source {
                     "topic",
                     "cannot be combined with source.trail; specify only one of them",
                 );
-                NOTHING
+                PLACEHOLDER
             }
             (None, None) => {
                 source.wrong("trail", "must name a topic: letters, digits and _ # $ / - .");
-                NOTHING
+                PLACEHOLDER
             }
         }
     })

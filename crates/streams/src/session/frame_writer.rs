@@ -20,10 +20,10 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpC
 use crate::format::close_reason::CloseReason;
 
 /// Maximum number of buffers per vectored write.
-const AT_ONCE: usize = 64;
+const MAX_WRITE_BUFFERS: usize = 64;
 
 /// Maximum number of pings and pongs queued for a client that is not reading.
-const MOST_CONTROLS: usize = 256;
+const MAX_QUEUED_CONTROLS: usize = 256;
 
 /// The write half of a WebSocket connection, shared by the futures of one task. If a send is
 /// cancelled in the middle of a frame, the next send completes that frame first.
@@ -35,8 +35,10 @@ struct Queue {
     has_message: bool,
     /// True if the socket's send buffer was full at the last write.
     was_full: bool,
+    /// The number of control frames that were queued since the last complete flush.
     controls: usize,
-    alive: Instant,
+    /// The time of the client's last sign of life.
+    last_activity: Instant,
 }
 
 impl FrameWriter {
@@ -49,7 +51,7 @@ impl FrameWriter {
             has_message: false,
             was_full: false,
             controls: 0,
-            alive: Instant::now(),
+            last_activity: Instant::now(),
         }))
     }
 
@@ -62,7 +64,7 @@ impl FrameWriter {
     /// Queues a control frame after the pending data.
     pub(super) fn control(&self, kind: Control, payload: Bytes) {
         let mut queue = self.0.lock();
-        if queue.controls < MOST_CONTROLS || kind == Control::Close {
+        if queue.controls < MAX_QUEUED_CONTROLS || kind == Control::Close {
             queue.push(OpCode::Control(kind), vec![payload]);
         }
     }
@@ -88,12 +90,12 @@ impl FrameWriter {
 
     /// Records that the client has just responded, which restarts the timeout for detecting a dead
     /// connection.
-    pub(super) fn lives(&self) {
-        self.0.lock().alive = Instant::now();
+    pub(super) fn mark_alive(&self) {
+        self.0.lock().last_activity = Instant::now();
     }
 
     pub(super) fn silent_for(&self) -> Duration {
-        self.0.lock().alive.elapsed()
+        self.0.lock().last_activity.elapsed()
     }
 }
 
@@ -114,16 +116,16 @@ impl Queue {
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.unsent.is_empty() {
             let parts: Vec<_> =
-                self.unsent.iter().take(AT_ONCE).map(|it| IoSlice::new(it)).collect();
+                self.unsent.iter().take(MAX_WRITE_BUFFERS).map(|it| IoSlice::new(it)).collect();
             let written = self.socket.as_mut().poll_write_vectored(cx, &parts);
             self.was_full |= written.is_pending();
             match ready!(written)? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                written => self.taken(written),
+                written => self.consume(written),
             }
         }
         ready!(self.socket.as_mut().poll_flush(cx))?;
-        self.unsent.shrink_to(AT_ONCE);
+        self.unsent.shrink_to(MAX_WRITE_BUFFERS);
         self.has_message = false;
         self.controls = 0;
         Poll::Ready(Ok(()))
@@ -134,9 +136,9 @@ impl Queue {
     /// If the socket's buffer was full before, the write proves that the client is reading, so the
     /// client counts as alive. Pings alone cannot show this, because a busy client may take long to
     /// reach a ping that is queued after the data.
-    fn taken(&mut self, mut bytes: usize) {
+    fn consume(&mut self, mut bytes: usize) {
         if std::mem::take(&mut self.was_full) {
-            self.alive = Instant::now();
+            self.last_activity = Instant::now();
         }
         while let Some(part) = self.unsent.pop_front_if(|part| part.len() <= bytes) {
             bytes -= part.len();

@@ -41,7 +41,7 @@ impl Heartbeats {
     ///
     /// The cached watermarks in `watched` may be stale. A client that writes a row and then
     /// connects must receive that row before the `CAUGHT_UP` record.
-    pub(crate) fn edges(&self, watched: Watermarks) -> Watermarks {
+    pub(crate) fn watermarks(&self, watched: Watermarks) -> Watermarks {
         let last_stable = watched.last_stable.max(self.to_reach.unwrap_or(0));
         Watermarks {
             last_stable,
@@ -57,12 +57,12 @@ impl Heartbeats {
     /// Returns `CAUGHT_UP` the first time that the client has read all records (`is_drained`).
     /// Otherwise returns `HEARTBEAT` if the heartbeat interval has elapsed, or `None`.
     pub(crate) fn take(&mut self, is_drained: bool) -> Option<&'static str> {
-        let arrives = is_drained && self.to_reach.take().is_some();
-        if !arrives && Instant::now() < self.due {
+        let has_caught_up = is_drained && self.to_reach.take().is_some();
+        if !has_caught_up && Instant::now() < self.due {
             return None;
         }
         self.due = Instant::now() + self.interval;
-        Some(if arrives { "CAUGHT_UP" } else { "HEARTBEAT" })
+        Some(if has_caught_up { "CAUGHT_UP" } else { "HEARTBEAT" })
     }
 }
 
@@ -71,15 +71,15 @@ impl Heartbeats {
 pub(crate) fn record(
     op_type: &str,
     reading: &ReadState,
-    edges: Watermarks,
+    watermarks: Watermarks,
     status: &LogStatus,
 ) -> Value {
     let name = |meta| reading.processor.encoding().meta_fields.name_or_default(meta);
     let mut record = json!({
         name(Meta::OpType): op_type,
         "time": time::now(),
-        "lag": (edges.last_stable - reading.cursor.next()).max(0).to_string(),
-        "held_back": (edges.high_watermark - edges.last_stable).max(0).to_string(),
+        "lag": (watermarks.last_stable - reading.cursor.next()).max(0).to_string(),
+        "held_back": (watermarks.high_watermark - watermarks.last_stable).max(0).to_string(),
         "held_by": status.held_by,
         "oldest": status.oldest,
         "capture": status.capture,
@@ -92,8 +92,9 @@ pub(crate) fn record(
     record
 }
 
-/// Adds to a heartbeat's `capture` the stale tables that the connection receives, and those that
-/// have left its rules or got a tested column.
+/// Lists under a heartbeat's `capture` the tables of which the client's copy may be stale. These are
+/// the stale tables that the rules select, the tables that the rules selected only under a former
+/// name, and the tables in which a column that the rules test appeared later.
 pub(super) async fn add_stale_tables(record: &mut Value, session: &Session, tables: &StaleTables) {
     let StreamContext { rules, redaction, .. } = &*session.context;
     let stream = &session.admission.stream;
@@ -104,15 +105,18 @@ pub(super) async fn add_stale_tables(record: &mut Value, session: &Session, tabl
     } else {
         stream.checker.row_versions(&stream.resource, &session.service.config).await
     };
+
     let received =
         tables.stale.iter().filter(|(table, it)| rules.selects_table(table, it.as_ref()));
-    let lost = tables.unfollowed.iter().filter(|(table, aliases)| {
+    let deselected = tables.unfollowed.iter().filter(|(table, aliases)| {
         let parents = aliases.former_tables.iter().cloned().collect();
         !rules.selects_table(table, Some(aliases))
             && rules.selects_table(table, Some(&Aliases { parents, ..Aliases::default() }))
     });
-    let mut names: BTreeSet<_> = received.map(|it| it.0).chain(lost.map(|it| it.0)).collect();
+
+    let mut names: BTreeSet<_> = received.map(|it| it.0).chain(deselected.map(|it| it.0)).collect();
     names.extend(late.iter().filter_map(|column| column.stale_table(trail.as_deref())));
+    // Do not reveal the name of a table that the client may not read.
     names.retain(|table| redaction.sight.as_ref().is_none_or(|sight| sight.has_some_of(table)));
     if !names.is_empty() {
         record["capture"]["stale"] = json!(names);

@@ -42,7 +42,7 @@ use websocket::{Inbox, Liveness};
 /// Everything that a connection needs once it is accepted.
 pub(crate) struct Session {
     pub(crate) service: Arc<Service>,
-    pub(crate) pass: Option<UserSession>,
+    pub(crate) user: Option<UserSession>,
     pub(crate) admission: Admission,
     pub(crate) context: Arc<StreamContext>,
     pub(crate) group: Arc<FanoutGroup>,
@@ -59,40 +59,43 @@ impl Session {
         let mut notice = stream.notice();
         let silence = Duration::from_secs(stream.resource.tcp_keep_alive_timeout);
         let ping_every = self.service.config.limits.ping_every.min(silence / 3);
+
         let reason = tokio::select! {
             biased;
-            reason = told(&mut notice, &stream.name) => reason,
-            reason = revocation::lapse(self.pass.as_ref(), stream, self.context.redaction.sight.as_ref()) => reason,
-            reason = crate::registry::lease::loss(lease) => reason,
+            reason = wait_for_notice(&mut notice, &stream.name) => reason,
+            reason = revocation::wait(self.user.as_ref(), stream, self.context.redaction.sight.as_ref()) => reason,
+            reason = crate::registry::lease::wait_for_loss(lease) => reason,
             reason = inbox.listen(&writer, Liveness { ping_every, silence }) => reason,
             reason = SendLoop::new(&self, &writer).run() => reason,
         };
-        self.note(&reason);
+
+        self.report_close(&reason);
         if let CloseReason::Closed { close: CloseCode::Fenced, .. } = reason {
             self.admission.leave();
             // Wait longer here. A busy client that missed this message would reconnect and fence
             // the connection that replaced it.
             tokio::select! {
                 biased;
-                () = self.part(&writer, inbox, &reason, silence) => {}
-                _ = told(&mut notice, &stream.name) => {}
+                () = self.finish_handshake(&writer, inbox, &reason, silence) => {}
+                _ = wait_for_notice(&mut notice, &stream.name) => {}
             }
         } else {
-            self.part(&writer, inbox, &reason, self.service.config.limits.close_wait).await;
+            self.finish_handshake(&writer, inbox, &reason, self.service.config.limits.close_wait)
+                .await;
         }
     }
 
     /// Runs the WebSocket closing handshake: sends the close frame, then waits for the client to
     /// close. Both steps have a timeout, because the client may be gone.
-    async fn part(
+    async fn finish_handshake(
         &self,
         writer: &FrameWriter,
         mut inbox: Inbox,
         reason: &CloseReason,
-        patience: Duration,
+        step_timeout: Duration,
     ) {
-        if timeout(patience, self.close(writer, reason)).await == Ok(Ok(())) {
-            let _ = timeout(patience, inbox.drain(writer)).await;
+        if timeout(step_timeout, self.close(writer, reason)).await == Ok(Ok(())) {
+            let _ = timeout(step_timeout, inbox.drain(writer)).await;
         }
     }
 
@@ -111,10 +114,12 @@ impl Session {
             Processor::new(context.clone(), request.quality_of_service, start.dedup.clone());
         let mut processor =
             processor.sending(request.transactions).starting_from(start.snapshots.clone());
+        // A client that resumes or starts from snapshots has missed no part of an open transaction,
+        // unless there is a gap.
         let is_whole = matches!(request.begin, Begin::Position(_) | Begin::Snapshot)
             || start.snapshots.is_some();
         if start.gap.is_some() || !is_whole {
-            processor.lose_track(start.transactions.clone());
+            processor.start_midstream(start.transactions.clone());
         }
 
         Ok(Arc::new(ReadState {
@@ -140,7 +145,8 @@ impl Session {
         writer.flush().await
     }
 
-    fn note(&self, reason: &CloseReason) {
+    /// Logs the end of the connection and counts it in the metrics.
+    fn report_close(&self, reason: &CloseReason) {
         let (code, what) = match reason {
             CloseReason::Left => ("client_left", "the client closed the connection"),
             CloseReason::Closed { code, what, .. } => (*code, what.as_str()),
@@ -159,7 +165,7 @@ impl Session {
 }
 
 /// Waits until the stream is changed or deleted, or the server stops.
-async fn told(notice: &mut watch::Receiver<Notice>, stream: &str) -> CloseReason {
+async fn wait_for_notice(notice: &mut watch::Receiver<Notice>, stream: &str) -> CloseReason {
     match notice.wait_for(|notice| *notice != Notice::Open).await.as_deref() {
         Ok(Notice::Stopping) | Err(_) => CloseReason::shutdown(),
         Ok(Notice::Deleted) => CloseReason::deleted(stream),

@@ -53,6 +53,7 @@ impl CloseOnRefusal {
 
 async fn close(upgrade: OnUpgrade, status: StatusCode, mut record: Map<String, Value>) {
     let Ok(socket) = upgrade.await else { return };
+    // Close codes from 4000 are for applications. For example, HTTP status 410 becomes 4410.
     let close_code = 4000 + status.as_u16();
     let is_temporary = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
     let fields = [

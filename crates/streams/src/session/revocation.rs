@@ -10,33 +10,33 @@ use crate::registry::Stream;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Returns the tables and columns that a client may read from a stream, or `None` for all.
-pub(crate) fn sight(pass: &UserSession, stream: &Stream) -> Option<Sight> {
-    stream.resource.require_grants.then(|| pass.sight())?
+pub(crate) fn sight(user: &UserSession, stream: &Stream) -> Option<Sight> {
+    stream.resource.require_grants.then(|| user.sight())?
 }
 
 /// Waits until the client's credential becomes invalid, or until its read permissions differ from
-/// those it connected with (`had`). Returns the reason to close the connection.
-pub(super) async fn lapse(
-    pass: Option<&UserSession>,
+/// those it connected with (`initial`). Returns the reason to close the connection.
+pub(super) async fn wait(
+    user: Option<&UserSession>,
     stream: &Stream,
-    had: Option<&Sight>,
+    initial: Option<&Sight>,
 ) -> CloseReason {
-    let Some(pass) = pass.filter(|pass| matches!(pass.principal(), Principal::User(_))) else {
+    let Some(user) = user.filter(|user| matches!(user.principal(), Principal::User(_))) else {
         return std::future::pending().await;
     };
     loop {
-        match check(pass, stream, had) {
+        match check(user, stream, initial) {
             Ok(()) => tokio::time::sleep(CHECK_EVERY).await,
             Err(reason) => return reason,
         }
     }
 }
 
-fn check(pass: &UserSession, stream: &Stream, had: Option<&Sight>) -> Result<(), CloseReason> {
-    let who = pass.principal();
+fn check(user: &UserSession, stream: &Stream, initial: Option<&Sight>) -> Result<(), CloseReason> {
+    let who = user.principal();
     let name = &stream.name;
-    let has = sight(pass, stream);
-    if !pass.holds() {
+    let current = sight(user, stream);
+    if !user.holds() {
         let what = format!("the password, token or certificate of {who} is no longer valid");
         let remedy = "obtain new credentials, then reconnect with the last pos";
         return Err(CloseReason::closed(
@@ -47,8 +47,10 @@ fn check(pass: &UserSession, stream: &Stream, had: Option<&Sight>) -> Result<(),
         ));
     }
 
-    let has_all = has.as_ref().is_none_or(|has| had.is_some_and(|had| has.includes(had)));
-    if !has_all || !pass.allows(Operation::Read, Resource::Stream(name)) {
+    let has_initial_grants = current
+        .as_ref()
+        .is_none_or(|current| initial.is_some_and(|initial| current.includes(initial)));
+    if !has_initial_grants || !user.allows(Operation::Read, Resource::Stream(name)) {
         let what = format!("{who} has lost a grant that was used to open stream {name}");
         let remedy = "ask an administrator to restore the grant, or reconnect with onGone=next to continue with the current grants";
         return Err(CloseReason::closed(
@@ -59,7 +61,7 @@ fn check(pass: &UserSession, stream: &Stream, had: Option<&Sight>) -> Result<(),
         ));
     }
 
-    if has.as_ref() != had {
+    if current.as_ref() != initial {
         let what = format!("{who} was granted additional access to stream {name}");
         return Err(CloseReason::closed(
             CloseCode::Reconfigured,

@@ -63,18 +63,19 @@ impl<'a> SendLoop<'a> {
 
     async fn send_all(&mut self) -> Result<Infallible, CloseReason> {
         let Session { group, context, start, admission, .. } = self.session;
-        let mut coming = group.next(&self.session.reading().await?);
+        let mut pending = group.next(&self.session.reading().await?);
         admission.status.progress.lock().next = start.begin.offset;
-        *admission.status.edges.lock() = Some(coming.from.cursor.edges());
-        self.tell(metadata::preamble(context, &start.begin)).await?;
+        *admission.status.watermarks.lock() = Some(pending.from.cursor.watermarks());
+        self.add_metadata(metadata::preamble(context, &start.begin)).await?;
         for gap in [start.gap, start.lacks_grant.then_some(Gap::Withdrawn)] {
-            self.tell(gap.map(|gap| gap.record(&context.encoding))).await?;
+            self.add_metadata(gap.map(|gap| gap.record(&context.encoding))).await?;
         }
         loop {
-            let chunk = self.wait_for(coming).await?;
+            let chunk = self.wait_for(pending).await?;
+            // Start building the next chunk before this one is sent.
             let next = chunk.next.as_ref().map(|next| group.next(next));
             self.send(&chunk).await?;
-            coming = next.map_err(CloseReason::clone)?;
+            pending = next.map_err(CloseReason::clone)?;
         }
     }
 
@@ -85,19 +86,19 @@ impl<'a> SendLoop<'a> {
 
     /// Waits for the next chunk of formatted records. While waiting, sends the partly filled
     /// message when its deadline passes, and sends heartbeats at their interval.
-    async fn wait_for(&mut self, coming: Arc<PendingChunk>) -> Result<Arc<Chunk>, CloseReason> {
-        let cursor = &coming.from.cursor;
+    async fn wait_for(&mut self, pending: Arc<PendingChunk>) -> Result<Arc<Chunk>, CloseReason> {
+        let cursor = &pending.from.cursor;
         self.session.admission.status.progress.lock().reach(cursor.next(), cursor.is_drained());
         let chunk = loop {
-            self.beat(&coming.from).await?;
+            self.add_heartbeat_if_due(&pending.from).await?;
             if cursor.is_drained() || self.deadline().is_some_and(|over| over <= Instant::now()) {
                 self.flush().await?;
             }
             let Some(due) = self.deadline().or(self.heartbeats.as_ref().map(Heartbeats::due))
             else {
-                break coming.chunk.clone().await;
+                break pending.chunk.clone().await;
             };
-            if let Ok(chunk) = timeout_at(due, coming.chunk.clone()).await {
+            if let Ok(chunk) = timeout_at(due, pending.chunk.clone()).await {
                 break chunk;
             }
         };
@@ -105,19 +106,21 @@ impl<'a> SendLoop<'a> {
     }
 
     /// Adds a `HEARTBEAT` or `CAUGHT_UP` record to the current message, if it is time to send one.
-    async fn beat(&mut self, reading: &ReadState) -> Result<(), CloseReason> {
+    async fn add_heartbeat_if_due(&mut self, reading: &ReadState) -> Result<(), CloseReason> {
         let Some(heartbeats) = &mut self.heartbeats else { return Ok(()) };
-        let edges = heartbeats.edges(*reading.cursor.edges().borrow());
-        let Some(op_type) = heartbeats.take(edges.last_stable <= reading.cursor.next()) else {
+        let watermarks = heartbeats.watermarks(*reading.cursor.watermarks().borrow());
+        let Some(op_type) = heartbeats.take(watermarks.last_stable <= reading.cursor.next()) else {
             return Ok(());
         };
 
         // Flush first, so that no record waits for the status query.
         self.flush().await?;
         let Session { group, service, context, .. } = self.session;
-        let status =
-            group.log_status.get(&*service.log, &service.config.writer_of, context, edges).await;
-        let mut record = heartbeat::record(op_type, reading, edges, &status);
+        let status = group
+            .log_status
+            .get(&*service.log, &service.config.writer_of, context, watermarks)
+            .await;
+        let mut record = heartbeat::record(op_type, reading, watermarks, &status);
         if let Some(baselines) = service.config.baselines.as_ref()
             && status.capture.is_object()
         {
@@ -126,7 +129,7 @@ impl<'a> SendLoop<'a> {
                     .await;
             Box::pin(heartbeat::add_stale_tables(&mut record, self.session, &stale)).await;
         }
-        self.tell([record]).await
+        self.add_metadata([record]).await
     }
 
     async fn send(&mut self, chunk: &Chunk) -> Result<(), CloseReason> {
@@ -150,11 +153,14 @@ impl<'a> SendLoop<'a> {
             return Ok(());
         }
         self.described.insert(table.table.clone(), version);
-        self.tell(metadata::table(&self.session.context, table)).await
+        self.add_metadata(metadata::table(&self.session.context, table)).await
     }
 
     /// Adds metadata records to the current message.
-    async fn tell(&mut self, records: impl IntoIterator<Item = Value>) -> Result<(), CloseReason> {
+    async fn add_metadata(
+        &mut self,
+        records: impl IntoIterator<Item = Value>,
+    ) -> Result<(), CloseReason> {
         for record in records {
             if let Some(run) = self.session.context.run_of(&record) {
                 self.add(&run).await?;
@@ -169,12 +175,12 @@ impl<'a> SendLoop<'a> {
     /// A message exceeds `bufferSize` only if a single record does. This matters because some
     /// clients reject messages larger than the default `bufferSize`.
     async fn add(&mut self, run: &Run) -> Result<(), CloseReason> {
-        let most = self.session.admission.stream.resource.buffer_size;
-        if self.message.bytes + run.text.len() as u64 > most {
+        let buffer_size = self.session.admission.stream.resource.buffer_size;
+        if self.message.bytes + run.text.len() as u64 > buffer_size {
             self.flush().await?;
         }
         self.message.add(run);
-        if self.message.bytes >= most { self.flush().await } else { Ok(()) }
+        if self.message.bytes >= buffer_size { self.flush().await } else { Ok(()) }
     }
 
     async fn flush(&mut self) -> Result<(), CloseReason> {
@@ -187,7 +193,7 @@ impl<'a> SendLoop<'a> {
         // Only data counts as a sign of life: network buffers can absorb heartbeats for hours
         // without a reader.
         if last.is_some() {
-            self.writer.lives();
+            self.writer.mark_alive();
         }
 
         self.records.increment(records);

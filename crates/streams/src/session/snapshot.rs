@@ -105,6 +105,7 @@ impl Snapshots<'_> {
         let mut tables = self.service.schemas.tables_of(source).await?.unwrap_or_default();
         tables.retain(|table| !table.description.identity.is_displaced);
         tables.sort_by_key(|table| table.description.version);
+        // The versions are in ascending order, so the newest version of a table decides.
         for table in tables {
             let name = &table.description.table;
             if rules.selects_table(name, Some(&table.aliases)) {
@@ -139,6 +140,7 @@ impl Snapshots<'_> {
     }
 }
 
+/// Runs a search of the trail with a timeout, and converts its failure into an error for the client.
 async fn search<T>(call: impl Future<Output = Result<T, ConnectorError>>) -> Result<T, ApiError> {
     let result = timeout(SEARCH_TIMEOUT, call).await;
     let result = result.map_err(|_| pending("the trail is being searched for snapshots"))?;

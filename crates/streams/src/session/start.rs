@@ -89,7 +89,7 @@ pub(crate) struct StartResolver<'a> {
     pub(crate) limits: &'a Limits,
     scans: &'a Semaphore,
     snapshots: Option<Snapshots<'a>>,
-    edges: watch::Receiver<Watermarks>,
+    watermarks: watch::Receiver<Watermarks>,
     /// The last stable offset from the most recent query.
     end: i64,
 }
@@ -101,9 +101,9 @@ impl<'a> StartResolver<'a> {
         limits: &'a Limits,
         scans: &'a Semaphore,
     ) -> Result<Self, ApiError> {
-        let edges =
+        let watermarks =
             log.watch(&context.source).await.map_err(|error| unavailable(context, error))?;
-        Ok(Self { log, context, limits, scans, snapshots: None, edges, end: 0 })
+        Ok(Self { log, context, limits, scans, snapshots: None, watermarks, end: 0 })
     }
 
     pub(super) fn with_snapshots(self, snapshots: Snapshots<'a>) -> Self {
@@ -132,10 +132,11 @@ impl<'a> StartResolver<'a> {
     }
 
     /// Returns the partition's latest cached watermarks, without querying the log.
-    fn edges(&mut self) -> Watermarks {
-        *self.edges.borrow_and_update()
+    fn watermarks(&mut self) -> Watermarks {
+        *self.watermarks.borrow_and_update()
     }
 
+    /// Returns the first offset at which the stream may start a consumer.
     async fn floor(&self) -> Result<i64, ApiError> {
         match self.snapshots {
             Some(snapshots) => snapshots.floor().await,
@@ -145,19 +146,24 @@ impl<'a> StartResolver<'a> {
 
     async fn earliest(&mut self) -> Result<Start, ApiError> {
         let floor = self.floor().await?;
-        let edges = self.asked_edges().await?;
-        if edges.log_start < floor {
+        let watermarks = self.query_watermarks().await?;
+        // The oldest records are hidden from this stream, so start from snapshots instead.
+        if watermarks.log_start < floor {
             return match self.snapshot().await {
                 // Without a snapshot, the stream's metadata reports an incomplete history.
                 Err(error) if error.status.is_client_error() => {
-                    let _place = self.scans.acquire().await.ok();
-                    self.behind("earliest", Watermarks { last_stable: floor, ..edges }).await
+                    let _permit = self.scans.acquire().await.ok();
+                    self.start_with_look_back(
+                        "earliest",
+                        Watermarks { last_stable: floor, ..watermarks },
+                    )
+                    .await
                 }
                 start => start,
             };
         }
 
-        let mut start = Start::new("earliest", edges.log_start);
+        let mut start = Start::new("earliest", watermarks.log_start);
         if let Some(snapshots) = self.snapshots {
             start.begin.has_hidden_values = snapshots.has_hidden_values(start.begin.offset).await;
         }
@@ -168,12 +174,15 @@ impl<'a> StartResolver<'a> {
         let snapshots = self.snapshots.ok_or_else(snapshot::unsupported)?;
         let found = snapshots.find().await?;
         let until = found.filter.until();
-        let edges = self.asked_edges().await?;
+        let watermarks = self.query_watermarks().await?;
         if found.offset >= until {
             // The connection receives no table yet.
-            let _place = self.scans.acquire().await.ok();
+            let _permit = self.scans.acquire().await.ok();
             return self
-                .behind("snapshot", Watermarks { last_stable: found.offset, ..edges })
+                .start_with_look_back(
+                    "snapshot",
+                    Watermarks { last_stable: found.offset, ..watermarks },
+                )
                 .await;
         }
 
@@ -189,19 +198,20 @@ impl<'a> StartResolver<'a> {
 
     async fn now(&mut self) -> Result<Start, ApiError> {
         // The semaphore is never closed.
-        let _place = self.scans.acquire().await.ok();
-        let edges = self.asked_edges().await?;
-        self.behind("now", edges).await
+        let _permit = self.scans.acquire().await.ok();
+        let watermarks = self.query_watermarks().await?;
+        self.start_with_look_back("now", watermarks).await
     }
 
     async fn at(&mut self, time: Timestamp, on_gone: OnGone) -> Result<Start, ApiError> {
         let floor = self.floor().await?;
-        let _place = self.scans.acquire().await.ok();
-        let edges = self.asked_edges().await?;
+        let _permit = self.scans.acquire().await.ok();
+        let watermarks = self.query_watermarks().await?;
         let slack = self.limits.lookup_slack;
-        let floor = floor.min(edges.last_stable);
+        let floor = floor.min(watermarks.last_stable);
         let found =
-            time_lookup::by_time(self.log.as_ref(), &self.context.source, edges, time, slack).await;
+            time_lookup::by_time(self.log.as_ref(), &self.context.source, watermarks, time, slack)
+                .await;
         let found = match found.map_err(|error| self.unavailable(error))? {
             // For this stream, the hidden records are as good as deleted.
             Lookup::At(offset) if offset < floor => Lookup::Gone,
@@ -209,68 +219,79 @@ impl<'a> StartResolver<'a> {
         };
         match found {
             Lookup::At(last_stable) => {
-                self.behind("time", Watermarks { last_stable, ..edges }).await
+                self.start_with_look_back("time", Watermarks { last_stable, ..watermarks }).await
             }
             Lookup::Gone if on_gone == OnGone::Fail => Err(time_gone(&self.context.stream, time)),
             Lookup::Gone => {
-                let until = edges.log_start.max(floor);
+                let until = watermarks.log_start.max(floor);
                 let gap = Some(Gap::Purged { after: -1, until });
                 Ok(Start { gap, ..Start::new("time", until) })
             }
         }
     }
 
-    /// Starts a connection at the offset `edges.last_stable`. The preceding records are scanned
+    /// Starts a connection at the offset `watermarks.last_stable`. The preceding records are scanned
     /// first, so that later duplicates of them can be suppressed.
-    async fn behind(&self, requested: &'static str, edges: Watermarks) -> Result<Start, ApiError> {
-        let scanned = bounds::scan(self.log.as_ref(), self.context, edges, self.limits.look_back);
+    async fn start_with_look_back(
+        &self,
+        requested: &'static str,
+        watermarks: Watermarks,
+    ) -> Result<Start, ApiError> {
+        let scanned =
+            bounds::scan(self.log.as_ref(), self.context, watermarks, self.limits.look_back);
         let (dedup, transactions, last) = scanned.await.map_err(|error| self.unavailable(error))?;
         // Issue no `pos` inside a transaction, because a client resuming from it would not learn
         // that the beginning is missing.
-        let between = if transactions.have_ended() { last.as_ref() } else { None };
-        let pos = between.and_then(|last| self.context.pos_after(last, &dedup, None));
+        let boundary = if transactions.have_ended() { last.as_ref() } else { None };
+        let pos = boundary.and_then(|last| self.context.pos_after(last, &dedup, None));
         let last =
             last.map(|ReadRecord { offset, leader_epoch, .. }| LastRead { offset, leader_epoch });
-        Ok(Start { dedup, last, pos, transactions, ..Start::new(requested, edges.last_stable) })
+        Ok(Start {
+            dedup,
+            last,
+            pos,
+            transactions,
+            ..Start::new(requested, watermarks.last_stable)
+        })
     }
 
     async fn resume(&mut self, token: &str, on_gone: OnGone) -> Result<Start, ApiError> {
         let StreamContext { stream, source, contract, sealer, .. } = self.context;
         let opened = sealer.open(token).map_err(|fault| token_refused(stream, source, fault));
-        let (place, dedup) = opened?;
-        if place.contract != *contract {
+        let (position, dedup) = opened?;
+        if position.contract != *contract {
             return Err(contract_changed(stream));
         }
-        if place.shard != self.context.shard {
-            return Err(wrong_shard(place.shard));
+        if position.shard != self.context.shard {
+            return Err(wrong_shard(position.shard));
         }
 
-        let lacks_grant = !self.context.has_grants_of(&place);
+        let lacks_grant = !self.context.has_grants_of(&position);
         if lacks_grant && on_gone == OnGone::Fail {
             return Err(grant_withdrawn(stream));
         }
 
-        let decision = self.decide(&place).await?;
-        let last = Some(LastRead { offset: place.offset, leader_epoch: place.leader_epoch });
+        let decision = self.decide(&position).await?;
+        let last = Some(LastRead { offset: position.offset, leader_epoch: position.leader_epoch });
         let mut start = match (decision, on_gone) {
             (Decision::Resume(next), _) => {
                 let pos = (!lacks_grant).then(|| token.to_owned());
                 Ok(Start { dedup, last, pos, lacks_grant, ..Start::new("pos", next) })
             }
             (Decision::Gone, OnGone::Next) => {
-                Ok(Start { dedup, lacks_grant, ..self.behind_gap(&place).await? })
+                Ok(Start { dedup, lacks_grant, ..self.start_after_gap(&position).await? })
             }
             (Decision::Gone, OnGone::Earliest) => {
-                Ok(Start { lacks_grant, ..self.behind_gap(&place).await? })
+                Ok(Start { lacks_grant, ..self.start_after_gap(&position).await? })
             }
             (decision, _) => {
                 // The watched log start offset is only as recent as the last fetch.
-                let edges = self.asked_edges().await?;
-                Err(position_refused(stream, &place, decision, edges))
+                let watermarks = self.query_watermarks().await?;
+                Err(position_refused(stream, &position, decision, watermarks))
             }
         }?;
-        if let Some(until) = place.snapshots_until {
-            self.confirm_snapshots(&place, until, start.begin.offset).await?;
+        if let Some(until) = position.snapshots_until {
+            self.confirm_snapshots(&position, until, start.begin.offset).await?;
             let snapshots = self.snapshots.ok_or_else(snapshot::unsupported)?;
             start.snapshots = Some(snapshots.resume(until, start.begin.offset).await?);
         }
@@ -281,20 +302,20 @@ impl<'a> StartResolver<'a> {
     /// has skipped the earlier changes of their tables, and would never get those rows.
     async fn confirm_snapshots(
         &mut self,
-        place: &RecordPosition,
+        position: &RecordPosition,
         until: SnapshotsEnd,
         next: i64,
     ) -> Result<(), ApiError> {
-        let edges = self.asked_edges().await?;
-        let decision = if edges.last_stable < until.offset {
+        let watermarks = self.query_watermarks().await?;
+        let decision = if watermarks.last_stable < until.offset {
             Decision::AheadOfLog
         } else if next >= until.offset || self.snapshots_end(until.offset).await? == Some(until) {
             return Ok(());
         } else {
             Decision::HistoryChanged
         };
-        let last = RecordPosition { offset: until.offset - 1, ..*place };
-        Err(position_refused(&self.context.stream, &last, decision, edges))
+        let last = RecordPosition { offset: until.offset - 1, ..*position };
+        Err(position_refused(&self.context.stream, &last, decision, watermarks))
     }
 
     /// Returns the end that tokens have for snapshots up to `until`, if snapshots can end there.
@@ -320,32 +341,40 @@ impl<'a> StartResolver<'a> {
     /// Describes the topic's oldest and newest records, or returns `None` if they cannot be read
     /// now.
     async fn bounds(&mut self) -> Option<Bounds> {
-        let edges = self.asked_edges().await.ok()?;
-        let _place = self.scans.acquire().await.ok()?;
-        bounds::read(self.log.as_ref(), self.context, edges, self.limits.look_back).await.ok()
+        let watermarks = self.query_watermarks().await.ok()?;
+        let _permit = self.scans.acquire().await.ok()?;
+        bounds::read(self.log.as_ref(), self.context, watermarks, self.limits.look_back).await.ok()
     }
 
-    async fn behind_gap(&mut self, place: &RecordPosition) -> Result<Start, ApiError> {
-        let until = self.asked_edges().await?.log_start;
-        let gap = Some(Gap::Purged { after: place.offset, until });
+    /// Starts a connection at the log start, and reports the deleted records as a gap.
+    async fn start_after_gap(&mut self, position: &RecordPosition) -> Result<Start, ApiError> {
+        let until = self.query_watermarks().await?.log_start;
+        let gap = Some(Gap::Purged { after: position.offset, until });
         Ok(Start { gap, ..Start::new("pos", until) })
     }
 
-    /// Decides whether a client can resume at `place`. Runs the log queries that [`resume::decide`]
+    /// Decides whether a client can resume at `position`. Runs the log queries that [`resume::decide`]
     /// asks for until it returns a final decision.
-    async fn decide(&mut self, place: &RecordPosition) -> Result<Decision, ApiError> {
-        let mut facts = LogState { edges: self.asked_edges().await?, ..LogState::default() };
+    async fn decide(&mut self, position: &RecordPosition) -> Result<Decision, ApiError> {
+        let mut facts =
+            LogState { watermarks: self.query_watermarks().await?, ..LogState::default() };
         for _ in 0..MAX_DECISION_STEPS {
-            match resume::decide(place, &facts) {
-                Decision::AskRecord => match self.found(place).await? {
+            match resume::decide(position, &facts) {
+                Decision::AskRecord => match self.record_at(position).await? {
                     Some(found) => facts.record = Some(found),
                     // Retention deleted the position's offset in the meantime.
-                    None => facts = LogState { edges: self.asked_edges().await?, ..facts },
+                    None => {
+                        facts = LogState { watermarks: self.query_watermarks().await?, ..facts }
+                    }
                 },
-                Decision::AskEpoch => facts.epoch = Some(self.epoch(place).await?),
+                Decision::AskEpoch => facts.epoch = Some(self.epoch(position).await?),
                 Decision::Hold => {
-                    self.hold(place, self.limits.hold_ahead).await;
-                    facts = LogState { edges: self.edges(), held: true, ..LogState::default() };
+                    self.hold(position, self.limits.hold_ahead).await;
+                    facts = LogState {
+                        watermarks: self.watermarks(),
+                        held: true,
+                        ..LogState::default()
+                    };
                 }
                 decision => return Ok(decision),
             }
@@ -359,12 +388,15 @@ impl<'a> StartResolver<'a> {
 
     /// Looks up the record at the position's offset. Returns `None` if the offset is no longer in
     /// the log.
-    async fn found(&self, place: &RecordPosition) -> Result<Option<RecordAtOffset>, ApiError> {
-        let fetched = match self.log.fetch(&self.context.source, place.offset, 1).await {
+    async fn record_at(
+        &self,
+        position: &RecordPosition,
+    ) -> Result<Option<RecordAtOffset>, ApiError> {
+        let fetched = match self.log.fetch(&self.context.source, position.offset, 1).await {
             Err(error) if error.code() == Some(OFFSET_OUT_OF_RANGE) => return Ok(None),
             other => other.map_err(|error| self.unavailable(error))?,
         };
-        let record = fetched.records.first().filter(|record| record.offset == place.offset);
+        let record = fetched.records.first().filter(|record| record.offset == position.offset);
         Ok(Some(match record {
             None => RecordAtOffset::Nothing,
             Some(record) => RecordAtOffset::Record(
@@ -375,32 +407,33 @@ impl<'a> StartResolver<'a> {
 
     /// Queries the partition's watermarks directly from the log, because the cached watermarks may
     /// be slightly stale.
-    async fn asked_edges(&mut self) -> Result<Watermarks, ApiError> {
-        let edges = self.edges();
-        let earliest = self.listed(OffsetSpec::Earliest).await?;
-        let latest = self.listed(OffsetSpec::Latest).await?;
-        let log_start = earliest.map_or(edges.log_start, |found| found.offset);
-        let last_stable = latest.map_or(edges.last_stable, |found| found.offset);
-        let high_watermark = edges.high_watermark.max(last_stable);
+    async fn query_watermarks(&mut self) -> Result<Watermarks, ApiError> {
+        let watermarks = self.watermarks();
+        let earliest = self.list_offset(OffsetSpec::Earliest).await?;
+        let latest = self.list_offset(OffsetSpec::Latest).await?;
+        let log_start = earliest.map_or(watermarks.log_start, |found| found.offset);
+        let last_stable = latest.map_or(watermarks.last_stable, |found| found.offset);
+        let high_watermark = watermarks.high_watermark.max(last_stable);
         self.end = last_stable;
         Ok(Watermarks { log_start, high_watermark, last_stable })
     }
 
-    async fn listed(&self, spec: OffsetSpec) -> Result<Option<ListedOffset>, ApiError> {
-        let listed = self.log.list_offset(&self.context.source, spec).await;
-        listed.map_err(|error| self.unavailable(error))
+    async fn list_offset(&self, spec: OffsetSpec) -> Result<Option<ListedOffset>, ApiError> {
+        let result = self.log.list_offset(&self.context.source, spec).await;
+        result.map_err(|error| self.unavailable(error))
     }
 
-    async fn epoch(&self, place: &RecordPosition) -> Result<Epoch, ApiError> {
-        let end = self.log.epoch_end(&self.context.source, place.leader_epoch).await;
+    async fn epoch(&self, position: &RecordPosition) -> Result<Epoch, ApiError> {
+        let end = self.log.epoch_end(&self.context.source, position.leader_epoch).await;
         let end = end.map_err(|error| self.unavailable(error))?;
-        let latest = self.listed(OffsetSpec::Latest).await?;
+        let latest = self.list_offset(OffsetSpec::Latest).await?;
         Ok(Epoch { end, current: latest.and_then(|latest| latest.leader_epoch) })
     }
 
-    /// Waits up to `time` for the end of the log to advance past the resume position `place`.
-    async fn hold(&mut self, place: &RecordPosition, time: Duration) {
-        let passed = self.edges.wait_for(|edges| edges.last_stable > place.offset);
+    /// Waits up to `time` for the end of the log to advance past the resume position.
+    async fn hold(&mut self, position: &RecordPosition, time: Duration) {
+        let passed =
+            self.watermarks.wait_for(|watermarks| watermarks.last_stable > position.offset);
         // The caller checks the watermarks afterwards, so a timeout needs no handling.
         let _ = tokio::time::timeout(time, passed).await;
     }
@@ -496,11 +529,11 @@ fn token_refused(stream: &str, source: &TopicPartition, fault: TokenError) -> Ap
 
 fn position_refused(
     stream: &str,
-    place: &RecordPosition,
+    position: &RecordPosition,
     decision: Decision,
-    edges: Watermarks,
+    watermarks: Watermarks,
 ) -> ApiError {
-    let offset = place.offset;
+    let offset = position.offset;
     match decision {
         Decision::Gone => ApiError::new(
             StatusCode::GONE,
@@ -508,7 +541,7 @@ fn position_refused(
             format!(
                 "records after offset {offset} of stream {stream} were deleted; the oldest available offset \
                  is {}",
-                edges.log_start
+                watermarks.log_start
             ),
             "reconcile, then reconnect with begin=earliest; or add onGone=next to resume after the gap",
         ),
@@ -516,7 +549,7 @@ fn position_refused(
             "ahead_of_log",
             format!(
                 "the position is at offset {offset}, but the log of stream {stream} ends at {}",
-                edges.last_stable
+                watermarks.last_stable
             ),
             "retry after the log has caught up; if the log was restored, reconcile and start over",
         ),

@@ -24,7 +24,7 @@ use crate::service::Service;
 use crate::session::Session;
 use crate::source::log::TopicPartition;
 
-pub(crate) fn is_asked_for(headers: &HeaderMap) -> bool {
+pub(crate) fn is_requested(headers: &HeaderMap) -> bool {
     let upgrade = headers.get(header::UPGRADE).and_then(|upgrade| upgrade.to_str().ok());
     upgrade.is_some_and(|upgrade| upgrade.to_ascii_lowercase().contains("websocket"))
 }
@@ -35,7 +35,7 @@ pub(crate) async fn connect(
     http: Request,
 ) -> Result<Response, ApiError> {
     let answer = websocket::accept(&http)?;
-    let request = asked(http.uri(), &stream.resource)?;
+    let request = parse_request(http.uri(), &stream.resource)?;
     let session = open(service, stream, request, http.extensions().get().cloned()).await?;
     // Claim the name last, so that a rejected connection never fences another.
     let lease = claim(&session).await?;
@@ -43,7 +43,7 @@ pub(crate) async fn connect(
     Ok(answer)
 }
 
-fn asked(uri: &Uri, resource: &Resource) -> Result<ConnectionRequest, ApiError> {
+fn parse_request(uri: &Uri, resource: &Resource) -> Result<ConnectionRequest, ApiError> {
     let Query(pairs) = Query::<Vec<_>>::try_from_uri(uri).map_err(|rejection| {
         let what = format!("the query string is invalid: {rejection}");
         ApiError::bad_request("parameter_malformed", what, "percent-encode the value of begin")
@@ -73,11 +73,11 @@ pub(crate) async fn open(
     service: &Arc<Service>,
     stream: &Arc<Stream>,
     request: ConnectionRequest,
-    pass: Option<UserSession>,
+    user: Option<UserSession>,
 ) -> Result<Session, ApiError> {
     let admission = service.registry.admit(stream, &request)?;
     let topic = topic(service, stream.resource.source()).await?;
-    let sight = pass.as_ref().and_then(|pass| revocation::sight(pass, stream));
+    let sight = user.as_ref().and_then(|user| revocation::sight(user, stream));
     let log = &service.log;
     let limits = &service.config.limits;
     let resource = &stream.resource;
@@ -87,19 +87,22 @@ pub(crate) async fn open(
         resource.source(),
         limits.table_wait,
     );
+
     let mut context =
         StreamContext::of(&stream.name, &topic, resource, sight, request.shard, aliases)
             .shaped_by(service.shape(resource)?);
     context.skips_hidden_history = stream.creation.skips_hidden_history;
     let context = Arc::new(context);
+
     let granted = highwater_access::Resource::Stream(&stream.name);
-    let may_read = pass.as_ref().is_none_or(|pass| pass.allows(Operation::Snapshot, granted));
+    let may_read = user.as_ref().is_none_or(|user| user.allows(Operation::Snapshot, granted));
     let snapshots = Snapshots { service, stream, context: &context, may_read };
     let resolver = StartResolver::new(log, &context, limits, &service.scans).await?;
     let start = resolver.with_snapshots(snapshots).start(&request).await?;
+
     let end = log.list_offset(&context.source, OffsetSpec::Latest).await?;
     let group = stream.group(FanoutKey::of(&context, &request, end.and_then(|it| it.leader_epoch)));
-    Ok(Session { service: service.clone(), pass, admission, context, group, start, request })
+    Ok(Session { service: service.clone(), user, admission, context, group, start, request })
 }
 
 /// Takes over the connection's consumer name, if it has one, which closes an older connection with
@@ -107,10 +110,10 @@ pub(crate) async fn open(
 ///
 /// Each user has separate names, so nobody can close another user's connections.
 async fn claim(session: &Session) -> Result<Option<Lease>, ApiError> {
-    let Session { service, pass, context, request, .. } = session;
+    let Session { service, user, context, request, .. } = session;
     let Some(consumer) = &request.consumer else { return Ok(None) };
-    let user = pass.as_ref().map(|pass| pass.principal().to_string()).unwrap_or_default();
-    let name = format!("{}/{consumer}/{user}", context.stream);
+    let user_name = user.as_ref().map(|user| user.principal().to_string()).unwrap_or_default();
+    let name = format!("{}/{consumer}/{user_name}", context.stream);
     Ok(Some(service.leases.claim(service.log.as_ref(), &name).await?))
 }
 

@@ -28,7 +28,7 @@ use crate::format::close_reason::{CloseCode, CloseReason};
 
 /// Maximum size in bytes of a message from a client. The limit is low because clients need not send
 /// messages, and because memory for a frame is allocated before its data arrives.
-const LARGEST_MESSAGE: usize = 64 << 10;
+const MAX_MESSAGE_BYTES: usize = 64 << 10;
 /// Size of the WebSocket read buffer in bytes. It is large enough for control frames, which are the
 /// only frames that clients may send.
 const READ_BUFFER: usize = 256;
@@ -64,8 +64,8 @@ pub(crate) struct Inbox(WebSocketStream<Join<ReadHalf<TokioIo<Upgraded>>, Sink>>
 pub(crate) async fn split(socket: Upgraded) -> (FrameWriter, Inbox) {
     let (reading, writing) = io::split(TokioIo::new(socket));
     let config = WebSocketConfig::default()
-        .max_message_size(Some(LARGEST_MESSAGE))
-        .max_frame_size(Some(LARGEST_MESSAGE))
+        .max_message_size(Some(MAX_MESSAGE_BYTES))
+        .max_frame_size(Some(MAX_MESSAGE_BYTES))
         .read_buffer_size(READ_BUFFER);
     let frames =
         WebSocketStream::from_raw_socket(io::join(reading, io::sink()), Role::Server, Some(config));
@@ -109,8 +109,8 @@ pub(super) fn close_payload(code: u16, reason: &str) -> Bytes {
 
 /// Handles an incoming frame. Clients may send only control frames.
 fn answer(frame: Option<Result<Message, Error>>, writer: &FrameWriter) -> Result<(), CloseReason> {
-    writer.lives();
-    match frame.ok_or(CloseReason::Left)?.map_err(broken)? {
+    writer.mark_alive();
+    match frame.ok_or(CloseReason::Left)?.map_err(close_reason_for)? {
         Message::Ping(payload) => writer.control(Control::Pong, payload),
         Message::Pong(_) => {}
         Message::Close(frame) => {
@@ -124,16 +124,16 @@ fn answer(frame: Option<Result<Message, Error>>, writer: &FrameWriter) -> Result
                 CloseCode::Unexpected,
                 "message_unexpected",
                 what,
-                BE_QUIET,
+                CONTROL_FRAMES_ONLY,
             ));
         }
     }
     Ok(())
 }
 
-const BE_QUIET: &str = "send only control frames after the upgrade";
+const CONTROL_FRAMES_ONLY: &str = "send only control frames after the upgrade";
 
-fn broken(error: Error) -> CloseReason {
+fn close_reason_for(error: Error) -> CloseReason {
     let (close, code) = match error {
         Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => return CloseReason::Left,
         Error::Capacity(_) => (CloseCode::TooLarge, "message_too_large"),
@@ -141,9 +141,15 @@ fn broken(error: Error) -> CloseReason {
         Error::Protocol(_) => (CloseCode::ProtocolError, "frame_malformed"),
         _ => return CloseReason::Left,
     };
-    CloseReason::closed(close, code, format!("the client sent invalid data: {error}"), BE_QUIET)
+    CloseReason::closed(
+        close,
+        code,
+        format!("the client sent invalid data: {error}"),
+        CONTROL_FRAMES_ONLY,
+    )
 }
 
+/// Queues a ping, or fails if the client has shown no sign of life for longer than `silence`.
 fn ping(writer: &FrameWriter, silence: Duration) -> Result<(), CloseReason> {
     if writer.silent_for() <= silence {
         writer.control(Control::Ping, Bytes::new());

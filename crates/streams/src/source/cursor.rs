@@ -38,7 +38,7 @@ pub(crate) struct Cursor {
     pub(crate) source: TopicPartition,
     topic_id: Uuid,
     pub(crate) limits: Limits,
-    edges: watch::Receiver<Watermarks>,
+    watermarks: watch::Receiver<Watermarks>,
     /// Next offset to read.
     next: i64,
     last: Option<LastRead>,
@@ -60,9 +60,9 @@ impl Cursor {
         next: i64,
         last: Option<LastRead>,
     ) -> Result<Self, KafkaError> {
-        let edges = log.watch(&source).await?;
+        let watermarks = log.watch(&source).await?;
         let verified = Some(Instant::now());
-        Ok(Self { log, source, topic_id, limits, edges, next, last, verified })
+        Ok(Self { log, source, topic_id, limits, watermarks, next, last, verified })
     }
 
     pub(crate) const fn next(&self) -> i64 {
@@ -71,12 +71,12 @@ impl Cursor {
 
     /// Returns true if the cursor has reached the last known stable offset.
     pub(crate) fn is_drained(&self) -> bool {
-        self.edges.borrow().last_stable <= self.next
+        self.watermarks.borrow().last_stable <= self.next
     }
 
     /// Returns a receiver for the partition's watermarks.
-    pub(crate) fn edges(&self) -> watch::Receiver<Watermarks> {
-        self.edges.clone()
+    pub(crate) fn watermarks(&self) -> watch::Receiver<Watermarks> {
+        self.watermarks.clone()
     }
 
     pub(crate) fn is_equivalent_to(&self, other: &Self) -> bool {
@@ -114,23 +114,24 @@ impl Cursor {
                 return Ok(Vec::new());
             }
             // The watched watermark is briefly ahead of what can be fetched, so wait and retry.
-            tokio::time::sleep(SHORT).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Waits until the partition's last stable offset is greater than the cursor's next offset.
     async fn wait(&mut self) -> Result<(), Interruption> {
         loop {
-            let edges = *self.edges.borrow_and_update();
-            if edges.last_stable < self.next {
+            let watermarks = *self.watermarks.borrow_and_update();
+            // If the log ends before the cursor, it may have been truncated.
+            if watermarks.last_stable < self.next {
                 self.verified = None;
             }
-            self.settle_doubt().await?;
-            if edges.last_stable > self.next {
+            self.verify_if_due().await?;
+            if watermarks.last_stable > self.next {
                 return Ok(());
             }
-            if self.edges.changed().await.is_err() {
-                self.edges = self.watch_again().await?;
+            if self.watermarks.changed().await.is_err() {
+                self.watermarks = self.watch_again().await?;
                 self.verified = None;
             }
         }
@@ -140,7 +141,7 @@ impl Cursor {
     ///
     /// A fetch identifies its topic only by name, so it would not notice a recreated topic. If the
     /// log is unavailable, the check is repeated later.
-    async fn settle_doubt(&mut self) -> Result<(), Interruption> {
+    async fn verify_if_due(&mut self) -> Result<(), Interruption> {
         if self.verified.is_some_and(|verified| verified.elapsed() < VERIFY_INTERVAL) {
             return Ok(());
         }
@@ -166,7 +167,7 @@ impl Cursor {
         attempt: impl Fn(bool) -> F,
     ) -> Result<T, Interruption> {
         let deadline = Instant::now() + self.limits.log_patience;
-        let mut backoff = Backoff::new(SHORT, Duration::from_secs(1));
+        let mut backoff = Backoff::new(RETRY_DELAY, Duration::from_secs(1));
         loop {
             match attempt(backoff.attempts() > 0).await {
                 Err(Interruption::Unavailable(_)) if Instant::now() < deadline => {
@@ -220,7 +221,7 @@ impl Cursor {
             return Err(Interruption::HistoryChanged);
         }
         match self.last {
-            Some(last) => self.check_reach(last).await,
+            Some(last) => self.check_not_truncated(last).await,
             None => Ok(()),
         }
     }
@@ -230,23 +231,24 @@ impl Cursor {
     async fn check_epoch(&self, fetched: &Fetched) -> Result<(), Interruption> {
         match (self.last, fetched.records.first()) {
             (Some(last), Some(now)) if now.leader_epoch != last.leader_epoch => {
-                self.check_reach(last).await
+                self.check_not_truncated(last).await
             }
             _ => Ok(()),
         }
     }
 
-    async fn check_reach(&self, last: LastRead) -> Result<(), Interruption> {
+    /// Fails if the log was truncated at or before the last record that was read.
+    async fn check_not_truncated(&self, last: LastRead) -> Result<(), Interruption> {
         let end = self.log.epoch_end(&self.source, last.leader_epoch).await;
         let end = end.map_err(Interruption::Unavailable)?;
         // The epoch is unknown only if retention has deleted all its records, which is not a
         // truncation.
-        let known = end.end_offset >= 0;
-        let cut = end.leader_epoch != last.leader_epoch || end.end_offset <= last.offset;
-        if known && cut { Err(Interruption::HistoryChanged) } else { Ok(()) }
+        let is_epoch_known = end.end_offset >= 0;
+        let is_truncated = end.leader_epoch != last.leader_epoch || end.end_offset <= last.offset;
+        if is_epoch_known && is_truncated { Err(Interruption::HistoryChanged) } else { Ok(()) }
     }
 }
 
 /// The time for which a verified topic id is trusted without another check.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
-const SHORT: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);

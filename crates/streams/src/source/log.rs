@@ -127,7 +127,7 @@ pub(crate) async fn first_record(
     source: &TopicPartition,
     offset: i64,
 ) -> Result<Option<ReadRecord>, KafkaError> {
-    Scan { at_once: 1, ..Scan::retained(log, source, offset..i64::MAX) }.next().await
+    Scan { fetch_bytes: 1, ..Scan::retained(log, source, offset..i64::MAX) }.next().await
 }
 
 /// An iterator over the records of an offset range. It buffers one fetch at a time.
@@ -135,7 +135,7 @@ pub(crate) struct Scan<'a> {
     log: &'a dyn Log,
     source: &'a TopicPartition,
     /// Maximum number of bytes per fetch.
-    at_once: u32,
+    fetch_bytes: u32,
     skips_deleted: bool,
     has_skipped: bool,
     unread: Range<i64>,
@@ -150,7 +150,7 @@ impl<'a> Scan<'a> {
         Self {
             log,
             source,
-            at_once: 1 << 20,
+            fetch_bytes: 1 << 20,
             skips_deleted: false,
             has_skipped: false,
             unread: offsets,
@@ -181,18 +181,21 @@ impl<'a> Scan<'a> {
 
     pub(crate) async fn next(&mut self) -> Result<Option<ReadRecord>, KafkaError> {
         while self.read.len() == 0 && !self.unread.is_empty() {
-            let fetched = match self.log.fetch(self.source, self.unread.start, self.at_once).await {
-                Err(error) if self.skips_deleted && error.code() == Some(OFFSET_OUT_OF_RANGE) => {
-                    let start = self.log.start_offset(self.source).await?;
-                    if start <= self.unread.start {
-                        return Err(error);
+            let fetched =
+                match self.log.fetch(self.source, self.unread.start, self.fetch_bytes).await {
+                    Err(error)
+                        if self.skips_deleted && error.code() == Some(OFFSET_OUT_OF_RANGE) =>
+                    {
+                        let start = self.log.start_offset(self.source).await?;
+                        if start <= self.unread.start {
+                            return Err(error);
+                        }
+                        self.unread.start = start;
+                        self.has_skipped = true;
+                        continue;
                     }
-                    self.unread.start = start;
-                    self.has_skipped = true;
-                    continue;
-                }
-                fetched => fetched?,
-            };
+                    fetched => fetched?,
+                };
             if fetched.next_offset <= self.unread.start {
                 break;
             }
@@ -210,13 +213,13 @@ pub(crate) async fn server_of(
     log: &dyn Log,
     source: &TopicPartition,
 ) -> Result<String, KafkaError> {
-    let records = ends(log, source).await?;
+    let records = first_and_last_records(log, source).await?;
     let server = records.iter().find_map(|record| Some(decode(record).ok()?.server()?.to_owned()));
     Ok(server.unwrap_or_else(|| source.topic.clone()))
 }
 
 /// Returns the first and last records, or none if the partition is empty.
-pub(crate) async fn ends(
+pub(crate) async fn first_and_last_records(
     log: &dyn Log,
     at: &TopicPartition,
 ) -> Result<Vec<ReadRecord>, KafkaError> {

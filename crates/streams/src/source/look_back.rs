@@ -9,7 +9,7 @@ use super::log::{Log, Scan, TopicPartition};
 
 /// An offset in one history of a topic.
 #[derive(PartialEq, Eq)]
-struct Point {
+struct HistoryOffset {
     topic_id: Uuid,
     leader_epoch: Option<i32>,
     offset: i64,
@@ -17,7 +17,7 @@ struct Point {
 
 /// The result of a stream's latest scan.
 #[derive(Default)]
-pub(crate) struct LookBackCache(Mutex<Option<(Point, DedupState)>>);
+pub(crate) struct LookBackCache(Mutex<Option<(HistoryOffset, DedupState)>>);
 
 impl LookBackCache {
     /// Returns the state after the `length` offsets before `offset`.
@@ -30,7 +30,8 @@ impl LookBackCache {
         length: u64,
     ) -> Result<DedupState, KafkaError> {
         let end = log.list_offset(source, OffsetSpec::Latest).await?;
-        let point = Point { topic_id, leader_epoch: end.and_then(|end| end.leader_epoch), offset };
+        let point =
+            HistoryOffset { topic_id, leader_epoch: end.and_then(|end| end.leader_epoch), offset };
         let mut latest = self.0.lock().await;
         if let Some((_, state)) = latest.as_ref().filter(|(scanned, _)| *scanned == point) {
             return Ok(state.clone());

@@ -28,12 +28,12 @@ pub(crate) async fn read_back(
     (offset, from): (i64, i64),
     look_back: u64,
 ) -> Result<Overlap, KafkaError> {
-    let reach = look_back.saturating_add(4 * Overlap::CAPACITY as u64);
-    let start = log.start_offset(source).await?.max(offset.saturating_sub_unsigned(reach));
+    let max_distance = look_back.saturating_add(4 * Overlap::CAPACITY as u64);
+    let start = log.start_offset(source).await?.max(offset.saturating_sub_unsigned(max_distance));
     let mut overlap = Overlap::default();
     let mut end = offset;
-    let mut older = 0;
-    let mut later = None;
+    let mut older_count = 0;
+    let mut following_repeats_from = None;
     while end > start {
         let stride = start.max(end - STRIDE)..end;
         end = stride.start;
@@ -46,12 +46,12 @@ pub(crate) async fn read_back(
         for hw in headers.iter().rev() {
             if hw.commit_time_us >= Some(from) {
                 overlap.insert(hw, from);
-            } else if older < look_back || hw.repeats_from_us == later {
-                older += 1;
+            } else if older_count < look_back || hw.repeats_from_us == following_repeats_from {
+                older_count += 1;
             } else {
                 return Ok(overlap);
             }
-            later = hw.repeats_from_us;
+            following_repeats_from = hw.repeats_from_us;
         }
     }
     Ok(overlap)

@@ -15,6 +15,7 @@ const PAUSE_FACTOR: u32 = 20;
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Default)]
+/// A cached query result that is refreshed in the background.
 pub(crate) struct Refreshed<T> {
     /// The earliest time of the next query. It is locked during a query.
     due: Arc<Mutex<Option<Instant>>>,
@@ -40,6 +41,8 @@ impl<T: Clone + Send + 'static> Refreshed<T> {
                 *due = Some(Instant::now() + LONGEST_PAUSE.min(began.elapsed() * PAUSE_FACTOR));
             });
         }
+
+        // A running query holds the lock, so this waits for its result, but not longer than `WAIT`.
         drop(timeout(WAIT, self.due.lock()).await);
         self.latest.lock().clone()
     }

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, server_of};
 
 /// The interval at which the schema topic is polled while a required table description is missing.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A cache of the schema topics that connections are using. The key includes the topic ID, so a
 /// recreated topic gets a new entry. Unused entries are dropped.
@@ -70,7 +70,7 @@ impl SchemaCache {
 pub(crate) struct SchemaTopic {
     log: Arc<dyn Log>,
     source: TopicPartition,
-    known: RwLock<Lineage>,
+    lineage: RwLock<Lineage>,
     /// The next offset to read.
     next: Mutex<i64>,
 }
@@ -78,7 +78,7 @@ pub(crate) struct SchemaTopic {
 impl SchemaTopic {
     fn new(log: Arc<dyn Log>, topic: &str) -> Self {
         let source = TopicPartition::first(topic);
-        Self { log, source, known: RwLock::default(), next: Mutex::new(0) }
+        Self { log, source, lineage: RwLock::default(), next: Mutex::new(0) }
     }
 
     pub(crate) fn topic(&self) -> &str {
@@ -94,14 +94,14 @@ impl SchemaTopic {
     ) -> Option<Arc<TableDescription>> {
         let deadline = Instant::now() + wait;
         loop {
-            if let Some(table) = self.known(key) {
+            if let Some(table) = self.cached(key) {
                 return Some(table);
             }
-            if let Err(error) = self.read_on().await {
+            if let Err(error) = self.read_new_records().await {
                 tracing::debug!(topic = self.source.topic, %error, "could not read table descriptions");
             }
-            match self.known(key) {
-                None if Instant::now() < deadline => tokio::time::sleep(LOOK_AGAIN).await,
+            match self.cached(key) {
+                None if Instant::now() < deadline => tokio::time::sleep(POLL_INTERVAL).await,
                 found => return found,
             }
         }
@@ -109,51 +109,51 @@ impl SchemaTopic {
 
     /// Returns every version of every table that is described now.
     pub(crate) async fn all(&self) -> Result<Vec<DescribedTable>, KafkaError> {
-        self.read_on().await?;
-        Ok(self.known.read().all())
+        self.read_new_records().await?;
+        Ok(self.lineage.read().all())
     }
 
     /// Returns the other names of a table version and its columns, such as names before a rename.
     /// Uses only the descriptions that have already been read.
     pub(crate) fn aliases(&self, key: &TableKey) -> Option<Aliases> {
-        self.known.read().aliases(key)
+        self.lineage.read().aliases(key)
     }
 
     /// Returns the other names of the table version before `key`.
     pub(crate) fn aliases_before(&self, key: &TableKey) -> Option<Aliases> {
-        self.known.read().aliases_before(key)
+        self.lineage.read().aliases_before(key)
     }
 
     /// Returns the other names of all known tables and their key columns, merged into one value.
     /// Used to mask the key of a tombstone, which may not name its table.
     pub(crate) fn merged_aliases(&self) -> Aliases {
-        self.known.read().merged_aliases()
+        self.lineage.read().merged_aliases()
     }
 
     /// Calls `work` with the descriptions that have already been read.
     pub(crate) fn with_lineage<T>(&self, work: impl FnOnce(&Lineage) -> T) -> T {
-        work(&self.known.read())
+        work(&self.lineage.read())
     }
 
-    fn known(&self, key: &TableKey) -> Option<Arc<TableDescription>> {
-        self.known.read().description(key)
+    fn cached(&self, key: &TableKey) -> Option<Arc<TableDescription>> {
+        self.lineage.read().description(key)
     }
 
     /// Reads the records added since the last call. Calls are serialized, so that each record is
     /// read once.
-    pub(crate) async fn read_on(&self) -> Result<(), KafkaError> {
-        const AT_ONCE: u32 = 1 << 20;
+    pub(crate) async fn read_new_records(&self) -> Result<(), KafkaError> {
+        const FETCH_BYTES: u32 = 1 << 20;
         let mut next = self.next.lock().await;
         loop {
-            let fetched = match self.log.fetch(&self.source, *next, AT_ONCE).await {
+            let fetched = match self.log.fetch(&self.source, *next, FETCH_BYTES).await {
                 Err(error) if error.code() == Some(OFFSET_OUT_OF_RANGE) => {
                     *next = self.log.start_offset(&self.source).await?;
-                    self.log.fetch(&self.source, *next, AT_ONCE).await?
+                    self.log.fetch(&self.source, *next, FETCH_BYTES).await?
                 }
                 other => other?,
             };
             for record in &fetched.records {
-                self.take(record);
+                self.apply_record(record);
             }
 
             if fetched.next_offset <= *next {
@@ -163,10 +163,10 @@ impl SchemaTopic {
         }
     }
 
-    fn take(&self, record: &ReadRecord) {
+    fn apply_record(&self, record: &ReadRecord) {
         match topic::read(record.key.as_deref(), record.value.as_deref()) {
-            Ok(Some((_, Some(table)))) => self.known.write().add(Arc::new(table)),
-            Ok(Some((key, None))) => self.known.write().remove(&key),
+            Ok(Some((_, Some(table)))) => self.lineage.write().add(Arc::new(table)),
+            Ok(Some((key, None))) => self.lineage.write().remove(&key),
             Ok(None) => {}
             Err(error) => tracing::warn!(
                 topic = self.source.topic,

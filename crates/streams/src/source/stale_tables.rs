@@ -13,14 +13,14 @@ use super::schema_cache::SchemaCache;
 
 /// Tables by name, each with the other names by which rules select it.
 #[derive(Default)]
-pub(crate) struct Tables {
+pub(crate) struct StaleTableLists {
     pub(crate) stale: BTreeMap<String, Option<Aliases>>,
     /// The tables that a rule with one of their former names no longer selects.
     pub(crate) unfollowed: BTreeMap<String, Aliases>,
     pub(crate) late_columns: LateColumns,
 }
 
-pub(crate) type StaleTables = Arc<Tables>;
+pub(crate) type StaleTables = Arc<StaleTableLists>;
 
 /// The lists that all connections share, by topic.
 #[derive(Default)]
@@ -47,14 +47,18 @@ async fn query(
     let names = baselines.stale_tables(&source.topic).await?;
     let mut tables = schemas.tables_of(&source).await.ok()?.unwrap_or_default();
     let late_columns = LateColumns::of(&tables);
+
+    // Sort by version, so that the map keeps the newest version of each table.
     tables.retain(|table| !table.description.identity.is_displaced);
     tables.sort_by_key(|table| table.description.version);
     let mut newest: BTreeMap<_, _> =
         tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();
     let stale = names.into_iter().map(|name| (name.clone(), newest.get(&name).cloned())).collect();
+
+    // Keep the tables that still exist and have a former name that is not the name of a parent.
     newest.retain(|name, it| {
         it.description.as_ref().is_some_and(|table| !table.identity.is_dropped)
             && it.former_tables.iter().any(|old| old != name && !it.parents.contains(old))
     });
-    Some(Arc::new(Tables { stale, unfollowed: newest, late_columns }))
+    Some(Arc::new(StaleTableLists { stale, unfollowed: newest, late_columns }))
 }

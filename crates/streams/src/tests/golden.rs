@@ -42,7 +42,7 @@ fn shown(encoding: &Encoding, record: &ReadRecord) -> String {
         Processor::new(context, QualityOfService::ExactlyOnce, DedupState::default());
     processor.describe(&orders(1).into(), &mut Batch::default());
     let mut batch = Batch::default();
-    assert_eq!(processor.take(record, &mut batch), Ok(Outcome::Sent));
+    assert_eq!(processor.process(record, &mut batch), Ok(Outcome::Sent));
     let message = batch.take().unwrap();
     let text = String::from_utf8(message.text.to_vec()).unwrap();
     let text = text.strip_prefix('[').unwrap().strip_suffix(']').unwrap();

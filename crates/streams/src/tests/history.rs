@@ -154,7 +154,7 @@ impl Client {
                 break;
             }
             let mut batch = Batch::default();
-            if processor.take(record, &mut batch).unwrap() == Outcome::Sent {
+            if processor.process(record, &mut batch).unwrap() == Outcome::Sent {
                 let sent = batch.take().unwrap().last.unwrap();
                 self.seen.push(sent.offset);
                 let before = self.positions.insert(sent.offset, sent.pos.clone());
@@ -231,7 +231,7 @@ async fn check_now(choices: &[u8], lanes: usize) {
     let mut processor = Processor::new(context, QualityOfService::ExactlyOnce, start.dedup);
     for record in source.log.records(TRAIL).iter().filter(|record| record.offset >= end) {
         let mut batch = Batch::default();
-        processor.take(record, &mut batch).unwrap();
+        processor.process(record, &mut batch).unwrap();
         let pos = batch.take().and_then(|message| message.last).map(|sent| sent.pos);
         assert_eq!(pos.as_ref(), whole.positions.get(&record.offset));
     }

@@ -147,7 +147,7 @@ fn visit(trail: &[ReadRecord], from: i64, dedup: DedupState, qos: QualityOfServi
     let mut shown = Vec::new();
     for record in trail.iter().filter(|record| record.offset > from) {
         let mut batch = Batch::default();
-        let outcome = processor.take(record, &mut batch).unwrap();
+        let outcome = processor.process(record, &mut batch).unwrap();
         assert!(!matches!(outcome, Outcome::NeedsTable(_)));
         let Some(message) = batch.take() else { continue };
         let sent: Vec<Value> = serde_json::from_slice(&message.text).unwrap();
@@ -215,7 +215,7 @@ fn shown(partitions: i32, records: &[ReadRecord]) -> Vec<Value> {
     let mut batch = Batch::default();
     for (record, offset) in records.iter().zip(0..) {
         let record = ReadRecord { offset, ..record.clone() };
-        processor.take(&record, &mut batch).unwrap();
+        processor.process(&record, &mut batch).unwrap();
     }
     batch.take().map_or(Vec::new(), |message| serde_json::from_slice(&message.text).unwrap())
 }

@@ -43,7 +43,7 @@ struct Topic {
     end: i64,
     /// The first offset of each leader epoch, by epoch number.
     epochs: BTreeMap<i32, i64>,
-    edges: watch::Sender<Watermarks>,
+    watermarks: watch::Sender<Watermarks>,
     log_start: i64,
 }
 
@@ -55,7 +55,7 @@ impl Topic {
             records: BTreeMap::new(),
             end: 0,
             epochs: BTreeMap::from([(0, 0)]),
-            edges: watch::Sender::new(Watermarks::default()),
+            watermarks: watch::Sender::new(Watermarks::default()),
             log_start: 0,
         }
     }
@@ -68,7 +68,7 @@ impl Topic {
         let log_start = self.log_start;
         let high_watermark = self.end;
         let last_stable = self.end;
-        self.edges.send_replace(Watermarks { log_start, high_watermark, last_stable });
+        self.watermarks.send_replace(Watermarks { log_start, high_watermark, last_stable });
     }
 }
 
@@ -131,8 +131,8 @@ impl MemoryLog {
     /// Simulates stale watermarks: receivers from `Log::watch` see `end` as the end of the log
     /// until the next append.
     pub(crate) fn delay_watch(&self, topic: &str, end: i64) {
-        let edges = Watermarks { log_start: 0, high_watermark: end, last_stable: end };
-        self.topics.lock()[topic].edges.send_replace(edges);
+        let watermarks = Watermarks { log_start: 0, high_watermark: end, last_stable: end };
+        self.topics.lock()[topic].watermarks.send_replace(watermarks);
     }
 
     pub(crate) fn delete(&self, topic: &str) {
@@ -141,7 +141,7 @@ impl MemoryLog {
 
     /// Returns the number of watchers of the topic.
     pub(crate) fn watchers(&self, topic: &str) -> usize {
-        self.topics.lock()[topic].edges.receiver_count()
+        self.topics.lock()[topic].watermarks.receiver_count()
     }
 
     pub(crate) fn set_away(&self, away: bool) {
@@ -247,12 +247,12 @@ impl Log for MemoryLog {
             let whole = topic.records.range(offset..).count() == records.len();
             let behind = records.last().map_or(offset, |record| record.offset + 1);
             let next_offset = if whole { topic.end } else { behind };
-            Ok(Fetched { records, next_offset, watermarks: *topic.edges.borrow() })
+            Ok(Fetched { records, next_offset, watermarks: *topic.watermarks.borrow() })
         })?
     }
 
     async fn watch(&self, at: &TopicPartition) -> Result<watch::Receiver<Watermarks>, KafkaError> {
-        self.with(&at.to_string(), |topic| topic.edges.subscribe())
+        self.with(&at.to_string(), |topic| topic.watermarks.subscribe())
     }
 
     async fn list_offset(

@@ -31,7 +31,7 @@ async fn lag_is_measured_against_the_tighter_retention_limit() {
     let stream = registry.get("orders").unwrap();
     let request = ConnectionRequest::parse(&[], QualityOfService::ExactlyOnce).unwrap();
     let client = registry.admit(&stream, &request).unwrap();
-    *client.status.edges.lock() = log.watch(&stream.resource.source()).await.ok();
+    *client.status.watermarks.lock() = log.watch(&stream.resource.source()).await.ok();
     client.status.progress.lock().next = 5;
     for (name, limit, kept, used) in
         [("retention.ms", "200000000", 2e5, 0.25), ("retention.bytes", "1000", 1e5, 0.5)]
