@@ -167,9 +167,10 @@ impl<R: Row> Op<'_, R> {
         };
         let mut old = Scratch::default();
         let mut new = Scratch::default();
-        let shown =
+        // A column with a constant mask looks the same whatever its value.
+        let visible_columns =
             table.captured().filter(|(_, column)| !matches!(column.mask, Some(Mask::Constant(_))));
-        shown.chain(table.key_columns()).all(|(index, _)| {
+        visible_columns.chain(table.key_columns()).all(|(index, _)| {
             match (before.cell(index, &mut old), after.cell(index, &mut new)) {
                 (_, Ok(Cell::Unchanged)) => true,
                 (Ok(old), Ok(new)) => old == new && new != Cell::Unavailable,

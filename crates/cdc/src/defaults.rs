@@ -23,7 +23,7 @@ pub const HEADER: &str = crate::header_names::DEFAULTS;
 pub const CODE: &str = "DEFAULT_NOT_DELIVERED";
 
 /// The longest default, in bytes, that a header carries.
-const MAX_VALUE: usize = 2_048;
+const MAX_VALUE_BYTES: usize = 2_048;
 
 /// Encodes the value of [`HEADER`], with the table's masks and exclusions applied. `values` has
 /// column names, each with the text of its value.
@@ -42,7 +42,7 @@ pub fn encode(
     let mut row = vec![Cell::Absent; table.columns().len()];
     for &(name, text) in values {
         let at = table.columns().iter().position(|column| column.name == name)?;
-        if text.len() > MAX_VALUE {
+        if text.len() > MAX_VALUE_BYTES {
             return None;
         }
         row[at] = Cell::Text(text);

@@ -1,4 +1,4 @@
-//! A comparison's result on the rows that only a copy has. No I/O.
+//! Records whether a comparison has found rows that exist only in a table's copy. No I/O.
 
 use std::collections::BTreeMap;
 

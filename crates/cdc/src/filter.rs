@@ -23,6 +23,7 @@ pub struct Patterns(Vec<(String, NameExpression)>);
 
 #[derive(Clone, Debug)]
 struct NameExpression {
+    /// The pattern itself, or all columns of the table if it is a [`ColumnList`](internal::ColumnList).
     all: Regex,
     /// The listed columns, if the pattern is a [`ColumnList`](internal::ColumnList).
     except: Option<Regex>,
@@ -33,6 +34,7 @@ impl NameExpression {
         self.all.is_match(name) && !self.spares(name)
     }
 
+    /// Returns true if the pattern is a column list that has `name` as an exception.
     fn spares(&self, name: &str) -> bool {
         self.except.as_ref().is_some_and(|listed| listed.is_match(name))
     }
@@ -89,6 +91,7 @@ impl Patterns {
     pub fn spells_out(&self, name: &str, table: &str) -> bool {
         let table = table.replace('\\', "").to_lowercase();
         self.0.iter().filter(|(_, regex)| regex.is_match(name)).any(|(pattern, _)| {
+            // Remove the escapes, then find the table's name between delimiters of the pattern.
             let text = pattern.replace("[$]", "$").replace("[.]", ".").replace('\\', "");
             let text = text.to_lowercase();
             text.match_indices(&table).any(|(at, _)| {
@@ -104,6 +107,7 @@ impl Patterns {
     /// table counts as a match.
     pub fn unmatched(&self, names: &[String]) -> Vec<&str> {
         let unused = self.0.iter().filter(|(text, regex)| {
+            // The pattern of an optional column also matches `TABLE.`, with the dot.
             let mut tables = names.iter().filter_map(|name| Some(&name[..=name.rfind('.')?]));
             let has_table =
                 internal::is_optional_column(text) && tables.any(|table| regex.is_match(table));

@@ -8,7 +8,7 @@ use highwater_connector::{Column, TableDescription};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-const MEMBER: &str = "computed_from";
+const NOTES_MEMBER: &str = "computed_from";
 
 /// The ids of the columns that each generated column reads or has read, by its own id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -25,7 +25,7 @@ impl Inputs {
     }
 
     pub(crate) fn of(table: &TableDescription) -> Self {
-        let member = table.notes.as_ref().and_then(|notes| notes.get(MEMBER));
+        let member = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
         Self(member.and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default())
     }
 
@@ -53,11 +53,12 @@ impl Inputs {
             replaced.add(Some(&column), &inputs);
         }
 
-        if let Some(member) = table.notes.as_mut().and_then(|notes| notes.get_mut(MEMBER)) {
+        if let Some(member) = table.notes.as_mut().and_then(|notes| notes.get_mut(NOTES_MEMBER)) {
             *member = json!(replaced.0);
         }
     }
 
+    /// Returns true if the description already has all these inputs.
     pub(crate) fn are_in(&self, table: &TableDescription) -> bool {
         self.0.is_empty() || self.clone().with(table) == Self::of(table)
     }
@@ -67,12 +68,14 @@ impl Inputs {
         let mut found = BTreeSet::new();
         let mut waiting = vec![column];
         while let Some(next) = waiting.pop() {
+            // `insert` returns false for a column that was already found, so each is visited once.
             waiting.extend(self.0.get(next).into_iter().flatten().filter(|id| found.insert(*id)));
         }
         found
     }
 
+    /// Returns the JSON for a description's notes, or `None` if there are no inputs.
     pub(crate) fn notes(&self) -> Option<Value> {
-        (!self.0.is_empty()).then(|| json!({ MEMBER: self.0 }))
+        (!self.0.is_empty()).then(|| json!({ NOTES_MEMBER: self.0 }))
     }
 }

@@ -1,4 +1,5 @@
-//! The names of the record headers that sources write and shapes must rewrite or recognize.
+//! The names of the record headers that sources write, and that a destination's shape (its row filter, column list,
+//! masks and renames) must rewrite or recognize.
 
 pub(crate) const DEFAULTS: &str = "hw.defaults";
 pub(crate) const REPAIR: &str = "hw.repair";

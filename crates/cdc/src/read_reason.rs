@@ -1,4 +1,4 @@
-//! The reason for which a source reads a whole table, which the read's two marks carry. No I/O.
+//! The reason for which a source reads a whole table, which its `snapshot_begin` and `snapshot_end` marks carry.
 //!
 //! A sink needs the reason to decide whether the end of the read may remove rows (rule R13).
 
@@ -62,7 +62,8 @@ impl ReadReason {
         mark.headers.push((REASON_HEADER, Bytes::from_static(self.name().as_bytes())));
     }
 
-    /// Returns the reason that a mark carries. A mark without one does not count as consent.
+    /// Returns the reason that a mark carries. A mark without one counts as `Change`, because it does not prove
+    /// that an operator asked for the read.
     pub fn of_mark(headers: &[(String, Bytes)]) -> Self {
         if baseline::is_baseline(headers) {
             return Self::Baseline;

@@ -20,8 +20,8 @@ use crate::source::Job;
 /// The name of the header that has the sink for which a record was written.
 pub const HEADER: &str = crate::header_names::REPAIR;
 
-/// The name of the header that has the envelope of a removal. The record's own value is no change
-/// of a row, because a Kafka client that ignores headers would take a delete for the application's.
+/// The name of the header that has the envelope of a removal. The record's own value is not a
+/// delete, because a Kafka client that ignores headers would mistake it for a delete by the application.
 pub const REMOVAL_HEADER: &str = crate::header_names::REPAIR_REMOVAL;
 
 /// The statement of the `ddl` record that carries a removal.

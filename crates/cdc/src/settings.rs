@@ -85,17 +85,19 @@ pub fn routing(config: &Config) -> Routing {
 /// Returns the topics that a source writes to, including its schema, state and signals topics.
 pub fn topics(config: &Config) -> Topics {
     let prefix = config.text("topic.prefix");
-    let own = |name, keeps| SideTopic { name, keeps, writers: Writers::Connector };
+    let side_topic = |name, keeps| SideTopic { name, keeps, writers: Writers::Connector };
     let mut side = vec![
-        own(state_topic(prefix), Retention::Newest),
-        own(signals_topic(prefix), Retention::For(SIGNAL_RETENTION)),
+        side_topic(state_topic(prefix), Retention::Newest),
+        side_topic(signals_topic(prefix), Retention::For(SIGNAL_RETENTION)),
     ];
-    // Beside a trail, the worker creates only the topics that are declared.
+    // For a source with a trail, the worker creates only the declared topics, so these must be listed.
     if !is_per_table(config)
         && let Ok(options) = Options::read(config, prefix, false)
     {
         let topics = options.heartbeat.map(|it| it.0).into_iter().chain(options.notification_topic);
-        side.extend(topics.map(|name| own(name.to_string(), Retention::For(SIGNAL_RETENTION))));
+        side.extend(
+            topics.map(|name| side_topic(name.to_string(), Retention::For(SIGNAL_RETENTION))),
+        );
     }
     Topics { routing: routing(config), schema: Some(schema_topic(prefix)), side }
 }
@@ -106,8 +108,8 @@ pub fn topics(config: &Config) -> Topics {
 /// A message about the first invalid setting.
 pub fn check(config: &Config) -> Result<(), String> {
     let prefix = config.text("topic.prefix");
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if prefix.is_empty() || prefix.len() > 200 || !prefix.bytes().all(fits) {
+    let is_valid_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if prefix.is_empty() || prefix.len() > 200 || !prefix.bytes().all(is_valid_byte) {
         return Err(format!(
             "topic.prefix {prefix:?} must be a valid topic name of at most 200 bytes"
         ));

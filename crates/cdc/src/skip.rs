@@ -76,8 +76,9 @@ impl RowId {
         let [database, schema, table] = ["db", "schema", "table"].map(|it| &envelope["source"][it]);
 
         // Only `after` is hashed, because the rest of an envelope has the time of the attempt.
-        let unwrapped = if key.is_none() { value } else { None };
-        let values = || envelope.get("after").map(Value::to_string).ok_or(unwrapped);
+        // A value without that member is hashed whole, but only if the record has no key.
+        let whole_value = if key.is_none() { value } else { None };
+        let values = || envelope.get("after").map(Value::to_string).ok_or(whole_value);
         let place = is_change.then_some((hw.position.as_str(), hw.index));
         Self::new(place, (&format!("{topic} {database} {schema} {table}"), key), values)
     }

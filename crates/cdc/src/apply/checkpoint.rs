@@ -59,7 +59,7 @@ impl Applied {
         let topic_id = context.topic_id(&partition.topic).await?;
         let is_recreated = self.topic_id.is_some() && self.topic_id != topic_id;
         if is_recreated {
-            self.refuse_older_topic(context, partition).await?;
+            self.reject_older_topic(context, partition).await?;
             tracing::warn!(%partition, "the topic was recreated; the sink reads it from its beginning");
             (self.next_offset, self.last_record) = (None, None);
         }
@@ -69,7 +69,7 @@ impl Applied {
 
     /// Fails if a topic other than the checkpoint's began before the last applied record. A
     /// recreated topic is newer, so this one belongs to a server that was replaced.
-    async fn refuse_older_topic(
+    async fn reject_older_topic(
         &self,
         context: &dyn SinkContext,
         partition: &TopicPartition,
@@ -79,9 +79,9 @@ impl Applied {
             return Ok(());
         };
 
-        let first = context.record_time(partition, 0).await?;
+        let first_timestamp = context.record_time(partition, 0).await?;
         // A mirror of the checkpoint's topic has the last applied record too.
-        if first.is_none_or(|first| first >= last.timestamp)
+        if first_timestamp.is_none_or(|first_timestamp| first_timestamp >= last.timestamp)
             || context.record_time(partition, last.timestamp).await? == Some(last.timestamp)
         {
             return Ok(());
@@ -117,7 +117,8 @@ impl Applied {
     }
 }
 
-/// The stored form of lane marks: the position, index and part for each lane.
+/// The stored form of lane marks: the last applied position, index and part of each lane. A lane is one ordered
+/// stream of a source's changes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StoredMarks(BTreeMap<String, (String, u64, u32)>);
 

@@ -34,12 +34,14 @@ impl HistoryEntry {
         let before = images.before.as_deref();
         let after = images.after.as_deref();
         let has_key = |row: &&[Cell<T>]| key.iter().all(|at| row[*at].text().is_some());
-        let rows = before.filter(has_key).zip(after.filter(has_key));
-        let moved =
-            rows.filter(|(old, new)| key.iter().any(|at| old[*at].text() != new[*at].text()));
-        let lacking =
+        let keyed_rows = before.filter(has_key).zip(after.filter(has_key));
+        let rows_with_changed_key =
+            keyed_rows.filter(|(old, new)| key.iter().any(|at| old[*at].text() != new[*at].text()));
+        let missing_columns =
             names.iter().zip(after.unwrap_or_default()).filter(|(_, cell)| cell.is_missing());
-        let unchanged = lacking.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(",");
+        let unchanged =
+            missing_columns.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(",");
+
         Self {
             operation: match operation {
                 Operation::Insert => "c",
@@ -48,7 +50,7 @@ impl HistoryEntry {
                 Operation::Truncate => "t",
                 _ => "d",
             },
-            old_key: moved.map(|(old, _)| key_text(names, key, old)),
+            old_key: rows_with_changed_key.map(|(old, _)| key_text(names, key, old)),
             unchanged: Some(unchanged).filter(|names| !names.is_empty()),
         }
     }

@@ -1,4 +1,4 @@
-//! The parts that all sinks share which apply a trail to tables exactly once.
+//! Shared code of the sinks that apply a trail to tables exactly once.
 //!
 //! A sink stores [`Applied`] with its rows, and resumes from it with a [`PartitionState`], which
 //! finds repeated records and the ends of source transactions. [`Descriptions`] and [`ColumnType`]

@@ -19,8 +19,13 @@ pub fn significant(text: &str) -> Option<([&str; 2], i64)> {
 
     let whole = whole.trim_start_matches('0');
     let fraction = fraction.trim_end_matches('0');
-    let kept = if fraction.is_empty() { whole.trim_end_matches('0') } else { whole };
-    let power = exponent + (whole.len() - kept.len()) as i64 - fraction.len() as i64;
-    let fraction = if kept.is_empty() { fraction.trim_start_matches('0') } else { fraction };
-    Some(([kept, fraction], if kept.is_empty() && fraction.is_empty() { 0 } else { power }))
+    // Zeros next to the point are significant only if the other side of the point has digits.
+    let whole_digits = if fraction.is_empty() { whole.trim_end_matches('0') } else { whole };
+    let power = exponent + (whole.len() - whole_digits.len()) as i64 - fraction.len() as i64;
+    let fraction =
+        if whole_digits.is_empty() { fraction.trim_start_matches('0') } else { fraction };
+    Some((
+        [whole_digits, fraction],
+        if whole_digits.is_empty() && fraction.is_empty() { 0 } else { power },
+    ))
 }

@@ -31,7 +31,9 @@ impl PositionLost {
 pub struct PartitionState {
     /// The offset of the next record. `None` if there is no checkpoint and no record has been read.
     pub next_offset: Option<i64>,
+    /// The checkpoint's last applied record, which must still be at its offset.
     expected: Option<LastRecord>,
+    /// The source positions up to which a record is a repeat.
     marks: DedupState,
     overlap: Overlap,
     /// Whether a source transaction has begun and not ended.
@@ -100,12 +102,12 @@ impl PartitionState {
         if self.next_offset.is_none() { Begin::Complete } else { Begin::Earliest }
     }
 
-    /// Takes the last record of a transaction, which the worker has withheld. Returns true if it
+    /// Handles the last record of a transaction, which the worker has withheld. Returns true if it
     /// ends the open transaction.
     pub fn pass_end(&mut self, hw: &Hw) -> bool {
-        let ends = self.is_open && !self.starts_generation(hw) && !self.is_repeat(hw);
-        self.is_open &= !ends;
-        ends
+        let ends_transaction = self.is_open && !self.starts_generation(hw) && !self.is_repeat(hw);
+        self.is_open &= !ends_transaction;
+        ends_transaction
     }
 
     /// Returns true if the record belongs to a transaction, and is not marked as its last.
@@ -116,13 +118,14 @@ impl PartitionState {
     /// Updates the partition's state for a new record. Returns true if the record implicitly ends
     /// an open source transaction, whose last record never arrived.
     pub fn advance(&mut self, hw: &Hw, is_trail: bool) -> bool {
-        let is_other =
+        // Only the records of a transaction have a lane; snapshot rows have none.
+        let is_other_transaction =
             self.starts_generation(hw) || hw.lane.is_some() && self.marks.within(hw).is_none();
-        let ends_previous = self.is_open && is_other;
+        let ends_previous = self.is_open && is_other_transaction;
         self.is_open = match hw.lane {
             Some(_) => is_trail && Self::expects_more(hw),
             // A restarted source can repeat snapshot rows in the middle of a transaction.
-            None => self.is_open && !is_other,
+            None => self.is_open && !is_other_transaction,
         };
         self.marks.advance(hw);
         if let Some(from) = hw.repeats_from_us {

@@ -99,6 +99,7 @@ impl<T> EnvelopePatterns<T> {
             self.recent[..=at].rotate_right(1);
         }
 
+        // The rotation has moved the matching pattern to the front.
         let Pattern { text, conclusion, .. } = self.recent.first()?;
         let value = record.value.as_deref()?;
         let rows = str::from_utf8(&value[..value.len() - text.len()]).ok()?;
@@ -127,6 +128,7 @@ impl<T> EnvelopePatterns<T> {
             return;
         }
 
+        // The pattern is the text that remains after the two rows.
         let [before, after] =
             [envelope.before, envelope.after].map(|image| image.map_or("null", RawValue::get));
         let rest = record.value.as_deref().and_then(|value| {
@@ -146,6 +148,7 @@ impl<T> EnvelopePatterns<T> {
         self.recent.insert(0, pattern);
     }
 
+    /// Returns the index in `recent` of the first pattern that the record matches.
     fn position(&self, record: &LogRecord, hw: &Hw) -> Option<usize> {
         let value = record.value.as_deref().filter(|_| is_self_contained(record))?;
         self.recent.iter().position(|pattern| {
@@ -159,6 +162,8 @@ impl<T> EnvelopePatterns<T> {
 impl<T> Pattern<T> {
     fn matches_suffix(&self, value: &[u8]) -> bool {
         let Some(start) = value.len().checked_sub(self.text.len()) else { return false };
+
+        // Split each of the three slices into whole blocks and a shorter remainder.
         let [(blocks, rest), (texts, text), (variables, variable)] =
             [&value[start..], &self.text, &self.variable].map(<[u8]>::as_chunks::<BLOCK>);
         let expected = texts.iter().zip(variables);
@@ -172,7 +177,7 @@ impl<T> Pattern<T> {
 #[inline(always)]
 fn matches(bytes: &[u8], text: &[u8], variable: &[u8]) -> bool {
     let differences = bytes.iter().zip(text).zip(variable).map(|((byte, text), variable)| {
-        u8::from(byte != text) & u8::from(kind_of(*byte) & variable == 0)
+        u8::from(byte != text) & u8::from(byte_kind(*byte) & variable == 0)
     });
     differences.fold(0, |any, differs| any | differs) == 0
 }
@@ -185,7 +190,8 @@ fn is_self_contained(record: &LogRecord) -> bool {
 }
 
 #[inline(always)]
-const fn kind_of(byte: u8) -> u8 {
+const fn byte_kind(byte: u8) -> u8 {
+    // Setting bit 0x20 converts an ASCII letter to lower case.
     let is_hex_letter = (byte | 0x20).wrapping_sub(b'a') < 6;
     (byte.is_ascii_digit() as u8 * DIGIT) | (is_hex_letter as u8 * HEX_LETTER)
 }
@@ -199,15 +205,16 @@ fn variable_bytes(json: &[u8]) -> Vec<u8> {
     while let Some(byte) = json.get(at) {
         at += 1;
         if *byte != b'"' {
-            variable[at - 1] = kind_of(*byte) & DIGIT;
+            variable[at - 1] = byte_kind(*byte) & DIGIT;
             continue;
         }
 
+        // A string starts here. If it is a member's value, `last_string` is the member's name.
         let is_position = json[..at].ends_with(br#"":""#)
             && POSITIONS.iter().any(|name| name.as_bytes() == last_string);
         let start = at;
         while let Some(byte) = json.get(at).filter(|byte| **byte != b'"') {
-            if is_position && kind_of(*byte) != 0 {
+            if is_position && byte_kind(*byte) != 0 {
                 variable[at] = DIGIT | HEX_LETTER;
             }
             at += if *byte == b'\\' { 2 } else { 1 };

@@ -54,12 +54,12 @@ impl Descriptions {
         topic: &str,
         wanted: Option<&TableKey>,
     ) -> Result<&HashMap<TableKey, TableDescription>, ConnectorError> {
-        let known = self.0.entry(topic.to_owned()).or_default();
-        if wanted.is_some_and(|key| !known.contains_key(key)) {
+        let cached = self.0.entry(topic.to_owned()).or_default();
+        if wanted.is_some_and(|key| !cached.contains_key(key)) {
             let all = context.table_descriptions(topic).await?;
-            *known = all.into_iter().map(|description| (description.key(), description)).collect();
+            *cached = all.into_iter().map(|description| (description.key(), description)).collect();
         }
-        Ok(known)
+        Ok(cached)
     }
 }
 

@@ -105,6 +105,7 @@ impl<'a> Iterator for Members<'a> {
             return None;
         }
         let member = separator.and_then(|()| self.member());
+        // End the iteration after the first error.
         if member.is_none() {
             self.input.0 = "";
         }
@@ -134,23 +135,28 @@ impl<T: AsRef<str>> Images<'_, T> {
         let hex = format!("\\x{}", base16ct::lower::encode_string(placeholder.as_bytes()));
         let is_placeholder =
             |cell: &Cell<T>| cell.text().is_some_and(|text| text == placeholder || text == hex);
-        let count = |names: &[String], name| names.iter().filter(|listed| *listed == name).count();
+        let count = |names: &[String], name| {
+            names.iter().filter(|times_listed| *times_listed == name).count()
+        };
+
         for (at, name) in names.iter().enumerate() {
             let unavailable = count(&states.unavailable, name);
-            let listed = unavailable + count(&states.unchanged, name);
+            let times_listed = unavailable + count(&states.unchanged, name);
             let before =
                 self.before.as_mut().map(|row| &mut row[at]).filter(|cell| !cell.is_missing());
             let after = self.after.as_mut().map(|row| &mut row[at]);
-            let lacking = match (listed, before, after) {
+
+            let missing_cells = match (times_listed, before, after) {
                 (0, ..) => continue,
                 (1, Some(before), Some(after)) => {
-                    let is_before =
+                    // Only one of the two rows lacks the value. It is the new row if that has the placeholder.
+                    let is_missing_in_old_row =
                         !is_placeholder(after) && (unavailable > 0 || is_placeholder(before));
-                    [Some(if is_before { before } else { after }), None]
+                    [Some(if is_missing_in_old_row { before } else { after }), None]
                 }
                 (_, before, after) => [before, after],
             };
-            lacking.into_iter().flatten().for_each(|cell| *cell = Cell::Missing);
+            missing_cells.into_iter().flatten().for_each(|cell| *cell = Cell::Missing);
         }
     }
 }

@@ -31,6 +31,8 @@ impl Filter {
         if offset >= self.until {
             return !is_baseline;
         }
+
+        // A baseline record of an unknown table is admitted if it lies within any table's starting snapshot.
         let Some(table) = table else {
             return !is_baseline || self.starts.values().any(|start| start.contains(&offset));
         };

@@ -36,7 +36,7 @@ struct TrailMark {
     kind: MarkKind,
 }
 
-/// The start that one table's marks allow.
+/// The snapshot from which a new consumer would start one table.
 struct TableStart {
     offsets: Range<i64>,
     /// Whether a consumer that starts here ends with all rows.
@@ -49,7 +49,7 @@ pub struct SnapshotIndex {
     marks: BTreeMap<String, Vec<TrailMark>>,
     /// The offset of each table's newest gap record.
     gaps: BTreeMap<String, i64>,
-    /// The offset of each table's newest record other than DDL, unless its name is void since.
+    /// The offset of each table's newest record other than DDL, unless a later rename or drop voided it.
     last_records: BTreeMap<String, i64>,
     row_versions: RowVersions,
     generation: Option<Generation>,
@@ -104,6 +104,7 @@ impl SnapshotIndex {
 
         let Ok(event) = ChangeEvent::decode(offset, key, value, headers) else { return };
         let Some(table) = event.qualified_table() else { return };
+        // `get_mut` avoids the allocation of a key for each record.
         match self.last_records.get_mut(table) {
             _ if event.operation == Operation::Ddl => {}
             Some(last) => *last = offset,
@@ -117,18 +118,18 @@ impl SnapshotIndex {
             self.row_versions.note_row(table, version, offset);
         }
 
-        let mut add = |table: &str, kind| {
+        let mut add_mark = |table: &str, kind| {
             self.marks.entry(table.to_owned()).or_default().push(TrailMark { offset, kind });
         };
         match event.operation {
             Operation::SnapshotBegin => {
-                add(table, MarkKind::Begin { is_baseline: is_baseline(headers) })
+                add_mark(table, MarkKind::Begin { is_baseline: is_baseline(headers) })
             }
-            Operation::SnapshotEnd => add(table, MarkKind::End),
+            Operation::SnapshotEnd => add_mark(table, MarkKind::End),
             Operation::Ddl => {
                 for name in voided_names(&event) {
                     self.last_records.remove(&name);
-                    add(&name, MarkKind::Void);
+                    add_mark(&name, MarkKind::Void);
                 }
             }
             Operation::Gap if !is_baseline(headers) => {
@@ -162,9 +163,10 @@ impl SnapshotIndex {
     /// must have all of the table's later changes.
     pub fn snapshot(&self, table: &str) -> Option<Range<i64>> {
         let start = table_start(self.marks.get(table)?, self.next)?;
-        let is_continued = self.generation_start < start.offsets.end
+        // A new generation or a gap after the snapshot's end means that changes may be missing.
+        let has_all_later_changes = self.generation_start < start.offsets.end
             && self.gaps.get(table).is_none_or(|gap| *gap < start.offsets.end);
-        (start.is_complete && is_continued).then_some(start.offsets)
+        (start.is_complete && has_all_later_changes).then_some(start.offsets)
     }
 
     /// Returns true if a snapshot of the table has begun that every reader of the trail receives.
@@ -214,27 +216,32 @@ fn voided_names(event: &ChangeEvent<'_>) -> Vec<String> {
     names.collect()
 }
 
+/// Replays a table's marks before offset `until` to find its newest snapshot.
 fn table_start(marks: &[TrailMark], until: i64) -> Option<TableStart> {
     let mut start = None::<TableStart>;
-    let mut begun = None;
+    // The offset of a begin mark whose end mark has not been seen yet.
+    let mut open_begin = None;
     for &TrailMark { offset, kind } in marks.iter().take_while(|mark| mark.offset < until) {
         let after = offset + 1;
         match (kind, &mut start) {
             // Every consumer empties the table at this mark.
             (MarkKind::Begin { is_baseline: false }, Some(start)) => {
-                begun = Some(offset);
+                open_begin = Some(offset);
                 start.is_complete = false;
             }
-            (MarkKind::Begin { .. }, _) => begun = Some(offset),
+            (MarkKind::Begin { .. }, _) => open_begin = Some(offset),
             // A crash can repeat the last chunk and the end mark.
-            (MarkKind::End, Some(start)) if begun.is_none() => start.offsets.end = after,
+            (MarkKind::End, Some(start)) if open_begin.is_none() => start.offsets.end = after,
             // Without its first mark, a snapshot serves only the consumers that are inside it.
             (MarkKind::End, _) => {
-                let is_complete = begun.is_some();
-                start = Some(TableStart { offsets: begun.take().unwrap_or(0)..after, is_complete });
+                let is_complete = open_begin.is_some();
+                start = Some(TableStart {
+                    offsets: open_begin.take().unwrap_or(0)..after,
+                    is_complete,
+                });
             }
             (MarkKind::Void, _) => {
-                begun = None;
+                open_begin = None;
                 start = Some(TableStart { offsets: after..after, is_complete: false });
             }
         }

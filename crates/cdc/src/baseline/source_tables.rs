@@ -1,4 +1,4 @@
-//! A source's report of its tables, and the decision which of them a new consumer needs read.
+//! A source's report of its tables, and the choice of the tables that must be read for a new consumer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,11 +95,13 @@ pub fn plan(
     wanted: &BTreeMap<String, ReadState>,
     ancestors: &Ancestors,
 ) -> Result<Start, Missing> {
+    // A snapshot is usable only if it began after the snapshots of the table's wanted ancestors had ended.
     let is_usable = |table: &str| {
-        let Some(own) = index.snapshot(table) else { return false };
-        let mut earlier = ancestors.of(table).filter(|other| wanted.contains_key(*other));
+        let Some(snapshot) = index.snapshot(table) else { return false };
+        let mut wanted_ancestors = ancestors.of(table).filter(|other| wanted.contains_key(*other));
         matches!(wanted.get(table), Some(ReadState::Idle | ReadState::Snapshot))
-            && earlier.all(|other| index.snapshot(other).is_some_and(|read| read.end <= own.start))
+            && wanted_ancestors
+                .all(|other| index.snapshot(other).is_some_and(|read| read.end <= snapshot.start))
     };
     let missing: BTreeSet<&String> = wanted.keys().filter(|table| !is_usable(table)).collect();
     if missing.is_empty() {
@@ -107,6 +109,7 @@ pub fn plan(
         return start.map_err(|tables| Missing { tables, ..Missing::default() });
     }
 
+    // Request a table only if no read of it is queued, and none of its ancestors is still missing.
     let is_due = |table: &&String| {
         matches!(
             wanted.get(*table),

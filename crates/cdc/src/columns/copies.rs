@@ -16,7 +16,7 @@ const AFFIXES: [&str; 7] = ["new", "tmp", "temp", "copy", "shadow", "rebuild", "
 pub(super) fn originals(name: &str) -> Vec<String> {
     let Some((schema, table)) = name.rsplit_once('.') else { return Vec::new() };
     let table = table.trim_matches('_');
-    let without = |affix: &str| {
+    let strip_affix = |affix: &str| {
         let is_affix = |part: &str| part.eq_ignore_ascii_case(affix);
         let prefixed = table.split_at_checked(affix.len()).filter(|(start, _)| is_affix(start));
         let suffixed = table.split_at_checked(table.len().saturating_sub(affix.len()));
@@ -26,7 +26,7 @@ pub(super) fn originals(name: &str) -> Vec<String> {
             suffixed.and_then(|(rest, _)| rest.strip_suffix('_')),
         ]
     };
-    let stems = AFFIXES.into_iter().flat_map(without).flatten();
+    let stems = AFFIXES.into_iter().flat_map(strip_affix).flatten();
     stems.map(|stem| format!("{schema}.{}", stem.trim_matches('_'))).collect()
 }
 
@@ -60,16 +60,18 @@ impl ColumnRules {
         table: &SourceTable<'_>,
         hidden: &[HiddenColumn],
     ) -> Vec<String> {
-        let has = |name: &str| table.columns.iter().any(|own| own.name.eq_ignore_ascii_case(name));
-        let is_delivered =
-            |name: &str| has(name) && hidden.iter().all(|own| !own.name.eq_ignore_ascii_case(name));
+        let has_column =
+            |name: &str| table.columns.iter().any(|own| own.name.eq_ignore_ascii_case(name));
+        let is_delivered = |name: &str| {
+            has_column(name) && hidden.iter().all(|own| !own.name.eq_ignore_ascii_case(name))
+        };
         let is_secret = |column: &&HiddenColumn| {
             column.matched.iter().any(|name| self.is_secret(&name.to_string()))
         };
 
         let mut warnings = Vec::new();
         for other in history.hiding().filter(|other| other.identity.id != table.identity.id) {
-            if !other.columns.iter().all(|column| has(&column.name))
+            if !other.columns.iter().all(|column| has_column(&column.name))
                 || !extends_name(table.table, &other.table)
             {
                 continue;
@@ -112,36 +114,38 @@ impl ExposedColumn {
 /// Returns the columns in `hidden` whose values reached consumers until a rename of their table
 /// made an exclusion or mask match them.
 ///
-/// `own` is the table's current stored description.
+/// `current` is the table's current stored description.
 pub(super) fn exposed(
     history: &SchemaHistory,
     table: &SourceTable<'_>,
-    own: Option<&TableDescription>,
+    current: Option<&TableDescription>,
     hidden: &[HiddenColumn],
 ) -> Vec<ExposedColumn> {
-    let Some(own) = own else { return Vec::new() };
+    let Some(current) = current else { return Vec::new() };
     if hidden.is_empty() {
         return Vec::new();
     }
 
     // The stored versions in their order, followed by the version that is being built.
     let identity = TableIdentity { hidden: hidden.to_vec(), ..table.identity.clone() };
-    let now = TableDescription { table: table.table.to_owned(), identity, ..Default::default() };
-    let stored = history.identified(own.identity.id.as_deref()).iter().map(|known| &**known);
+    let pending =
+        TableDescription { table: table.table.to_owned(), identity, ..Default::default() };
+    let stored =
+        history.versions_with_id(current.identity.id.as_deref()).iter().map(|version| &**version);
     let mut versions: Vec<_> =
-        stored.filter(|known| known.identity.revision <= own.identity.revision).collect();
-    versions.sort_by_key(|known| known.identity.revision);
-    versions.push(&now);
+        stored.filter(|version| version.identity.revision <= current.identity.revision).collect();
+    versions.sort_by_key(|version| version.identity.revision);
+    versions.push(&pending);
 
     let mut found = Vec::new();
     for (before, after) in versions.iter().zip(&versions[1..]) {
-        let exposed = |id: String| {
+        let to_exposed_column = |id: String| {
             let old = before.columns.iter().find(|old| old.id.as_ref() == Some(&id))?;
             let column = hidden.iter().find(|new| new.id == old.id)?.name.clone();
             let name = format!("{}.{}", name_parts(&before.table).join("."), old.name);
             Some(ExposedColumn { name, column })
         };
-        found.extend(exposed_columns(before, after).into_iter().filter_map(exposed));
+        found.extend(exposed_columns(before, after).into_iter().filter_map(to_exposed_column));
     }
     found
 }

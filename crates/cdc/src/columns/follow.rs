@@ -3,6 +3,10 @@
 //!
 //! Each stored table description lists its hidden columns, with the names that the configured rules
 //! matched. A renamed column keeps those names, so it stays hidden until the rule is removed.
+//!
+//! A column is hidden for one of three reasons: an exclusion or mask has `matched` one of its names, the include list
+//! leaves it `unlisted`, or it is `suspected` of holding the values of another hidden column. Throughout this file,
+//! `own` is the table's own stored description at the position that is being read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -75,7 +79,7 @@ impl ColumnRules {
         let id = table.identity.id.as_deref();
         let newest = id.and_then(|id| history.by_id(id));
         let mut stored_here = history.beginning(table.table, at);
-        let own = stored_here.rfind(|known| id.is_some() && known.identity.id.as_deref() == id);
+        let own = stored_here.rfind(|stored| id.is_some() && stored.identity.id.as_deref() == id);
         // After an offset reset, positions may be lower than those of every description.
         let own = own.cloned().or_else(|| history.previous(table.table, id, at)).or(newest.clone());
 
@@ -127,7 +131,7 @@ impl ColumnRules {
 
     /// Matches the exclusions, masks and include list against the column's current name, and
     /// returns the matches. Former names are not considered.
-    fn by_name(&self, table: &SourceTable<'_>, column: &str) -> HiddenColumn {
+    fn match_current_name(&self, table: &SourceTable<'_>, column: &str) -> HiddenColumn {
         let qualified =
             |table: &String| QualifiedColumn { table: table.clone(), column: column.to_owned() };
         let names = table.names.iter().chain(table.related).map(qualified);
@@ -146,6 +150,7 @@ impl ColumnRules {
     /// for example because an exclusion was removed from the configuration.
     fn still_applying(&self, table: &SourceTable<'_>, column: &HiddenColumn) -> HiddenColumn {
         let include = &self.filter.include;
+        // A partition's column is also listed if the include list has it under a parent table's name.
         let is_unlisted = |name: &QualifiedColumn| {
             let mut tables = table.names.iter().skip(1).chain([&name.table]);
             !include.is_empty()
@@ -184,8 +189,9 @@ impl ColumnRules {
             .then_some(name)
     }
 
+    /// Explains why a column is hidden, unless the configuration hides it under its present name.
     fn warning(&self, table: &SourceTable<'_>, column: &HiddenColumn) -> Option<String> {
-        let present = self.by_name(table, &column.name);
+        let present = self.match_current_name(table, &column.name);
         if let Some(former) = &column.listed_as
             && column.position.is_some()
             && is_hidden(&present)
@@ -250,19 +256,21 @@ fn predecessors(
         // Rules match names without quotes.
         let related = table.related.iter().filter_map(|name| {
             let is_quoted_form =
-                |known: &&str| known.contains('"') && name_parts(known).join(".") == *name;
-            history.tables().find(|known| known == name || is_quoted_form(known))
+                |stored: &&str| stored.contains('"') && name_parts(stored).join(".") == *name;
+            history.tables().find(|stored| stored == name || is_quoted_form(stored))
         });
-        let last = |name| history.named_before(name, at).or_else(|| history.newest(name));
-        found.extend(related.chain([table.table]).filter_map(last));
+        let latest_description =
+            |name| history.named_before(name, at).or_else(|| history.newest(name));
+        found.extend(related.chain([table.table]).filter_map(latest_description));
     }
 
+    // A table that is new in a partition tree inherits from the tree's most recently described member.
     let root = |identity: &TableIdentity| identity.parents.last().and_then(|root| root.id.clone());
     let tree = root(table.identity);
     if tree.is_some() && own.is_none_or(|own| root(&own.identity) != tree) {
         let members = history
             .newest_by_id()
-            .filter(|known| known.identity.id == tree || root(&known.identity) == tree);
+            .filter(|stored| stored.identity.id == tree || root(&stored.identity) == tree);
         found.extend(members.max_by(|a, b| {
             (&a.from_position, a.from_index, &a.table).cmp(&(
                 &b.from_position,
@@ -284,14 +292,15 @@ fn revealed(
     table: &SourceTable<'_>,
     now: &[HiddenColumn],
 ) -> Vec<String> {
-    let was = |column: &ColumnName| {
+    let find_earlier_entry = |column: &ColumnName| {
         let hidden = || before.identity.hidden.iter().filter(|old| old.position.is_some());
         let by_id = hidden().find(|old| old.id.is_some() && old.id == column.id);
         by_id.or_else(|| hidden().find(|old| old.id.is_none() && old.name == column.name))
     };
     let is_revealed = |column: &&ColumnName| {
         let now = now.iter().find(|new| new.position.is_some() && new.name == column.name);
-        was(column).is_some_and(|old| now.is_none_or(|new| old.is_excluded && !new.is_excluded))
+        find_earlier_entry(column)
+            .is_some_and(|old| now.is_none_or(|new| old.is_excluded && !new.is_excluded))
     };
     table.columns.iter().filter(is_revealed).map(|column| column.name.clone()).collect()
 }
@@ -319,10 +328,13 @@ impl<'a> HiddenColumnSearch<'a> {
                 id: column.id.clone(),
                 name: column.name.clone(),
                 position: Some(position),
-                ..rules.by_name(table, &column.name)
+                ..rules.match_current_name(table, &column.name)
             };
             for name in &column.later_names {
-                add_new(&mut entry.matched, rules.by_name(table, name).matched.into_iter());
+                extend_unique(
+                    &mut entry.matched,
+                    rules.match_current_name(table, name).matched.into_iter(),
+                );
             }
             entry
         };
@@ -342,14 +354,15 @@ impl<'a> HiddenColumnSearch<'a> {
     /// column that might be such a column under a new name is hidden too.
     fn inherit(&mut self, before: &TableDescription) {
         let identity = self.table.identity;
-        let is_own = before.identity.id.is_some() && before.identity.id == identity.id;
+        let is_same_table = before.identity.id.is_some() && before.identity.id == identity.id;
         for hidden in &before.identity.hidden {
             let mut hidden = self.rules.still_applying(self.table, hidden);
-            if is_own {
-                hidden.suspected.retain(|vanished| !self.settle(vanished));
+            if is_same_table {
+                // A suspicion ends once the vanished column is found again by its id, or is known to be dropped.
+                hidden.suspected.retain(|vanished| !self.inherit_by_id(vanished));
             }
-            if is_hidden(&hidden) && !(is_own && self.settle(&hidden)) {
-                self.inherit_unproven(before, &hidden, is_own);
+            if is_hidden(&hidden) && !(is_same_table && self.inherit_by_id(&hidden)) {
+                self.inherit_unproven(before, &hidden, is_same_table);
             }
         }
     }
@@ -363,10 +376,10 @@ impl<'a> HiddenColumnSearch<'a> {
         }
 
         let mut tables = BTreeSet::new();
-        for known in history.identified(own.identity.id.as_deref()) {
-            if known.identity.revision <= own.identity.revision {
-                let parents = known.identity.parents.iter().map(|parent| &parent.table);
-                tables.extend(parents.chain([&known.table]).map(|it| name_parts(it).join(".")));
+        for version in history.versions_with_id(own.identity.id.as_deref()) {
+            if version.identity.revision <= own.identity.revision {
+                let parents = version.identity.parents.iter().map(|parent| &parent.table);
+                tables.extend(parents.chain([&version.table]).map(|it| name_parts(it).join(".")));
             }
         }
 
@@ -405,7 +418,7 @@ impl<'a> HiddenColumnSearch<'a> {
     /// to it.
     ///
     /// Returns false if no column has that id and the column is not known to be dropped.
-    fn settle(&mut self, hidden: &HiddenColumn) -> bool {
+    fn inherit_by_id(&mut self, hidden: &HiddenColumn) -> bool {
         let Some(id) = &hidden.id else { return false };
         let Some(column) = self.columns.iter_mut().find(|column| column.id == hidden.id) else {
             return self.table.identity.dropped_columns.contains(id);
@@ -418,19 +431,28 @@ impl<'a> HiddenColumnSearch<'a> {
     ///
     /// A current column with the same name gets the same exclusion or mask. Any other column that
     /// could contain the hidden values is excluded.
-    fn inherit_unproven(&mut self, before: &TableDescription, hidden: &HiddenColumn, is_own: bool) {
-        let known = || {
+    fn inherit_unproven(
+        &mut self,
+        before: &TableDescription,
+        hidden: &HiddenColumn,
+        is_same_table: bool,
+    ) {
+        // The id, name and key flag of each column of `before`, delivered or hidden.
+        let earlier_columns = || {
             let hidden = before.identity.hidden.iter().map(|old| (&old.id, &old.name, false));
             before.columns.iter().map(|old| (&old.id, &old.name, old.key)).chain(hidden)
         };
+        // A column is unproven unless its id shows that it already existed in `before`.
         let is_unproven = |column: &HiddenColumn| {
-            !is_own || column.id.is_none() || known().all(|(id, ..)| *id != column.id)
+            !is_same_table
+                || column.id.is_none()
+                || earlier_columns().all(|(id, ..)| *id != column.id)
         };
 
         let namesake = self.columns.iter().position(|column| {
             is_unproven(column) && column.name.eq_ignore_ascii_case(&hidden.name)
         });
-        if is_own && namesake.is_none() {
+        if is_same_table && namesake.is_none() {
             self.absent.push(HiddenColumn { position: None, ..hidden.clone() });
         }
 
@@ -440,11 +462,12 @@ impl<'a> HiddenColumnSearch<'a> {
                 continue;
             }
 
-            let named = known().find(|(_, name, _)| name.eq_ignore_ascii_case(&column.name));
-            let is_suspect = match named {
+            let earlier_namesake =
+                earlier_columns().find(|(_, name, _)| name.eq_ignore_ascii_case(&column.name));
+            let is_suspect = match earlier_namesake {
                 // Within one table, a column may have taken the name of another.
-                Some((_, _, is_key)) => is_own && !is_key && namesake != hidden.position,
-                None if is_own => true,
+                Some((_, _, is_key)) => is_same_table && !is_key && namesake != hidden.position,
+                None if is_same_table => true,
                 // A table that follows a dropped one is often unrelated to it.
                 None if before.identity.is_dropped && !before.identity.is_rebuilt => {
                     namesake.is_none() && hidden.position == Some(position)
@@ -458,11 +481,11 @@ impl<'a> HiddenColumnSearch<'a> {
                 // Another table's column ids mean nothing in this one.
                 let vanished =
                     hidden.suspected.iter().chain([hidden]).map(|vanished| HiddenColumn {
-                        id: if is_own { vanished.id.clone() } else { None },
+                        id: if is_same_table { vanished.id.clone() } else { None },
                         suspected: Vec::new(),
                         ..vanished.clone()
                     });
-                add_new(&mut column.suspected, vanished.filter(is_hidden));
+                extend_unique(&mut column.suspected, vanished.filter(is_hidden));
             }
         }
     }
@@ -492,7 +515,7 @@ impl<'a> HiddenColumnSearch<'a> {
             {
                 // The entry has no id, so it outlives the expression, as the computed values do.
                 let input = HiddenColumn { matched, ..HiddenColumn::default() };
-                add_new(&mut column.suspected, [input].into_iter());
+                extend_unique(&mut column.suspected, [input].into_iter());
             }
         }
     }
@@ -518,12 +541,12 @@ impl<'a> HiddenColumnSearch<'a> {
 /// Copies the rule matches of `earlier` to `column`, so that `column` is excluded or masked in the
 /// same way.
 fn merge(column: &mut HiddenColumn, earlier: &HiddenColumn) {
-    add_new(&mut column.matched, earlier.matched.iter().cloned());
-    add_new(&mut column.unlisted, earlier.unlisted.iter().cloned());
-    add_new(&mut column.suspected, earlier.suspected.iter().cloned());
+    extend_unique(&mut column.matched, earlier.matched.iter().cloned());
+    extend_unique(&mut column.unlisted, earlier.unlisted.iter().cloned());
+    extend_unique(&mut column.suspected, earlier.suspected.iter().cloned());
 }
 
-fn add_new<T: PartialEq>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
+fn extend_unique<T: PartialEq>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
     for item in items {
         if !list.contains(&item) {
             list.push(item);

@@ -115,7 +115,8 @@ impl ColumnRules {
     /// Omitting a column from `column.include.list` does not count. As in Debezium, such a column
     /// stays in the key.
     pub fn hides(&self, table: &str, column: &ColumnSchema) -> bool {
-        let suspected = self.memory(&column.name).into_iter().flat_map(|hidden| &hidden.suspected);
+        let suspected =
+            self.remembered_column(&column.name).into_iter().flat_map(|hidden| &hidden.suspected);
         let mut names = self.former_names(&column.name);
         names.extend(suspected.flat_map(|hidden| &hidden.matched).map(ToString::to_string));
         names.push(format!("{table}.{}", column.name));
@@ -133,7 +134,8 @@ impl ColumnRules {
     pub fn restricts<'a>(&self, table: &str, mut columns: impl Iterator<Item = &'a str>) -> bool {
         !(self.masks.is_empty() && self.filter.exclude.is_empty())
             && columns.any(|column| {
-                self.memory(column).is_some() || self.is_restricted(&format!("{table}.{column}"))
+                self.remembered_column(column).is_some()
+                    || self.is_restricted(&format!("{table}.{column}"))
             })
     }
 
@@ -143,13 +145,13 @@ impl ColumnRules {
             || self.masks.iter().any(|(patterns, _)| patterns.matches(name))
     }
 
-    fn memory(&self, column: &str) -> Option<&HiddenColumn> {
+    fn remembered_column(&self, column: &str) -> Option<&HiddenColumn> {
         self.remembered.iter().find(|hidden| hidden.name == column)
     }
 
     /// Returns the qualified names under which an exclusion or a mask has matched a column.
     fn former_names(&self, column: &str) -> Vec<String> {
-        let matched = self.memory(column).into_iter().flat_map(|hidden| &hidden.matched);
+        let matched = self.remembered_column(column).into_iter().flat_map(|hidden| &hidden.matched);
         matched.map(ToString::to_string).collect()
     }
 
@@ -171,22 +173,25 @@ impl ColumnRules {
         column: &mut ColumnSchema,
         length: Option<usize>,
     ) {
-        let mut all: Vec<String> =
+        let mut qualified_names: Vec<String> =
             names.iter().chain(related).map(|table| format!("{table}.{}", column.name)).collect();
-        all.extend(self.former_names(&column.name));
-        column.is_excluded |= self.memory(&column.name).is_some_and(|hidden| hidden.is_excluded);
-        let Some(name) = all.first() else { return };
+        qualified_names.extend(self.former_names(&column.name));
+        column.is_excluded |=
+            self.remembered_column(&column.name).is_some_and(|hidden| hidden.is_excluded);
+        let Some(name) = qualified_names.first() else { return };
 
-        let is_named = |patterns: &Patterns| all.iter().any(|name| patterns.matches(name));
+        let is_named =
+            |patterns: &Patterns| qualified_names.iter().any(|name| patterns.matches(name));
         let NameFilter { include, exclude } = &self.filter;
-        let is_included =
-            include.is_empty() || all.iter().take(names.len()).any(|name| include.matches(name));
+        let is_included = include.is_empty()
+            || qualified_names.iter().take(names.len()).any(|name| include.matches(name));
         column.is_excluded |= !is_included || is_named(exclude);
         if column.is_excluded {
             column.mask = None;
             return;
         }
 
+        // The first match wins, and masks sort before truncations.
         let mask = self.masks.iter().find(|(patterns, _)| is_named(patterns));
         column.mask = match mask.map(|(_, mask)| mask) {
             Some(mask) if !mask.fits(&column.logical_type) => {
@@ -196,7 +201,7 @@ impl ColumnRules {
                 }
                 None
             }
-            Some(Mask::Truncate(most)) if length.is_some_and(|it| it <= *most) => None,
+            Some(Mask::Truncate(limit)) if length.is_some_and(|it| it <= *limit) => None,
             Some(Mask::Hash(hash)) => Some(Mask::Hash(hash.limited_to(length))),
             mask => mask.cloned(),
         };
@@ -211,8 +216,8 @@ impl ColumnRules {
         let names: Vec<String> = columns.map(|column| format!("{table}.{column}")).collect();
         let mut key = Vec::new();
         for patterns in &self.keys {
-            let new = |at: &usize| patterns.matches(&names[*at]) && !key.contains(at);
-            let found: Vec<usize> = (0..names.len()).filter(new).collect();
+            let is_new_match = |at: &usize| patterns.matches(&names[*at]) && !key.contains(at);
+            let found: Vec<usize> = (0..names.len()).filter(is_new_match).collect();
             key.extend(found);
         }
         Some(key).filter(|key| !key.is_empty())

@@ -91,6 +91,7 @@ pub fn converter_problems(classes: &[&str], config: &Config) -> Vec<Problem> {
         let Some(option) = covering.find(|option| option.covers(key)) else { continue };
         let suffix = option.name.trim_start_matches("<converter>");
         let name = key.strip_suffix(suffix).unwrap_or(key);
+        // `.selector` and `.length.checker` belong to the boolean converters, and the other options to the JDBC one.
         let is_jdbc = is_jdbc_sink(config.text(&format!("{name}.type")));
         if !names.contains(&name) {
             problems
@@ -110,30 +111,39 @@ fn is_jdbc_sink(class: &str) -> bool {
 /// The change that a converter makes to the columns that it selects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ConverterEffect {
-    TinyIntToBoolean { checks_length: bool },
+    TinyIntToBoolean {
+        checks_length: bool,
+    },
     NumberToBoolean,
+    /// Converts an integer to 1 if it is positive, and otherwise to 0.
     Flag,
-    Real { is_double: bool },
+    Real {
+        is_double: bool,
+    },
     Charset,
 }
 
 impl ConverterEffect {
     /// Returns the column's new type and the conversion of its values, or `None` if the converter
     /// does not apply to a column of this type.
-    fn on(self, kind: &LogicalType, declared: &DeclaredType) -> Option<(LogicalType, Conversion)> {
+    fn convert_type(
+        self,
+        kind: &LogicalType,
+        declared: &DeclaredType,
+    ) -> Option<(LogicalType, Conversion)> {
         use LogicalType as T;
         let is_integer = matches!(kind, T::Int16 | T::Int32 | T::Int64 | T::PreciseInteger { .. });
         let is_number = is_integer || matches!(kind, T::Float32 | T::Float64 | T::Decimal { .. });
         let name = declared.name.as_str();
-        let is_short = declared.length == Some(1);
+        let has_length_one = declared.length == Some(1);
         match self {
             Self::TinyIntToBoolean { checks_length } => {
                 let fits = matches!(name, "TINYINT" | "TINYINT UNSIGNED");
-                (fits && (is_short || !checks_length))
+                (fits && (has_length_one || !checks_length))
                     .then_some((T::Boolean, Conversion::IsNonZero))
             }
             Self::NumberToBoolean => {
-                let fits = name == "NUMBER" && is_short && declared.scale == Some(0);
+                let fits = name == "NUMBER" && has_length_one && declared.scale == Some(0);
                 fits.then_some((T::Boolean, Conversion::IsPositive))
             }
             Self::Flag => (is_integer || *kind == T::Bit).then_some((T::Int16, Conversion::Flag)),
@@ -238,7 +248,7 @@ impl TypeRules {
         };
         let converted = self.converters.iter().find_map(|(columns, effect)| {
             let is_selected = columns.is_empty() || matches(columns, &column.name);
-            if is_selected { effect.on(&column.logical_type, &declared) } else { None }
+            if is_selected { effect.convert_type(&column.logical_type, &declared) } else { None }
         });
         if let Some((kind, conversion)) = converted {
             column.logical_type = kind;

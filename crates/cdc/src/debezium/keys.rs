@@ -204,7 +204,7 @@ pub fn unimplemented(restricted: &[Restricted], ignored: &[Ignored]) -> Vec<Conf
 /// Returns a problem for each restricted key that has an unsupported value.
 pub fn problems(restricted: &[Restricted], config: &Config) -> Vec<Problem> {
     let mut problems = Vec::new();
-    for (key, (_, accepted, why)) in unimplemented(restricted, &[]).iter().zip(restricted) {
+    for (key, (_, accepted, explanation)) in unimplemented(restricted, &[]).iter().zip(restricted) {
         for name in config.keys().filter(|name| key.covers(name)) {
             let value = config.text(name).trim();
             if !value.is_empty() && !accepted.iter().any(|it| it.eq_ignore_ascii_case(value)) {
@@ -212,7 +212,10 @@ pub fn problems(restricted: &[Restricted], config: &Config) -> Vec<Problem> {
                     [] => "is not supported".to_owned(),
                     _ => format!("must be {}", accepted.join(" or ")),
                 };
-                problems.push(Problem::new(name, format!("{what}. {}", why.trim_end_matches('.'))));
+                problems.push(Problem::new(
+                    name,
+                    format!("{what}. {}", explanation.trim_end_matches('.')),
+                ));
             }
         }
     }
@@ -318,6 +321,7 @@ fn column_keys() -> Vec<ConfigKey> {
     .into()
 }
 
+/// Returns the keys of heartbeats, transaction metadata, signals and notifications.
 fn side_keys() -> Vec<ConfigKey> {
     use Importance::Low;
     use KeyType::{Boolean, Int, List, String};

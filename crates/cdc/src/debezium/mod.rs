@@ -88,8 +88,8 @@ impl Options {
     pub fn read(config: &Config, prefix: &str, is_per_table: bool) -> Result<Self, Problem> {
         let signals = channels(config, "signal.enabled.channels", &["source", "kafka"])?;
         let notifications = channels(config, "notification.enabled.channels", &["sink", "log"])?;
-        let is_signalled = |channel: &str| signals.iter().any(|it| it == channel);
-        let is_notified = |channel: &str| notifications.iter().any(|it| it == channel);
+        let has_signal_channel = |channel: &str| signals.iter().any(|it| it == channel);
+        let has_notification_channel = |channel: &str| notifications.iter().any(|it| it == channel);
         let columns = ColumnRules::read(config)?;
         let snapshot = SnapshotFilter::read(config)?;
         let heartbeat = heartbeat_setting(config, prefix)?;
@@ -100,19 +100,19 @@ impl Options {
         } else {
             None
         };
-        let notification_topic = if is_notified("sink") {
+        let notification_topic = if has_notification_channel("sink") {
             let key = "notification.sink.topic.name";
             Some(checked_topic(key, config.text(key).into())?)
         } else {
             None
         };
 
-        let signal_table = if is_signalled("source") {
+        let signal_table = if has_signal_channel("source") {
             config.given("signal.data.collection").map(|it| it.trim().to_owned())
         } else {
             None
         };
-        let signal_topic = if is_signalled("kafka") {
+        let signal_topic = if has_signal_channel("kafka") {
             Some(config.given("signal.kafka.topic").map_or(format!("{prefix}-signal"), Into::into))
         } else {
             None
@@ -129,28 +129,32 @@ impl Options {
             heartbeat,
             transaction_topic,
             notification_topic,
-            logs_notifications: is_notified("log"),
+            logs_notifications: has_notification_channel("log"),
             signal_table,
             signal_topic,
             skips: SkipList::parse(config.text(SKIP_ROWS))?,
         };
 
-        let has_formats =
+        let has_converters =
             ["key.converter", "value.converter"].iter().any(|key| config.given(key).is_some());
         if let Some(key) = options.columns.types.key()
-            && !has_formats
+            && !has_converters
         {
             let message = "requires debezium.defaults=true, or key.converter and value.converter";
             return Err(Problem::new(key, message));
         }
 
-        let of_tables = [
+        // Each of these settings requires a topic per table. Its flag is true if the setting is in use.
+        let per_table_settings = [
             (TOPIC_NAMING, options.escapes_topics),
             ("message.key.columns", options.columns.has_keys()),
             ("provide.transaction.metadata", options.transaction_topic.is_some()),
         ];
-        let mut used =
-            of_tables.into_iter().filter(|it| it.1).map(|it| it.0).chain(options.snapshot.key());
+        let mut used = per_table_settings
+            .into_iter()
+            .filter(|it| it.1)
+            .map(|it| it.0)
+            .chain(options.snapshot.key());
         if let Some(key) = used.next()
             && !is_per_table
         {

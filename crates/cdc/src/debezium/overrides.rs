@@ -18,6 +18,7 @@ const INCLUDED: &str = "snapshot.include.collection.list";
 /// An SQL condition that matches no row. It is used for tables that snapshots must not read.
 const NO_ROWS: &str = "1 = 0";
 
+/// Matches `SELECT * FROM table [WHERE condition] [ORDER BY columns]`, and captures the table and the condition.
 static SELECT: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let column = r#"[\w."`]+(?:\s+(?:asc|desc))?"#;
     let order = format!(r"(?:\s+order\s+by\s+{column}(?:\s*,\s*{column})*)?");
@@ -52,10 +53,16 @@ impl SnapshotFilter {
             let statement = statement
                 .ok_or_else(|| Problem::new(&key, format!("is required by {OVERRIDES}")))?;
 
-            let (read, condition) = select(statement).map_err(|fault| Problem::new(&key, fault))?;
-            if !format!(".{}", name.to_lowercase()).ends_with(&format!(".{}", read.to_lowercase()))
+            let (selected_table, condition) =
+                select(statement).map_err(|fault| Problem::new(&key, fault))?;
+            // The statement may omit the table's leading qualifiers, such as its schema.
+            if !format!(".{}", name.to_lowercase())
+                .ends_with(&format!(".{}", selected_table.to_lowercase()))
             {
-                return Err(Problem::new(&key, format!("reads {read}; it must read {name}")));
+                return Err(Problem::new(
+                    &key,
+                    format!("reads {selected_table}; it must read {name}"),
+                ));
             }
             if let Some(condition) = condition {
                 conditions.push((name, condition));
@@ -137,6 +144,7 @@ fn outside_parentheses(condition: &str) -> String {
     let mut quote = None;
     let visible = |letter: char| {
         match (quote, letter) {
+            // Inside quotes, only the closing quote matters.
             (Some(open), _) => quote = Some(open).filter(|open| *open != letter),
             (None, '\'' | '"') => quote = Some(letter),
             (None, '(') => depth += 1,

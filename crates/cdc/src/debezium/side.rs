@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use highwater_data::{Schema, SchemaAndValue, Struct, Type, Value};
 
-fn common<const N: usize>(noun: &str, fields: [(&str, Schema); N]) -> Schema {
+fn common_schema<const N: usize>(noun: &str, fields: [(&str, Schema); N]) -> Schema {
     versioned(&format!("io.debezium.connector.common.{noun}"), fields)
 }
 
@@ -16,38 +16,45 @@ fn text(name: &str) -> (&str, Schema) {
     (name, Type::String.into())
 }
 
-fn long(name: &str) -> (&str, Schema) {
+fn int64_field(name: &str) -> (&str, Schema) {
     (name, Type::Int64.into())
 }
 
-// Converters cache by the identity of a schema, so each is built once.
+// Converters cache by the identity of a schema, so each is built once. Each pair is the key's schema and the value's.
 static HEARTBEAT: LazyLock<[Schema; 2]> = LazyLock::new(|| {
-    [common("ServerNameKey", [text("serverName")]), common("Heartbeat", [long("ts_ms")])]
+    [
+        common_schema("ServerNameKey", [text("serverName")]),
+        common_schema("Heartbeat", [int64_field("ts_ms")]),
+    ]
 });
 
 static TABLE_COUNT: LazyLock<Schema> = LazyLock::new(|| {
-    versioned("event.collection", [text("data_collection"), long("event_count")]).optional(true)
+    versioned("event.collection", [text("data_collection"), int64_field("event_count")])
+        .optional(true)
 });
 
 static TRANSACTION: LazyLock<[Schema; 2]> = LazyLock::new(|| {
     let count = ("event_count", Schema::new(Type::Int64).optional(true));
     let tables =
         ("data_collections", Schema::new(Type::Array(Some(TABLE_COUNT.clone()))).optional(true));
-    let fields = [text("status"), text("id"), count, tables, long("ts_ms")];
-    [common("TransactionMetadataKey", [text("id")]), common("TransactionMetadataValue", fields)]
+    let fields = [text("status"), text("id"), count, tables, int64_field("ts_ms")];
+    [
+        common_schema("TransactionMetadataKey", [text("id")]),
+        common_schema("TransactionMetadataValue", fields),
+    ]
 });
 
 static NOTIFICATION: LazyLock<[Schema; 2]> = LazyLock::new(|| {
     let map = Schema::new(Type::Map(Some(Type::String.into()), Some(Type::String.into())));
     let data = ("additional_data", map.optional(true));
-    let fields = [text("id"), text("type"), text("aggregate_type"), data, long("timestamp")];
-    [common("NotificationKey", [text("id")]), common("Notification", fields)]
+    let fields = [text("id"), text("type"), text("aggregate_type"), data, int64_field("timestamp")];
+    [common_schema("NotificationKey", [text("id")]), common_schema("Notification", fields)]
 });
 
 /// Builds a struct of `schema`. The values must be in the order of its fields and match their
 /// types.
-fn filled<const N: usize>(schema: &Schema, values: [Value; N]) -> SchemaAndValue {
-    let filled = Struct::new(schema).and_then(|mut row| {
+fn build_struct<const N: usize>(schema: &Schema, values: [Value; N]) -> SchemaAndValue {
+    let value = Struct::new(schema).and_then(|mut row| {
         values
             .into_iter()
             .enumerate()
@@ -55,7 +62,7 @@ fn filled<const N: usize>(schema: &Schema, values: [Value; N]) -> SchemaAndValue
             .ok()?;
         Some(row.into())
     });
-    SchemaAndValue::of(schema.clone(), filled.unwrap_or_default())
+    SchemaAndValue::of(schema.clone(), value.unwrap_or_default())
 }
 
 fn millis(time_us: i64) -> Value {
@@ -64,7 +71,10 @@ fn millis(time_us: i64) -> Value {
 
 /// Returns the key and the value of a heartbeat.
 pub fn heartbeat(server: &str, now_us: i64) -> [SchemaAndValue; 2] {
-    [filled(&HEARTBEAT[0], [Value::text(server)]), filled(&HEARTBEAT[1], [millis(now_us)])]
+    [
+        build_struct(&HEARTBEAT[0], [Value::text(server)]),
+        build_struct(&HEARTBEAT[1], [millis(now_us)]),
+    ]
 }
 
 /// Counts a transaction's change events, and builds its `BEGIN` and `END` records for Debezium's
@@ -89,8 +99,8 @@ impl Transaction {
     /// Returns the ordinal of the first added event within the whole transaction, and its ordinal
     /// among the events of `table`. Both start at 1.
     pub fn add(&mut self, table: &str, events: u64) -> (u64, u64) {
-        let known = self.tables.iter().rposition(|(name, _)| name == table);
-        let at = known.unwrap_or_else(|| {
+        let existing = self.tables.iter().rposition(|(name, _)| name == table);
+        let at = existing.unwrap_or_else(|| {
             self.tables.push((table.to_owned(), 0));
             self.tables.len() - 1
         });
@@ -115,7 +125,7 @@ impl Transaction {
 
         let count = |count: u64| Value::Int64(count.cast_signed());
         let table = |(name, events): &(String, u64)| {
-            filled(&TABLE_COUNT, [Value::text(name.as_str()), count(*events)]).value
+            build_struct(&TABLE_COUNT, [Value::text(name.as_str()), count(*events)]).value
         };
         let tables = Value::array(self.tables.iter().map(table).collect());
         Some(self.record("END", count(self.total), tables))
@@ -124,7 +134,7 @@ impl Transaction {
     fn record(&self, status: &str, count: Value, tables: Value) -> [SchemaAndValue; 2] {
         let id = Value::text(self.id.as_str());
         let values = [Value::text(status), id.clone(), count, tables, millis(self.time_us)];
-        [filled(&TRANSACTION[0], [id]), filled(&TRANSACTION[1], values)]
+        [build_struct(&TRANSACTION[0], [id]), build_struct(&TRANSACTION[1], values)]
     }
 }
 
@@ -157,6 +167,6 @@ impl Notification {
 
         let values =
             [id.clone(), Value::text(self.kind), Value::text(aggregate), data, millis(now_us)];
-        [filled(&NOTIFICATION[0], [id]), filled(&NOTIFICATION[1], values)]
+        [build_struct(&NOTIFICATION[0], [id]), build_struct(&NOTIFICATION[1], values)]
     }
 }

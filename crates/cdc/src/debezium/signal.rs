@@ -50,7 +50,7 @@ pub struct Signal {
 /// wrong rows.
 #[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-struct Data {
+struct SignalData {
     data_collections: Vec<String>,
     #[serde(rename = "type")]
     kind: String,
@@ -73,26 +73,27 @@ impl Signal {
     /// Parses a signal from the `id`, `type` and `data` columns of a row in Debezium's signal
     /// table.
     pub fn of_row(id: &str, kind: &str, data: &str) -> Self {
-        let data = if data.trim().is_empty() { Ok(Value::Null) } else { json(data.as_bytes()) };
-        Self { id: id.to_owned(), action: data.and_then(|data| action(kind, data)) }
+        let data =
+            if data.trim().is_empty() { Ok(Value::Null) } else { parse_json(data.as_bytes()) };
+        Self { id: id.to_owned(), action: data.and_then(|data| parse_action(kind, data)) }
     }
 
     /// Parses a signal from the JSON value of a record in Debezium's signal topic.
     pub fn of_record(value: &[u8]) -> Self {
-        let mut signal = match json(value) {
+        let mut signal = match parse_json(value) {
             Ok(Value::Object(signal)) => Value::Object(signal),
             other => {
-                let why = other.err().unwrap_or_else(|| "it is not a JSON object".to_owned());
-                return Self { id: String::new(), action: Err(why) };
+                let reason = other.err().unwrap_or_else(|| "it is not a JSON object".to_owned());
+                return Self { id: String::new(), action: Err(reason) };
             }
         };
         let data = signal["data"].take();
         let text = |name: &str| signal[name].as_str().unwrap_or_default();
-        Self { id: text("id").to_owned(), action: action(text("type"), data) }
+        Self { id: text("id").to_owned(), action: parse_action(text("type"), data) }
     }
 }
 
-fn json(bytes: &[u8]) -> Result<Value, String> {
+fn parse_json(bytes: &[u8]) -> Result<Value, String> {
     match bytes.len() {
         ..=MAX_BYTES => {
             serde_json::from_slice(bytes).map_err(|error| format!("it is not JSON: {error}"))
@@ -101,9 +102,9 @@ fn json(bytes: &[u8]) -> Result<Value, String> {
     }
 }
 
-fn action(kind: &str, data: Value) -> Result<Action, String> {
+fn parse_action(kind: &str, data: Value) -> Result<Action, String> {
     let parse = |data: Value| {
-        let data = Option::<Data>::deserialize(data)
+        let data = Option::<SignalData>::deserialize(data)
             .map_err(|error| format!("its data is invalid: {error}"));
         data.map(Option::unwrap_or_default)
     };
@@ -124,7 +125,7 @@ fn tables(names: &[String]) -> Result<Patterns, String> {
     Patterns::new(&names, false).map_err(|error| format!("a data collection is invalid: {error}"))
 }
 
-fn snapshot(data: Data) -> Result<Action, String> {
+fn snapshot(data: SignalData) -> Result<Action, String> {
     if data.data_collections.is_empty() {
         return Err("data-collections is empty".to_owned());
     }

@@ -19,10 +19,11 @@ pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
     let mut before = None;
     let mut after = None;
     input.object(|input, name| match name {
-        "op" => once(&mut op, input.text()?),
-        "before" => once(&mut before, input.nullable(JsonScanner::raw)?),
-        "after" => once(&mut after, input.nullable(JsonScanner::raw)?),
-        "source" => once(&mut source, read_source(input)?),
+        "op" => set_once(&mut op, input.text()?),
+        "before" => set_once(&mut before, input.nullable(JsonScanner::raw)?),
+        "after" => set_once(&mut after, input.nullable(JsonScanner::raw)?),
+        "source" => set_once(&mut source, read_source(input)?),
+        // Only events other than row changes have these members. They are left to `serde_json`.
         "ddl" | "ddl_inferred" | "schema_change" | "point" | "code" | "what" => None,
         _ => skip(input),
     })?;
@@ -32,7 +33,7 @@ pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
 
 /// Stores `value` in `slot`. Returns `None` if the slot was already filled, because a repeated JSON
 /// member is an error.
-fn once<T>(slot: &mut Option<T>, value: T) -> Option<()> {
+fn set_once<T>(slot: &mut Option<T>, value: T) -> Option<()> {
     slot.replace(value).is_none().then_some(())
 }
 
@@ -50,13 +51,13 @@ fn read_source<'a>(input: &mut JsonScanner<'a>) -> Option<Source<'a>> {
     let text = |input: &mut JsonScanner<'a>| input.nullable(JsonScanner::text);
     let time = |input: &mut JsonScanner<'a>| input.nullable(JsonScanner::number::<i64>);
     input.object(|input, member| match member {
-        "name" => once(&mut name, text(input)?),
-        "db" => once(&mut db, text(input)?),
-        "schema" => once(&mut schema, text(input)?),
-        "table" => once(&mut table, text(input)?),
-        "pdb" => once(&mut pdb, text(input)?),
-        "ts_us" => once(&mut ts_us, time(input)?),
-        "ts_ms" => once(&mut ts_ms, time(input)?),
+        "name" => set_once(&mut name, text(input)?),
+        "db" => set_once(&mut db, text(input)?),
+        "schema" => set_once(&mut schema, text(input)?),
+        "table" => set_once(&mut table, text(input)?),
+        "pdb" => set_once(&mut pdb, text(input)?),
+        "ts_us" => set_once(&mut ts_us, time(input)?),
+        "ts_ms" => set_once(&mut ts_ms, time(input)?),
         _ => skip(input),
     })?;
     let borrowed = |member: Option<Option<&'a str>>| member.flatten().map(Cow::Borrowed);

@@ -84,6 +84,7 @@ impl DedupState {
         }
 
         let Some(lane) = &hw.lane else { return };
+        // `get_mut` avoids a copy of the lane's name for each record.
         let mark = match self.lanes.get_mut(lane) {
             Some(mark) => mark,
             None => self.lanes.entry(lane.clone()).or_default(),

@@ -177,10 +177,10 @@ impl<'a> ChangeEvent<'a> {
         value: Option<&'a [u8]>,
         headers: &'a [(String, Bytes)],
     ) -> Result<Self, DecodeError> {
-        let fault = |detail: String| DecodeError { offset, detail };
-        let hw =
-            header(headers, HW_HEADER).ok_or_else(|| fault("header hw is missing".to_owned()))?;
-        let hw = Hw::decode(hw).map_err(|error| fault(error.to_string()))?;
+        let decode_error = |detail: String| DecodeError { offset, detail };
+        let hw = header(headers, HW_HEADER)
+            .ok_or_else(|| decode_error("header hw is missing".to_owned()))?;
+        let hw = Hw::decode(hw).map_err(|error| decode_error(error.to_string()))?;
         Self::decode_with(hw, offset, key, value, headers)
     }
 
@@ -196,13 +196,14 @@ impl<'a> ChangeEvent<'a> {
         value: Option<&'a [u8]>,
         headers: &'a [(String, Bytes)],
     ) -> Result<Self, DecodeError> {
-        let fault = |detail: String| DecodeError { offset, detail };
+        let decode_error = |detail: String| DecodeError { offset, detail };
         let states = match header(headers, STATES_HEADER) {
             Some(header) => ColumnStates::decode(header)
-                .map_err(|error| fault(format!("header hw.states: {error}")))?,
+                .map_err(|error| decode_error(format!("header hw.states: {error}")))?,
             None => ColumnStates::default(),
         };
-        let (operation, mut envelope) = content(key, value, &hw).map_err(fault)?;
+
+        let (operation, mut envelope) = parse_content(key, value, &hw).map_err(decode_error)?;
         envelope.source.journal = header(headers, JournalField::HEADER);
         let other_key = match operation {
             Operation::Delete => header(headers, NEW_KEY_HEADER),
@@ -215,6 +216,7 @@ impl<'a> ChangeEvent<'a> {
             }
             _ => envelope.source.qualified_table(),
         };
+
         let id = hw.record_id_text();
         Ok(Self { hw, id, table, states, operation, envelope, other_key, key })
     }
@@ -308,7 +310,7 @@ impl<'a> ChangeEvent<'a> {
 
 /// Parses a record's value, or the key of a tombstone.
 #[inline(always)]
-fn content<'a>(
+fn parse_content<'a>(
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
     hw: &Hw,

@@ -25,13 +25,13 @@ impl<'a> Image<'a> {
 
 impl<'de> Deserialize<'de> for Image<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Columns)
+        deserializer.deserialize_map(ImageVisitor)
     }
 }
 
-struct Columns;
+struct ImageVisitor;
 
-impl<'de> Visitor<'de> for Columns {
+impl<'de> Visitor<'de> for ImageVisitor {
     type Value = Image<'de>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -15,7 +15,7 @@ use super::{Answer, Column, Offer, Request, Rows, SINK_KEY, Ticket, sink_names};
 /// The time for which the source waits for a sink that makes no progress.
 const SINK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The same for a sink that has taken its offer, if no other sink waits meanwhile.
+/// The longer timeout for a sink that has taken its offer, if no other sink waits meanwhile.
 const LONE_SINK_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The pause between two checks of a sink that has not answered.
@@ -62,7 +62,7 @@ impl DirectSinks {
 
     /// Publishes the offers of one table. The source must then write the gap record with their id.
     pub fn invite(&self, mut columns: Vec<Column>, connections: usize) -> Invitation {
-        // Each sink would want other `COPY` data.
+        // Several sinks would each want different `COPY` data, so they are offered only cells.
         if self.answering.len() > 1 {
             columns = columns.iter().map(|column| Column::of_cells(&column.name)).collect();
         }
@@ -152,8 +152,9 @@ impl Invitation {
     pub async fn gather(self) -> (Option<Demand>, Fanout) {
         let Self { columns, pending, mut report, .. } = self;
         let limit = stall_timeout(pending.len());
-        let is_offered =
-            |name: &String| columns.iter().any(|own| own.name == *name && own.has_copy_data());
+        let is_offered = |name: &String| {
+            columns.iter().any(|column| column.name == *name && column.has_copy_data())
+        };
 
         let mut format = RowFormat::Cells;
         let mut receivers = Vec::new();
@@ -193,7 +194,9 @@ async fn await_request(
             Ok(Ok(Answer::Accepted(request))) => return Ok(request),
             Ok(Ok(Answer::Unwanted)) => return Err(SinkEnd::Unwanted),
             Ok(Ok(Answer::Declined(reason))) => return Err(SinkEnd::Declined(reason)),
+            // The sink dropped the offer without an answer.
             Ok(Err(_)) => return Err(SinkEnd::Interrupted),
+            // No answer yet.
             Err(_) => {}
         }
 
@@ -242,7 +245,7 @@ pub struct Fanout {
 impl Fanout {
     /// Runs until every sink has committed the rows, has given up, or has stalled.
     pub async fn run(mut self) -> DirectReport {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let mut is_complete = false;
         while !is_complete
             && !self.receivers.is_empty()
@@ -256,20 +259,21 @@ impl Fanout {
         let Self { queue, receivers, mut report } = self;
         drop(queue);
         let mut waiting: Vec<_> = receivers.iter().map(|receiver| receiver.sink.clone()).collect();
-        let mut ends: JoinSet<_> = receivers.into_iter().map(SinkReceiver::end).collect();
+        let mut outcomes: JoinSet<_> = receivers.into_iter().map(SinkReceiver::end).collect();
 
         // A sink builds its keys after the last row, which takes about as long as the read. Only a
         // sink that delays another one's changes has a deadline for that.
-        let key_time = SINK_TIMEOUT + 2 * began.elapsed();
+        let key_build_timeout = SINK_TIMEOUT + 2 * started_at.elapsed();
         let mut deadline = (!is_complete).then(|| Instant::now() + SINK_TIMEOUT);
         loop {
             let next = match deadline {
-                Some(deadline) => timeout_at(deadline, ends.join_next()).await.ok().flatten(),
-                None => ends.join_next().await,
+                Some(deadline) => timeout_at(deadline, outcomes.join_next()).await.ok().flatten(),
+                None => outcomes.join_next().await,
             };
             let Some(Ok((sink, end))) = next else { break };
 
-            deadline.get_or_insert_with(|| Instant::now() + key_time);
+            // The first sink to end starts the deadline of the others.
+            deadline.get_or_insert_with(|| Instant::now() + key_build_timeout);
             waiting.retain(|other| *other != sink);
             report.note(sink, end);
         }
@@ -294,6 +298,7 @@ impl Fanout {
             let sent = timeout(limit, receiver.rows.send(message)).await;
             match sent {
                 Ok(Ok(())) => self.receivers.push(receiver),
+                // The sink has closed its queue, and its outcome has the reason.
                 Ok(Err(_)) => {
                     let end = timeout(limit, receiver.end()).await;
                     self.report.note(sink, end.map_or(SinkEnd::Silent, |(_, end)| end));

@@ -1,6 +1,6 @@
 //! Decides how a source continues after it has offered a table to its sinks. No I/O.
 
-/// The end of one sink's part in a direct copy.
+/// The result of a direct copy for one sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum SinkEnd {
     Copied,
@@ -14,11 +14,11 @@ pub(super) enum SinkEnd {
     Silent,
 }
 
-/// The ends of all sinks' parts in the direct copy of one table.
+/// Each sink's result of the direct copy of one table.
 #[derive(Debug, Default)]
 pub struct DirectReport {
     pub(super) ends: Vec<(String, SinkEnd)>,
-    /// The source's own reason for the trail.
+    /// The source's own reason to send the rows through the trail.
     refusal: Option<String>,
 }
 
@@ -65,7 +65,8 @@ impl DirectReport {
     }
 
     pub(super) fn outcome(&self) -> DirectOutcome {
-        // Only the trail names a bad row, and replaces a target's earlier rows under the usual guards.
+        // One refusal sends the table through the trail for all sinks. Only the trail can report a bad row, or
+        // replace a target's earlier rows under the usual guards.
         if let Some(reason) = self.refusal() {
             return DirectOutcome::Declined(reason.clone());
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// The time for which a connection stays open without use. It is too short for a server's or a
+/// The time for which a connection stays open without use. It is shorter than a server's or a
 /// firewall's idle timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,6 +36,7 @@ impl<T: Send + 'static> SpareConnections<T> {
         let expiry = Instant::now() + IDLE_TIMEOUT;
         self.idle().push(IdleConnection { connection, expiry });
 
+        // The timer holds a weak reference, so that it does not keep the connections open.
         let shared = Arc::downgrade(&self.0);
         tokio::spawn(async move {
             sleep_until(expiry).await;

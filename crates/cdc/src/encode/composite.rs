@@ -56,6 +56,7 @@ pub(super) fn parse(kind: &LogicalType, modes: &ValueModes, text: &str) -> Optio
                 let (index, number) = entry.split_once(':')?;
                 Some((short(index)?, Datum::Float64(number.parse().ok()?)))
             };
+            // The text has the form `{1:0.5,3:2}/5`.
             let (entries, dimensions) = text.split_once('/')?;
             let entries = items(between(entries, '{', '}')?).map(entry).collect::<Option<_>>()?;
             let vector = Datum::Map { has_text_keys: false, entries };
@@ -108,6 +109,7 @@ fn array(mut text: &str) -> Option<Vec<Option<Cow<'_, str>>>> {
     Some(items)
 }
 
+/// Parses hstore text, such as `"a"=>"1", "b"=>NULL`, into a map or into the text of a JSON object.
 fn pairs(mut text: &str, is_map: bool) -> Option<Datum<'static>> {
     let mut pairs = Vec::new();
     while !text.is_empty() {
@@ -127,6 +129,7 @@ fn pairs(mut text: &str, is_map: bool) -> Option<Datum<'static>> {
     Some(Datum::Map { has_text_keys: true, entries })
 }
 
+/// Parses a hexadecimal value that has a little-endian SRID of four bytes, followed by WKB (well-known binary).
 fn spatial(text: &str, is_point: bool) -> Option<Datum<'static>> {
     let bytes = base16ct::mixed::decode_vec(text.strip_prefix("\\x")?).ok()?;
     let (srid, wkb) = bytes.split_first_chunk()?;
@@ -143,13 +146,15 @@ fn spatial(text: &str, is_point: bool) -> Option<Datum<'static>> {
     Some(Datum::Struct(fields))
 }
 
+/// Parses hexadecimal extended WKB, as PostGIS prints it.
 fn geometry(text: &str) -> Option<Datum<'static>> {
     let wkb = base16ct::mixed::decode_vec(text).ok()?;
-    let read = if *wkb.first()? == 0 { u32::from_be_bytes } else { u32::from_le_bytes };
-    let word = |at: usize| Some(read(wkb.get(at..at + 4)?.try_into().ok()?));
-    let srid = match word(1)? & HAS_SRID {
+    // Byte 0 is the byte order. The type field starts at byte 1, and the optional SRID at byte 5.
+    let from_bytes = if *wkb.first()? == 0 { u32::from_be_bytes } else { u32::from_le_bytes };
+    let u32_at = |at: usize| Some(from_bytes(wkb.get(at..at + 4)?.try_into().ok()?));
+    let srid = match u32_at(1)? & HAS_SRID {
         0 => Datum::Null,
-        _ => Datum::Integer(word(5)?.cast_signed().into()),
+        _ => Datum::Integer(u32_at(5)?.cast_signed().into()),
     };
     Some(Datum::Struct(vec![("wkb", Datum::Bytes(wkb.into())), ("srid", srid)]))
 }

@@ -24,6 +24,7 @@ pub fn json_type(kind: &LogicalType, modes: Option<&ValueModes>) -> &'static str
 /// Returns the non-optional Kafka Connect schema for a column of type `kind`.
 pub(super) fn type_schema(kind: &LogicalType, modes: Option<&ValueModes>) -> Schema {
     use LogicalType as T;
+    // Plain types return here. Any other type is a string, unless Debezium's value formats cover it.
     let modes = match (kind, modes) {
         (T::Boolean, _) => return Type::Boolean.into(),
         (T::Int8, _) => return Type::Int8.into(),
@@ -74,6 +75,7 @@ pub(super) fn type_schema(kind: &LogicalType, modes: Option<&ValueModes>) -> Sch
     }
 }
 
+/// Returns the schema of an hstore, a geometry or a vector. Any other type is a string.
 fn composite(kind: &LogicalType) -> Schema {
     use LogicalType as T;
     let map = |key: Type, value: Schema| Schema::new(Type::Map(Some(key.into()), Some(value)));
@@ -110,6 +112,7 @@ fn named(schema: impl Into<Schema>, name: &str, version: Option<i32>) -> Schema 
     schema.into().named(Some(name.into())).versioned(version)
 }
 
+/// Gives a schema the name `io.debezium.<name>` and version 1.
 fn debezium(schema: impl Into<Schema>, name: &str) -> Schema {
     named(schema, &format!("io.debezium.{name}"), Some(1))
 }
@@ -134,6 +137,7 @@ fn decimal(kind: &LogicalType, mode: DecimalMode) -> Schema {
     }
 }
 
+/// Returns the schema of a date, time or timestamp in `unit`. `connect` is Kafka Connect's own type for it.
 fn time(connect: Logical, noun: &str, unit: TimeUnit) -> Schema {
     let (kind, prefix) = match unit {
         TimeUnit::Connect => return connect.schema(),
@@ -178,15 +182,15 @@ impl Format {
             let schema = with_declared_type(schema, column);
             match &column.mask {
                 None => (name, schema),
-                Some(Mask::Truncate(most)) => {
-                    (name, schema.parameter("truncateLength", most.to_string()))
+                Some(Mask::Truncate(limit)) => {
+                    (name, schema.parameter("truncateLength", limit.to_string()))
                 }
                 Some(_) => (name, schema.parameter("masked", "true")),
             }
         };
 
-        let names = self.modes.unwrap_or_default().schema_names;
-        let name = |suffix: &str| names.adjust(&format!("{}.{suffix}", table.topic), true);
+        let name_mode = self.modes.unwrap_or_default().schema_names;
+        let name = |suffix: &str| name_mode.adjust(&format!("{}.{suffix}", table.topic), true);
         let key = match table.key {
             Key::RowId => Schema::of_fields([("ROWID", Type::String.into())]),
             _ => Schema::of_fields(table.key_columns().map(field)),
@@ -210,7 +214,8 @@ impl Format {
             ("op", Type::String.into()),
             ("ts_ms", optional(Type::Int64)),
         ];
-        let more: &[_] = match self.modes {
+        // Debezium's envelope ends with precise times. Highwater's has the fields of DDL, snapshot marks and gaps.
+        let extra_fields: &[_] = match self.modes {
             Some(_) => &[("ts_us", Type::Int64), ("ts_ns", Type::Int64)],
             None => &[
                 ("ddl", Type::String),
@@ -220,7 +225,7 @@ impl Format {
                 ("what", Type::String),
             ],
         };
-        fields.extend(more.iter().map(|(name, kind)| (*name, optional(kind.clone()))));
+        fields.extend(extra_fields.iter().map(|(name, kind)| (*name, optional(kind.clone()))));
 
         let envelope = named(Schema::of_fields(fields), &name("Envelope"), Some(2));
         ConnectSchemas { key: named(key, &name("Key"), None), row, source, transaction, envelope }
@@ -229,14 +234,14 @@ impl Format {
     /// Returns three schemas for a PostgreSQL logical decoding message: the record key, the nested
     /// `message` struct and the record value.
     pub(super) fn message_schemas(&self, table: &TableSchema) -> [Schema; 3] {
-        let own = |fields: &[(&str, Schema)], noun: &str| {
+        let connector_struct = |fields: &[(&str, Schema)], noun: &str| {
             let name = format!("connector.{}.{noun}", self.connector);
             debezium(Schema::of_fields(fields.iter().cloned()), &name)
         };
         let prefix = ("prefix", optional(Type::String));
         let schemas = self.schemas(table);
         let content = type_schema(&LogicalType::Binary, self.modes.as_ref()).optional(true);
-        let block = own(&[prefix.clone(), ("content", content)], "Message");
+        let block = connector_struct(&[prefix.clone(), ("content", content)], "Message");
         let value = [
             ("op", Type::String.into()),
             ("ts_ms", optional(Type::Int64)),
@@ -244,12 +249,12 @@ impl Format {
             ("transaction", schemas.transaction.clone()),
             ("message", block.clone()),
         ];
-        [own(&[prefix], "MessageKey"), block, own(&value, "MessageValue")]
+        [connector_struct(&[prefix], "MessageKey"), block, connector_struct(&value, "MessageValue")]
     }
 
     /// Returns the schemas of the key and the value of a record in the schema change topic.
     pub(super) fn schema_change_schemas(&self, table: &TableSchema) -> [Schema; 2] {
-        let own = |fields: Vec<(&str, Schema)>, noun: &str| {
+        let connector_struct = |fields: Vec<(&str, Schema)>, noun: &str| {
             debezium(Schema::of_fields(fields), &format!("connector.{}.{noun}", self.connector))
         };
         let change =
@@ -263,8 +268,8 @@ impl Format {
             ("tableChanges", Type::Array(Some(debezium(change, "connector.schema.Change"))).into()),
         ];
         [
-            own(vec![("databaseName", Type::String.into())], "SchemaChangeKey"),
-            own(value, "SchemaChangeValue"),
+            connector_struct(vec![("databaseName", Type::String.into())], "SchemaChangeKey"),
+            connector_struct(value, "SchemaChangeValue"),
         ]
     }
 
@@ -300,12 +305,12 @@ impl Format {
         } else {
             vec![("schema", Type::String.into()), ("table", Type::String.into())]
         };
-        let own = self.source_fields.iter().map(|(name, kind)| {
+        let database_fields = self.source_fields.iter().map(|(name, kind)| {
             let is_required = is_binlog && ["server_id", "file", "pos", "row"].contains(name);
             (*name, Schema::new(kind.clone()).optional(!is_required))
         });
 
         let name = format!("connector.{}.Source", self.connector);
-        debezium(Schema::of_fields(common.into_iter().chain(names).chain(own)), &name)
+        debezium(Schema::of_fields(common.into_iter().chain(names).chain(database_fields)), &name)
     }
 }

@@ -73,28 +73,29 @@ impl Mask {
     /// Masks one text, for a source whose masks differ from row to row.
     #[doc(hidden)]
     pub fn of_text(&self, text: &str) -> Option<String> {
-        match masked(self, Datum::Text(text.into())) {
+        match apply_mask(self, Datum::Text(text.into())) {
             Datum::Text(text) => Some(text.into_owned()),
             _ => None,
         }
     }
 }
 
-fn masked<'a>(mask: &'a Mask, datum: Datum<'a>) -> Datum<'a> {
+fn apply_mask<'a>(mask: &'a Mask, datum: Datum<'a>) -> Datum<'a> {
     match (mask, datum) {
         (Mask::Constant(text), _) => Datum::Text(text.into()),
         (Mask::Hash(hash), Datum::Text(text)) => Datum::Text(hash.of(&text).into()),
         (Mask::Hash(_), _) => Datum::Null,
-        (Mask::Truncate(most), Datum::Text(text)) => {
+        (Mask::Truncate(limit), Datum::Text(text)) => {
+            // The limit counts UTF-16 code units, as the length of a Java string does.
             let mut units = 0;
             let fits = |letter: &char| {
                 units += letter.len_utf16();
-                units <= *most
+                units <= *limit
             };
             Datum::Text(text.chars().take_while(fits).collect())
         }
-        (Mask::Truncate(most), Datum::Bytes(bytes)) => {
-            Datum::Bytes(bytes.iter().take(*most).copied().collect())
+        (Mask::Truncate(limit), Datum::Bytes(bytes)) => {
+            Datum::Bytes(bytes.iter().take(*limit).copied().collect())
         }
         (Mask::Truncate(_) | Mask::Applied, datum) => datum,
     }
@@ -114,17 +115,17 @@ impl Format {
         states: &mut ColumnStates,
     ) -> Result<Option<Datum<'a>>, ValueError> {
         let is_required = has_schema && !column.is_optional;
-        let list = match cell {
+        let missing_columns = match cell {
             Cell::Absent if !is_required => return Ok(None),
             Cell::Absent | Cell::Unavailable => &mut states.unavailable,
             Cell::Unchanged => &mut states.unchanged,
             _ => {
                 let datum = self.value(column, cell)?;
                 let Some(mask) = &column.mask else { return Ok(datum) };
-                return Ok(datum.map(|datum| masked(mask, datum)));
+                return Ok(datum.map(|datum| apply_mask(mask, datum)));
             }
         };
-        list.push(column.name.clone());
+        missing_columns.push(column.name.clone());
 
         if let Some(placeholder) = self.placeholder.as_deref()
             && cell != Cell::Absent
@@ -152,7 +153,7 @@ impl Format {
                 let error = || ValueError::Unrepresentable(column.name.clone(), shown());
                 let datum = match &column.conversion {
                     None => debezium(&column.logical_type, modes, text),
-                    Some(conversion) => converted(conversion, text),
+                    Some(conversion) => apply_converter(conversion, text),
                 };
                 datum.ok_or_else(error)?
             }
@@ -179,7 +180,7 @@ impl Format {
         match self.placeholder(kind, text) {
             Some(datum) => datum,
             None if column.is_optional => Datum::Null,
-            None => zero(&type_schema(kind, self.modes.as_ref())),
+            None => zero_value(&type_schema(kind, self.modes.as_ref())),
         }
     }
 
@@ -214,14 +215,15 @@ impl Format {
     }
 }
 
-fn zero(schema: &Schema) -> Datum<'static> {
-    // The names of Debezium's own structs.
+/// Returns the zero value of a schema's type, or null if the schema is optional.
+fn zero_value(schema: &Schema) -> Datum<'static> {
+    // The field names of Debezium's geometry and vector structs.
     const FIELDS: [&str; 6] = ["x", "y", "wkb", "srid", "dimensions", "vector"];
     match schema.kind() {
         _ if schema.is_optional() => Datum::Null,
         Type::Struct(fields) if fields.get("scale").is_some() => Datum::VariableDecimal(0, vec![0]),
         Type::Struct(fields) => {
-            let field = |name| Some((name, zero(&fields.get(name)?.schema)));
+            let field = |name| Some((name, zero_value(&fields.get(name)?.schema)));
             Datum::Struct(FIELDS.into_iter().filter_map(field).collect())
         }
         Type::Array(_) => Datum::Array(Vec::new()),
@@ -306,7 +308,7 @@ pub(super) fn debezium<'a>(
 
 /// Applies one of Debezium's built-in converters to the database's text. Returns `None` if the
 /// result cannot be represented.
-fn converted<'a>(conversion: &Conversion, text: &'a str) -> Option<Datum<'a>> {
+fn apply_converter<'a>(conversion: &Conversion, text: &'a str) -> Option<Datum<'a>> {
     let integer = || text.parse::<i128>().ok();
     let single = || text.parse::<f32>().ok().filter(|number| number.is_finite());
     Some(match conversion {
@@ -324,7 +326,7 @@ fn converted<'a>(conversion: &Conversion, text: &'a str) -> Option<Datum<'a>> {
 /// are returned as text.
 fn time<'a>(kind: &LogicalType, unit: TimeUnit, text: &'a str) -> Option<Datum<'a>> {
     use LogicalType as T;
-    let counted = |micros: i128| {
+    let to_unit = |micros: i128| {
         let count = match unit {
             TimeUnit::Millis | TimeUnit::Connect => micros.div_euclid(1_000),
             TimeUnit::Micros | TimeUnit::Iso => micros,
@@ -332,27 +334,29 @@ fn time<'a>(kind: &LogicalType, unit: TimeUnit, text: &'a str) -> Option<Datum<'
         };
         i64::try_from(count).ok().map(|_| Datum::Integer(count))
     };
+
+    // The flag is true for ISO output. Arms with a numeric result return early; the others yield the ISO text.
     let iso = match (kind, unit == TimeUnit::Iso) {
         // Debezium streams PostgreSQL's two extreme day numbers, shifted to 1970 and wrapped to 32 bits.
         (T::Date, false) if text == "infinity" => return Some(Datum::Integer(-2_147_472_692)),
         (T::Date, false) if text == "-infinity" => return Some(Datum::Integer(-2_147_472_691)),
         (T::Date, true) if text.ends_with("infinity") => return Some(Datum::Text(text.into())),
         (T::Date, false) => return temporal::date(text).map(Datum::Integer),
-        (T::Time { .. }, false) => return counted(temporal::time(text)?),
+        (T::Time { .. }, false) => return to_unit(temporal::time(text)?),
         (T::SignedTime { .. }, is_iso) => {
             let unsigned = text.strip_prefix('-');
             let micros = temporal::time(unsigned.unwrap_or(text))?;
             let micros = if unsigned.is_some() { -micros } else { micros };
-            // The other units are times of day.
+            // ISO text and Connect's type can represent only a time of day.
             if (is_iso || unit == TimeUnit::Connect) && !(0..temporal::DAY).contains(&micros) {
                 return None;
             }
             if !is_iso {
-                return counted(micros);
+                return to_unit(micros);
             }
             temporal::iso_time(micros, None) + "Z"
         }
-        (T::Timestamp { .. }, false) => return counted(temporal::timestamp(text)?),
+        (T::Timestamp { .. }, false) => return to_unit(temporal::timestamp(text)?),
         (T::Date, _) => temporal::iso_date(temporal::date(text)?) + "Z",
         (T::Time { .. }, _) => temporal::iso_time(temporal::time(text)?, None) + "Z",
         (T::Timestamp { .. }, _) => temporal::iso_timestamp(temporal::timestamp(text)?, None),

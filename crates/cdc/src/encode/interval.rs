@@ -25,7 +25,7 @@ impl Interval {
         let mut words = text.split(' ');
         while let Some(word) = words.next() {
             if word.contains(':') {
-                interval.micros = clock(word)?;
+                interval.micros = parse_clock_time(word)?;
                 continue;
             }
 
@@ -49,24 +49,25 @@ impl Interval {
     pub(super) fn iso(self) -> String {
         let Self { years, months, days, micros } = self;
         let sign = if micros < 0 { "-" } else { "" };
-        let size = micros.abs();
+        let magnitude = micros.abs();
         let signed = |part: i128| if part == 0 { "0".to_owned() } else { format!("{sign}{part}") };
 
-        let whole = size / 1_000_000 % 60;
-        let fraction = size % 1_000_000;
+        let whole = magnitude / 1_000_000 % 60;
+        let fraction = magnitude % 1_000_000;
         let seconds = if fraction == 0 {
             signed(whole)
         } else {
             format!("{sign}{whole}.{}", format!("{fraction:06}").trim_end_matches('0'))
         };
 
-        let hours = signed(size / 3_600_000_000);
-        let minutes = signed(size / 60_000_000 % 60);
+        let hours = signed(magnitude / 3_600_000_000);
+        let minutes = signed(magnitude / 60_000_000 % 60);
         format!("P{years}Y{months}M{days}DT{hours}H{minutes}M{seconds}S")
     }
 }
 
-fn clock(text: &str) -> Option<i128> {
+/// Parses a signed time such as `-04:05:06.789` into microseconds.
+fn parse_clock_time(text: &str) -> Option<i128> {
     let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
     let mut fields = text.trim_start_matches('+').splitn(3, ':');
     let mut next = || fields.next()?.parse::<i128>().ok();

@@ -66,12 +66,14 @@ impl JsonEncoder {
 
     /// Strips the `{"schema":…,"payload":…}` wrapper from an encoded record key, if it has one.
     pub(crate) fn payload(&self, table: &TableSchema, key: &Bytes) -> Bytes {
+        // `prefixes` has the start of the key's wrapper at index 0, and of the value's at index 1.
         match self.format.layout(table).prefixes[0].len() {
             0 => key.clone(),
             prefix => key.slice(prefix..key.len() - 1),
         }
     }
 
+    /// Opens the envelope, and writes its `before` and `after` members.
     fn images<R: Row>(
         &mut self,
         table: &TableSchema,
@@ -105,7 +107,7 @@ impl JsonEncoder {
         }
 
         json.raw("{");
-        let first = json.len();
+        let members_start = json.len();
         for (index, (column, member)) in table.columns.iter().zip(&layout.members).enumerate() {
             if column.is_excluded {
                 continue;
@@ -116,14 +118,15 @@ impl JsonEncoder {
                 && let Some(written) = before.get(index).filter(|written| !written.is_empty())
                 && row.repeats_before(index)
             {
-                comma(json, first);
+                write_comma(json, members_start);
                 json.again(written.clone());
                 continue;
             }
 
-            let start = json.len() + usize::from(json.len() > first);
+            // The member starts after the comma, if it needs one.
+            let start = json.len() + usize::from(json.len() > members_start);
             let mut add = |datum: &Datum<'_>| {
-                comma(json, first);
+                write_comma(json, members_start);
                 json.raw(member);
                 write(json, datum);
             };
@@ -146,11 +149,13 @@ impl JsonEncoder {
         Ok(())
     }
 
+    /// Writes the envelope's `source` and `transaction` members.
     fn source<R, S: SourceFields>(&mut self, change: &Change<'_, R, S>) {
         let json = &mut self.json;
         let origin = &change.origin;
         let [before_sequence, after_sequence] = &self.format.layout(change.table).source;
         json.raw(&self.source_head);
+        // Format the times again only when the commit time changes.
         if self.time_us.replace(origin.time_us) != Some(origin.time_us) {
             self.times.discard();
             times(&mut self.times, origin.time_us, true);
@@ -162,6 +167,7 @@ impl JsonEncoder {
         json.raw(before_sequence);
         match origin.sequence {
             Some((first, second)) => {
+                // As in Debezium, the sequence is a JSON array within a JSON string.
                 json.raw(r#""[\""#);
                 json.int(first.into());
                 json.raw(r#"\",\""#);
@@ -184,6 +190,7 @@ impl JsonEncoder {
         json.raw("}");
     }
 
+    /// Closes the object, and the schema wrapper if `prefix` has opened one. Returns the bytes.
     fn finish(&mut self, prefix: &str) -> Bytes {
         self.json.raw(if prefix.is_empty() { "}" } else { "}}" });
         self.json.finish()
@@ -327,11 +334,11 @@ impl FieldWriter for Json {
     }
 }
 
-/// Writes the comma before a member of a JSON object, unless it is the first member. `first` is the
+/// Writes the comma before a member of a JSON object, unless it is the first member. `members_start` is the
 /// byte offset at which the first member starts.
 #[inline(always)]
-fn comma(json: &mut Json, first: usize) {
-    if json.len() > first {
+fn write_comma(json: &mut Json, members_start: usize) {
+    if json.len() > members_start {
         json.raw(",");
     }
 }
@@ -354,6 +361,7 @@ fn times(json: &mut Json, time_us: i64, is_precise: bool) {
         json.raw(digits);
         json.raw(r#","ts_ns":"#);
         json.raw(digits);
+        // Appended zeros convert to nanoseconds, but `0000` is not valid JSON.
         json.raw(if time_us == 0 { "" } else { "000" });
     }
 }
@@ -375,13 +383,18 @@ pub(super) fn write(json: &mut Json, datum: &Datum<'_>) {
 
 #[inline(never)]
 fn write_composite(json: &mut Json, datum: &Datum<'_>) {
-    fn list<T>(json: &mut Json, ends: [&str; 2], items: &[T], each: impl Fn(&mut Json, &T)) {
-        json.raw(ends[0]);
+    fn list<T>(
+        json: &mut Json,
+        brackets: [&str; 2],
+        items: &[T],
+        write_item: impl Fn(&mut Json, &T),
+    ) {
+        json.raw(brackets[0]);
         for (index, item) in items.iter().enumerate() {
             json.raw(if index == 0 { "" } else { "," });
-            each(json, item);
+            write_item(json, item);
         }
-        json.raw(ends[1]);
+        json.raw(brackets[1]);
     }
 
     match datum {

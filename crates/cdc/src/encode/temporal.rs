@@ -73,6 +73,7 @@ pub(crate) fn zoned_time(text: &str) -> Option<(i128, i128)> {
     let (sign, zone) = zone.split_at(1);
     let mut fields = zone.split(':').map(str::parse::<i128>);
     let mut next = || fields.next().map_or(Some(0), Result::ok);
+    // Hours, minutes and seconds. A missing part is 0.
     let offset = (next()? * 60 + next()?) * 60 + next()?;
     let sign = if sign == "-" { -1 } else { 1 };
     Some((time(clock)?, sign * offset * 1_000_000))
@@ -112,6 +113,8 @@ pub(super) fn iso_timestamp(micros: i128, digits: Option<usize>) -> String {
 /// Returns the days since 1970 in the proleptic Gregorian calendar (Hinnant, "chrono-compatible
 /// low-level date algorithms").
 fn days(year: i128, month: i128, day: i128) -> i128 {
+    // The year starts in March, so that a leap day is its last. An era is 400 years, or 146,097 days.
+    // 719,468 is the number of days from 0000-03-01 to 1970-01-01.
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);
     let year_of_era = year.rem_euclid(400);
@@ -127,10 +130,10 @@ fn civil(days: i128) -> (i128, i128, i128) {
     let year_of_era =
         (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
+    let month_from_march = (5 * day_of_year + 2) / 153;
+    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
     let year = year_of_era + era * 400 + i128::from(month <= 2);
-    (year, month, day_of_year - (153 * shifted + 2) / 5 + 1)
+    (year, month, day_of_year - (153 * month_from_march + 2) / 5 + 1)
 }
 
 #[cfg(test)]

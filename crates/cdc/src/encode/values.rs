@@ -32,6 +32,7 @@ impl ValuesEncoder {
         let mut image = StructBuilder::new(&self.format.schemas(table).row);
         for (place, (index, column)) in table.captured().enumerate() {
             let cell = row.cell(index, &mut self.scratch)?;
+            // A struct always has a schema, so `has_schema` is true.
             let datum = self.format.datum(column, cell, true, states)?;
             image.datum_at(place, &column.name, datum.unwrap_or(Datum::Null));
         }
@@ -214,6 +215,7 @@ impl StructBuilder {
 
     fn datum(&mut self, name: &str, datum: Datum<'_>) {
         let place = self.0.as_ref().ok().and_then(|row| row.schema().fields()?.place(name));
+        // An unknown name gets an index that no field has, which `datum_at` records as an error.
         self.datum_at(place.unwrap_or(usize::MAX), name, datum);
     }
 
@@ -227,6 +229,7 @@ impl StructBuilder {
         }
     }
 
+    /// Sets `ts_ms`, and also `ts_us` and `ts_ns` if `is_precise` is true.
     fn times(&mut self, time_us: i64, is_precise: bool) {
         self.datum("ts_ms", Datum::Integer(time_us.div_euclid(1_000).into()));
         if is_precise {

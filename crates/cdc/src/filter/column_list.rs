@@ -36,6 +36,7 @@ impl ColumnList {
         }
 
         let list = Self { table: table.to_owned(), columns };
+        // Reject a pattern in which the names are regular expressions, and not escaped literals.
         (list.alternatives() == names).then_some(list)
     }
 

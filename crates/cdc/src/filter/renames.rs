@@ -27,8 +27,9 @@ impl TableRenames {
     pub fn described(history: &SchemaHistory) -> Self {
         let mut versions: Vec<&TableDescription> = Vec::new();
         for newest in history.newest_by_id() {
-            versions
-                .extend(history.identified(newest.identity.id.as_deref()).iter().map(|it| &**it));
+            versions.extend(
+                history.versions_with_id(newest.identity.id.as_deref()).iter().map(|it| &**it),
+            );
         }
         versions.retain(|table| !table.identity.is_dropped);
         versions.sort_by_key(|&it| (&it.from_position, it.from_index, it.identity.revision));
@@ -45,28 +46,32 @@ impl TableRenames {
             }
         }
 
+        // Map each name to the newest name of the table that had it last.
         let mut successors = BTreeMap::new();
         for (name, id) in parent_ids {
             if let Some(new) = parent_names.get(id) {
-                successors.insert(plain(name), plain(new));
+                successors.insert(unquoted_name(name), unquoted_name(new));
             }
         }
         for name in history.tables() {
             let holder =
                 history.newest(name).and_then(|it| history.by_id(it.identity.id.as_ref()?));
             if let Some(holder) = holder {
-                // A table that was replaced by a partitioned one has given its name to that.
-                successors.entry(plain(name)).or_insert_with(|| plain(&holder.table));
+                // An entry from above wins: a partitioned table has replaced the table of that name.
+                successors
+                    .entry(unquoted_name(name))
+                    .or_insert_with(|| unquoted_name(&holder.table));
             }
         }
         successors.retain(|old, new| old != new);
 
-        // A rebuilt copy may have taken the new name, and been renamed in turn.
-        let last = |name: &String| {
+        // Follow each chain of renames to its end, because a rebuilt copy may have taken the new name and been
+        // renamed in turn. `take` ends a cycle.
+        let final_name = |name: &String| {
             let chain = std::iter::successors(successors.get(name), |it| successors.get(*it));
             Some((name.clone(), chain.take(successors.len()).last()?.clone()))
         };
-        Self(successors.keys().filter_map(last).collect())
+        Self(successors.keys().filter_map(final_name).collect())
     }
 
     /// Returns true if no table was renamed.
@@ -130,7 +135,8 @@ pub struct ListedTables {
 }
 
 impl ListedTables {
-    /// Reads a source's settings. Only the source of a pipeline has a recovery policy.
+    /// Reads a source's settings. Renames are followed only on the trail of a pipeline's source, which is
+    /// recognized by its recovery policy.
     pub fn read(config: &Config) -> Self {
         if config.given(RECOVERY_POLICY).is_none() || config.text("topic.routing") == "table" {
             return Self::default();
@@ -183,6 +189,7 @@ impl ListedTables {
     #[must_use]
     pub fn after(&self, moves: &BTreeMap<String, String>, exists: impl Fn(&str) -> bool) -> Self {
         let mut renames = self.renames();
+        // A listed name first maps to itself, so that the loop below can apply its move.
         for old in moves.keys().filter(|old| self.lists(old)) {
             renames.0.entry(old.clone()).or_insert_with(|| old.clone());
         }
@@ -219,7 +226,7 @@ impl ListedTables {
     }
 }
 
-fn plain(name: &str) -> String {
+fn unquoted_name(name: &str) -> String {
     name_parts(name).join(".")
 }
 

@@ -10,9 +10,10 @@ use highwater_connector::Dialect;
 use regex::Regex;
 
 /// The maximum number of work tables that the status message lists by name.
-const NAMED: usize = 10;
+const MAX_NAMES_IN_NOTICE: usize = 10;
 
-struct Convention {
+/// The way in which one tool names its work tables.
+struct NamingConvention {
     dialect: Dialect,
     tool: &'static str,
     /// The schema that the tool works in, if it has its own.
@@ -22,7 +23,7 @@ struct Convention {
     pattern: &'static str,
 }
 
-impl Convention {
+impl NamingConvention {
     const fn new(dialect: Dialect, tool: &'static str, pattern: &'static str) -> Self {
         Self { dialect, tool, schema: None, pattern }
     }
@@ -32,35 +33,35 @@ impl Convention {
     }
 }
 
-const CONVENTIONS: &[Convention] = {
+const CONVENTIONS: &[NamingConvention] = {
     use Dialect::{MySql, Oracle, Postgres, SqlServer};
     &[
-        Convention::new(Postgres, "pg_repack", r"(?:log|table)_\d+").within("repack"),
-        Convention::new(Postgres, "pg_reorg", r"(?:log|table)_\d+").within("reorg"),
-        Convention::new(Postgres, "pg_squeeze", r"tmp_(\d{5,10})"),
-        Convention::new(Postgres, "pg-osc", r"pgosc_(?:at|st|op_table)_.+"),
-        Convention::new(Postgres, "TimescaleDB compression", r"compress_hyper_\d+_\d+_chunk")
+        NamingConvention::new(Postgres, "pg_repack", r"(?:log|table)_\d+").within("repack"),
+        NamingConvention::new(Postgres, "pg_reorg", r"(?:log|table)_\d+").within("reorg"),
+        NamingConvention::new(Postgres, "pg_squeeze", r"tmp_(\d{5,10})"),
+        NamingConvention::new(Postgres, "pg-osc", r"pgosc_(?:at|st|op_table)_.+"),
+        NamingConvention::new(Postgres, "TimescaleDB compression", r"compress_hyper_\d+_\d+_chunk")
             .within("_timescaledb_internal"),
-        Convention::new(MySql, "Vitess", r"_vt_[a-zA-Z]{3,5}_[0-9a-f]{32}_\d{14}_?"),
-        Convention::new(MySql, "Vitess", r"_[0-9a-f_]{36}_\d{14}_vrepl"),
-        Convention::new(MySql, "gh-ost", r"_.+_(?:gho|ghc|ghk|del)"),
-        Convention::new(MySql, "pt-online-schema-change or Spirit", r"_.+_(?:new|old)"),
-        Convention::new(MySql, "Spirit", r"_.+_(?:chkpnt|old_\d{8}_\d{6})"),
-        Convention::new(MySql, "Spirit", r"_spirit_(?:sentinel|checkpoint)"),
-        Convention::new(MySql, "LHM", r"lhmn_.+|lhma_\d{4}(?:_\d{2}){5}_.+"),
-        Convention::new(MySql, "OnlineSchemaChange", r"(?:__osc_(?:new|chg|old)_|[nco]!).+"),
-        Convention::new(MySql, "oak-online-alter-table", r"__(?:oak|arc)_.+"),
-        Convention::new(MySql, "ALTER TABLE", r"#sql2?[-_].+"),
-        Convention::new(SqlServer, "SQL Server Management Studio", r"Tmp_(.+?)(?:_\d)?"),
-        Convention::new(SqlServer, "SQL Server Data Tools", r"tmp_ms_xx_.+"),
-        Convention::new(SqlServer, "SQL Compare", r"(?:tmp_rg_xx|RG_Recovery_\d+)_.+"),
-        Convention::new(Oracle, "DBMS_REDEFINITION", r"(?:MLOG|RUPD|REDEF)\$_.+"),
-        Convention::new(Oracle, "an online rebuild", r"SYS_JOURNAL_\d+|SYS_RMTAB\$\$_H\d+"),
+        NamingConvention::new(MySql, "Vitess", r"_vt_[a-zA-Z]{3,5}_[0-9a-f]{32}_\d{14}_?"),
+        NamingConvention::new(MySql, "Vitess", r"_[0-9a-f_]{36}_\d{14}_vrepl"),
+        NamingConvention::new(MySql, "gh-ost", r"_.+_(?:gho|ghc|ghk|del)"),
+        NamingConvention::new(MySql, "pt-online-schema-change or Spirit", r"_.+_(?:new|old)"),
+        NamingConvention::new(MySql, "Spirit", r"_.+_(?:chkpnt|old_\d{8}_\d{6})"),
+        NamingConvention::new(MySql, "Spirit", r"_spirit_(?:sentinel|checkpoint)"),
+        NamingConvention::new(MySql, "LHM", r"lhmn_.+|lhma_\d{4}(?:_\d{2}){5}_.+"),
+        NamingConvention::new(MySql, "OnlineSchemaChange", r"(?:__osc_(?:new|chg|old)_|[nco]!).+"),
+        NamingConvention::new(MySql, "oak-online-alter-table", r"__(?:oak|arc)_.+"),
+        NamingConvention::new(MySql, "ALTER TABLE", r"#sql2?[-_].+"),
+        NamingConvention::new(SqlServer, "SQL Server Management Studio", r"Tmp_(.+?)(?:_\d)?"),
+        NamingConvention::new(SqlServer, "SQL Server Data Tools", r"tmp_ms_xx_.+"),
+        NamingConvention::new(SqlServer, "SQL Compare", r"(?:tmp_rg_xx|RG_Recovery_\d+)_.+"),
+        NamingConvention::new(Oracle, "DBMS_REDEFINITION", r"(?:MLOG|RUPD|REDEF)\$_.+"),
+        NamingConvention::new(Oracle, "an online rebuild", r"SYS_JOURNAL_\d+|SYS_RMTAB\$\$_H\d+"),
     ]
 };
 
-static PATTERNS: LazyLock<Vec<(&Convention, Regex)>> = LazyLock::new(|| {
-    let compile = |convention: &'static Convention| {
+static PATTERNS: LazyLock<Vec<(&NamingConvention, Regex)>> = LazyLock::new(|| {
+    let compile = |convention: &'static NamingConvention| {
         Some((convention, Regex::new(&format!(r"(?s)\A(?:{})\z", convention.pattern)).ok()?))
     };
     CONVENTIONS.iter().filter_map(compile).collect()
@@ -84,7 +85,7 @@ impl<'a> WorkTable<'a> {
     /// Returns the work table if `schema.table` is named like the temporary table of a known schema
     /// change tool. The match is case-sensitive.
     pub fn recognize(dialect: Dialect, schema: &str, table: &'a str) -> Option<Self> {
-        let applies = |convention: &Convention| {
+        let applies = |convention: &NamingConvention| {
             convention.dialect == dialect && convention.schema.is_none_or(|own| own == schema)
         };
         PATTERNS.iter().filter(|(convention, _)| applies(convention)).find_map(
@@ -100,7 +101,8 @@ impl<'a> WorkTable<'a> {
 /// captured. Returns `None` if `names` is empty.
 pub fn work_table_notice(names: impl IntoIterator<Item = impl ToString>) -> Option<String> {
     let mut names = names.into_iter();
-    let named: Vec<String> = names.by_ref().take(NAMED).map(|name| name.to_string()).collect();
+    let named: Vec<String> =
+        names.by_ref().take(MAX_NAMES_IN_NOTICE).map(|name| name.to_string()).collect();
     let more = match names.count() {
         0 => String::new(),
         count => format!(" and {count} more"),

@@ -69,11 +69,11 @@ impl Route {
 
                 // In Debezium's transaction block, a key change counts as two events.
                 let mut origin = change.origin;
-                if let Some(((_, total), table)) =
+                if let Some(((_, total), table_order)) =
                     origin.block.as_mut().zip(origin.table_order.as_mut())
                 {
                     *total += 1;
-                    *table += 1;
+                    *table_order += 1;
                 }
                 let created = Change { op: Op::Create(after), origin, ..*change };
                 let mut created = message(encoder, &created)?;

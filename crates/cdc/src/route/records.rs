@@ -136,12 +136,13 @@ impl RecordFactory {
                     OtherKey::New
                 }),
                 headers,
-                ..self.empty(change, part, states, position(last == Some(part as usize)))
+                ..self.base_record(change, part, states, position(last == Some(part as usize)))
             });
         }
         Ok(())
     }
 
+    /// Like [`Self::records`], but builds Connect values for transforms and converters.
     #[inline(never)]
     fn value_records<R: Row, S: SourceFields>(
         &mut self,
@@ -150,6 +151,7 @@ impl RecordFactory {
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), R::Error> {
         let mut messages = self.route.messages(&mut self.values, change)?;
+        // The first message is a delete if the change has no new row, or has changed the key.
         if let ((Some(row), after), Some(delete)) = (change.op.images(), &mut messages[0])
             && (after.is_none() || delete.other_key.is_some())
         {
@@ -165,9 +167,9 @@ impl RecordFactory {
                 other_key.into_iter().chain(self.connect_context.iter().cloned()).collect();
 
             // These headers bypass the transforms and converters.
-            let mut own = Vec::new();
+            let mut raw_headers = Vec::new();
             if value.is_none() {
-                own.push(self.source_header(change));
+                raw_headers.push(self.source_header(change));
             }
 
             let [key, value] =
@@ -175,8 +177,8 @@ impl RecordFactory {
             out.push(SourceRecord {
                 partition: if self.route.is_per_table() { None } else { Some(0) },
                 values: Some(Box::new(RecordValues { key, value, headers })),
-                headers: with_baseline(own, change.origin.snapshot),
-                ..self.empty(change, part, states, position(last == Some(part as usize)))
+                headers: with_baseline(raw_headers, change.origin.snapshot),
+                ..self.base_record(change, part, states, position(last == Some(part as usize)))
             });
         }
         Ok(())
@@ -185,7 +187,7 @@ impl RecordFactory {
     /// Builds a record with the change's topic and position. The caller fills in the key, value and
     /// headers.
     #[inline(always)]
-    fn empty<R, S>(
+    fn base_record<R, S>(
         &self,
         Change { origin, table, .. }: &Change<'_, R, S>,
         part: u32,
@@ -234,7 +236,8 @@ impl RecordFactory {
         let (prefix, content) = message;
         let values = self.values.message(change, prefix, content)?;
         let record = self.side(&change.table.topic, values, position);
-        let hw = self.empty(change, 0, ColumnStates::default(), Arc::clone(&record.position)).hw;
+        let hw =
+            self.base_record(change, 0, ColumnStates::default(), Arc::clone(&record.position)).hw;
         Ok(SourceRecord { hw, ..record })
     }
 

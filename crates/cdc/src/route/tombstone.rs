@@ -1,5 +1,5 @@
-//! Names the table of a tombstone, which has no envelope. It may follow no delete, or compaction may
-//! remove that delete.
+//! Names the table of a tombstone, which has no envelope. The delete before it cannot name the table,
+//! because there may be none, or compaction may remove it.
 
 use std::sync::Arc;
 
@@ -47,6 +47,7 @@ impl RecordFactory {
         position: &Arc<dyn Position>,
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), R::Error> {
+        // Encode a TRUNCATE to get the topic and the headers, then turn that record into the tombstone.
         self.records(truncate, |_| Arc::clone(position), out)?;
         let Some(record) = out.last_mut() else { return Ok(()) };
         record.partition = Some(partition);

@@ -122,6 +122,7 @@ impl TopicRegistry {
         })
     }
 
+    /// Replaces or escapes the characters that Kafka rejects in a topic name.
     pub(crate) fn valid_name(&self, wanted: &str) -> Arc<str> {
         if self.escapes {
             return escaped(wanted).into();
@@ -161,6 +162,7 @@ impl TopicRegistry {
             return Ok(topic);
         }
 
+        // Tables may share a topic only if a template gave them the same name before it was made valid.
         let mut others = owners.iter().filter(|(owner, _)| owner != table);
         if let Some((other, _)) = others.find(|(_, name)| is_debezium || name != wanted) {
             return Err(error(format!("which is already the topic of {other}")));

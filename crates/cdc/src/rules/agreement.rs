@@ -1,4 +1,7 @@
-//! Decides whether a test gives the database's own answer for every value of a column.
+//! Decides whether a rule's comparison gives the same result as the database would for every value of a column.
+//!
+//! A *test* compares a column with a constant, its *operand*. The operand is a *bound* if the test depends on order,
+//! and not only on equality. `facts` is the column's entry in the source's catalog.
 
 use highwater_connector::Column;
 use serde_json::Value;
@@ -19,9 +22,13 @@ const FIRST_USER_OID: u32 = 16_384;
 pub(super) enum AgreementDoubt {
     /// The operand is not a value of the type. The field describes a valid one.
     Operand(&'static str),
+    /// Only the database knows the order of the type's values.
     Order,
+    /// Only the database knows which values of the type are equal.
     Equality,
+    /// The column's collation may find different texts equal.
     Collation,
+    /// The database may round the operand or the column's value differently.
     Rounding,
 }
 
@@ -67,6 +74,7 @@ pub(super) fn needs_catalog(column: &Column, described: &DescribedType) -> bool 
         && (ComparisonKind::of(column, described).is_textual() || is_user_defined(column))
 }
 
+/// Returns true for a PostgreSQL type that is not built in. Its `type_id` starts with the OID and a colon.
 pub(super) fn is_user_defined(column: &Column) -> bool {
     let oid = column.type_id.split_once(':').and_then(|(oid, _)| oid.parse().ok());
     oid >= Some(FIRST_USER_OID)
@@ -114,7 +122,7 @@ pub(super) fn check_listed(
 pub(super) struct OperandTest<'a> {
     pub(super) column: &'a Column,
     pub(super) described: &'a DescribedType,
-    /// `None` if the catalog was not read. Nothing is then doubted that it might confirm.
+    /// `None` if the catalog was not read. Checks that need it then pass.
     pub(super) facts: Option<&'a SourceColumn>,
     pub(super) operand: Operand<'a>,
 }
@@ -147,21 +155,22 @@ impl OperandTest<'_> {
         text(self.operand.value).unwrap_or_default()
     }
 
-    fn is_in(&self, family: DatabaseFamily) -> bool {
+    fn is_in_family(&self, family: DatabaseFamily) -> bool {
         DatabaseFamily::of(self.column, self.described) == family
     }
 
     fn is_year(&self) -> bool {
-        self.is_in(DatabaseFamily::Collated) && self.described.has_name(&["year"])
+        self.is_in_family(DatabaseFamily::Collated) && self.described.has_name(&["year"])
     }
 
     fn check_type(self) -> Result<(), AgreementDoubt> {
         let kind = ComparisonKind::of(self.column, self.described);
         let value = self.operand.value;
+        // A comparison with any value, here 0, shows whether the operand can be parsed.
         let is_comparable = || kind.order(&"0".into(), value).is_some();
         match kind {
             ComparisonKind::Boolean
-                if value.is_number() && self.is_in(DatabaseFamily::Postgres) =>
+                if value.is_number() && self.is_in_family(DatabaseFamily::Postgres) =>
             {
                 Err(BOOLEAN)
             }
@@ -175,14 +184,16 @@ impl OperandTest<'_> {
                 self.check_clock(time_of_day(self.text()).ok_or(valid)?.0)
             }
             ComparisonKind::Uuid => {
-                let is_bare = self.is_in(DatabaseFamily::Postgres) || self.text().len() <= 36;
+                // Only PostgreSQL accepts forms longer than 36 characters, such as a UUID in braces.
+                let is_bare =
+                    self.is_in_family(DatabaseFamily::Postgres) || self.text().len() <= 36;
                 require(
                     is_bare && Uuid::try_parse(self.text()).is_ok(),
                     AgreementDoubt::Operand("a UUID"),
                 )?;
                 // MariaDB and SQL Server sort by the last group first.
                 require(
-                    !(self.operand.is_bound && self.is_in(DatabaseFamily::Collated)),
+                    !(self.operand.is_bound && self.is_in_family(DatabaseFamily::Collated)),
                     AgreementDoubt::Order,
                 )
             }
@@ -196,7 +207,7 @@ impl OperandTest<'_> {
     fn check_number(self, kind: ComparisonKind) -> Result<(), AgreementDoubt> {
         let value = self.operand.value;
         if value.is_boolean() {
-            return require(self.is_in(DatabaseFamily::Collated) && !self.is_year(), NUMBER);
+            return require(self.is_in_family(DatabaseFamily::Collated) && !self.is_year(), NUMBER);
         }
 
         let is_money = self.described.has_name(&["money"]);
@@ -204,7 +215,7 @@ impl OperandTest<'_> {
         let number: f64 = digits.parse().map_err(|_| NUMBER)?;
         if !number.is_finite() {
             // MySQL reads NaN as zero.
-            return require(!self.is_in(DatabaseFamily::Collated), NUMBER);
+            return require(!self.is_in_family(DatabaseFamily::Collated), NUMBER);
         }
 
         if self.is_year() {
@@ -217,7 +228,7 @@ impl OperandTest<'_> {
             Some((_, rest)) if kind == ComparisonKind::Float => {
                 rest.split(')').next().and_then(|digits| digits.parse::<u8>().ok())
             }
-            _ => (is_money && self.is_in(DatabaseFamily::Postgres)).then_some(2),
+            _ => (is_money && self.is_in_family(DatabaseFamily::Postgres)).then_some(2),
         };
 
         let fits = |scale: u8| format!("{number:.*}", usize::from(scale)).parse() == Ok(number);
@@ -234,7 +245,7 @@ impl OperandTest<'_> {
         // The database widens the column, so 0.1 differs from the value that is shown as 0.1. Only
         // PostgreSQL instead narrows an operand in quotes.
         let single = number as f32;
-        let is_narrowed = value.is_string() && self.is_in(DatabaseFamily::Postgres);
+        let is_narrowed = value.is_string() && self.is_in_family(DatabaseFamily::Postgres);
         let is_exact = is_narrowed || f64::from(single).to_bits() == number.to_bits();
         require(is_exact && single.to_string().parse() == Ok(number), AgreementDoubt::Rounding)
     }
@@ -243,7 +254,7 @@ impl OperandTest<'_> {
         let valid =
             AgreementDoubt::Operand("a date or time such as 2026-07-13 or 2026-07-13 06:00:00");
         let text = self.text();
-        let is_collated = self.is_in(DatabaseFamily::Collated);
+        let is_collated = self.is_in_family(DatabaseFamily::Collated);
         match text {
             "infinity" | "-infinity" => return require(!is_collated, valid),
             "0000-00-00" | "0000-00-00 00:00:00" => return require(is_collated, valid),
@@ -252,8 +263,8 @@ impl OperandTest<'_> {
 
         let nanos = instant(text).ok_or(valid)?;
         // PostgreSQL drops the time from an operand in quotes, but not from a timestamp.
-        let is_date =
-            self.is_in(DatabaseFamily::Postgres) && self.described.logical == LogicalType::Date;
+        let is_date = self.is_in_family(DatabaseFamily::Postgres)
+            && self.described.logical == LogicalType::Date;
         require(
             !is_date || nanos % NANOS_PER_DAY == 0,
             AgreementDoubt::Operand("a date without a time"),
@@ -283,7 +294,7 @@ impl OperandTest<'_> {
     fn check_text(self, kind: ComparisonKind) -> Result<(), AgreementDoubt> {
         require(self.operand.value.is_string(), STRING)?;
         let is_caseless = kind == ComparisonKind::CaselessText;
-        let is_collated = self.is_in(DatabaseFamily::Collated);
+        let is_collated = self.is_in_family(DatabaseFamily::Collated);
         if self.operand.is_bound {
             let has_own_order = self.facts.is_some_and(|facts| facts.has_own_order);
             return require(!(is_collated || is_caseless || has_own_order), AgreementDoubt::Order);
@@ -295,8 +306,11 @@ impl OperandTest<'_> {
         require(!(is_collated || has_own_equality), AgreementDoubt::Collation)
     }
 
+    /// Checks a type whose comparison Highwater does not know. Only equality with a declared label is certain.
     fn check_opaque(self) -> Result<(), AgreementDoubt> {
         let Operand { value, is_bound } = self.operand;
+        // Without the catalog, a user-defined type may be an enumeration or a domain, so only a bound that is not a
+        // number is doubted.
         let is_unknown =
             matches!(self.described.logical, LogicalType::Other | LogicalType::Enum(_));
         if self.facts.is_none() && is_unknown && is_user_defined(self.column) {
@@ -306,6 +320,7 @@ impl OperandTest<'_> {
         require(!is_bound, AgreementDoubt::Order)?;
 
         let declared = &self.described.base;
+        // MySQL has the labels in the type's text, as in `enum('a','b')`.
         let is_declared = |label: &str| {
             let literal = label.replace('\\', r"\\").replace('\'', "''");
             ['(', ','].iter().any(|before| declared.contains(&format!("{before}'{literal}'")))

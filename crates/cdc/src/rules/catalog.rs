@@ -44,7 +44,7 @@ pub struct SourceColumn {
     pub base_type: Option<String>,
     /// The labels of a PostgreSQL enumeration.
     pub labels: Vec<String>,
-    /// Whether a PostgreSQL collation sorts otherwise than by code point.
+    /// Whether a PostgreSQL collation sorts in an order other than that of code points.
     pub has_own_order: bool,
     /// Whether a PostgreSQL collation finds different texts equal.
     pub has_own_equality: bool,

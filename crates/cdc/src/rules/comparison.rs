@@ -11,7 +11,7 @@ use super::times::{instant, time_of_day};
 use crate::schema::LogicalType;
 use crate::schema::described_types::DescribedType;
 
-/// The types of text that their databases do not compare.
+/// The text types that their databases cannot compare.
 const LARGE_TEXTS: [&str; 4] = ["clob", "nclob", "long", "ntext"];
 
 /// A group of databases that compare values alike.
@@ -109,19 +109,19 @@ impl ComparisonKind {
         let right = text(operand)?;
         // MySQL's TRUE is the number 1.
         let number = operand.as_bool().map_or(right, |flag| if flag { "1" } else { "0" });
-        let numbers = |left: &str| {
+        let compare_numbers = |left: &str| {
             Some(NormalizedDecimal::parse(left)?.compare(&NormalizedDecimal::parse(number)?))
         };
         match self {
-            Self::Float => Some(floats(left.parse().ok()?, number.parse().ok()?)),
-            _ if value.is_number() => numbers(left),
-            Self::Exact => numbers(left),
+            Self::Float => Some(compare_floats(left.parse().ok()?, number.parse().ok()?)),
+            _ if value.is_number() => compare_numbers(left),
+            Self::Exact => compare_numbers(left),
             Self::Bits if operand.is_string() => None,
-            Self::Bits => numbers(&u64::from_str_radix(left, 2).ok()?.to_string()),
+            Self::Bits => compare_numbers(&u64::from_str_radix(left, 2).ok()?.to_string()),
             Self::Timestamp => Some(instant(left)?.cmp(&instant(right)?)),
             Self::Time => Some(time_of_day(left)?.cmp(&time_of_day(right)?)),
-            Self::Boolean => Some(truth(left)?.cmp(&truth(right)?)),
-            _ if operand.is_number() => numbers(left),
+            Self::Boolean => Some(parse_boolean(left)?.cmp(&parse_boolean(right)?)),
+            _ if operand.is_number() => compare_numbers(left),
             Self::Uuid => match (Uuid::try_parse(left), Uuid::try_parse(right)) {
                 (Ok(left), Ok(right)) => Some(left.cmp(&right)),
                 _ => Some(left.cmp(right)),
@@ -145,11 +145,11 @@ impl ComparisonKind {
 }
 
 /// Orders two numbers as PostgreSQL does, where NaN equals itself and exceeds all others.
-fn floats(left: f64, right: f64) -> Ordering {
+fn compare_floats(left: f64, right: f64) -> Ordering {
     left.partial_cmp(&right).unwrap_or_else(|| left.is_nan().cmp(&right.is_nan()))
 }
 
-fn truth(text: &str) -> Option<bool> {
+fn parse_boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
         "false" | "f" | "no" | "n" | "off" | "0" => Some(false),
@@ -200,6 +200,7 @@ impl NormalizedDecimal {
     }
 
     fn compare(&self, other: &Self) -> Ordering {
+        // With equal exponents, the digits compare correctly as text, because they all follow the point.
         let magnitude = (self.exponent, &self.digits).cmp(&(other.exponent, &other.digits));
         self.sign.cmp(&other.sign).then(match self.sign {
             0 => Ordering::Equal,

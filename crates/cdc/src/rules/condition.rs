@@ -76,26 +76,28 @@ impl FilterOperator {
     }
 
     fn test(self, kind: ComparisonKind, value: &Value, operand: &Value) -> FilterMatch {
-        let known = |holds: Option<bool>| holds.map_or(FilterMatch::Perhaps, FilterMatch::from);
-        let ordered = |holds: fn(Ordering) -> bool| known(kind.order(value, operand).map(holds));
+        let to_match = |holds: Option<bool>| holds.map_or(FilterMatch::Perhaps, FilterMatch::from);
+        let test_order =
+            |holds: fn(Ordering) -> bool| to_match(kind.order(value, operand).map(holds));
         let equalities = members(operand).iter().map(|member| kind.equal(value, member));
         match self {
             Self::IsNull => (*operand == value.is_null()).into(),
             // As in SQL, NULL satisfies no comparison.
             _ if value.is_null() => FilterMatch::No,
-            Self::Eq | Self::In => equalities.map(known).max().unwrap_or(FilterMatch::No),
+            Self::Eq | Self::In => equalities.map(to_match).max().unwrap_or(FilterMatch::No),
             Self::Ne | Self::NotIn => {
                 let differences = equalities.map(|is_equal| is_equal.map(std::ops::Not::not));
-                differences.map(known).min().unwrap_or(FilterMatch::Yes)
+                differences.map(to_match).min().unwrap_or(FilterMatch::Yes)
             }
-            Self::Lt => ordered(Ordering::is_lt),
-            Self::Lte => ordered(Ordering::is_le),
-            Self::Gt => ordered(Ordering::is_gt),
-            Self::Gte => ordered(Ordering::is_ge),
+            Self::Lt => test_order(Ordering::is_lt),
+            Self::Lte => test_order(Ordering::is_le),
+            Self::Gt => test_order(Ordering::is_gt),
+            Self::Gte => test_order(Ordering::is_ge),
         }
     }
 }
 
+/// Returns the items of a list operand, or a single operand as a list of one.
 fn members(operand: &Value) -> &[Value] {
     operand.as_array().map_or(std::slice::from_ref(operand), Vec::as_slice)
 }
@@ -143,6 +145,7 @@ impl ColumnCondition {
         Self(tests)
     }
 
+    /// Tests a value given as JSON text. A missing value is an uncertain match.
     fn test(&self, kind: ComparisonKind, json: Option<&str>) -> FilterMatch {
         let Some(value) = json.and_then(|json| serde_json::from_str(json).ok()) else {
             return FilterMatch::Perhaps;
@@ -200,6 +203,7 @@ impl<'a> RowValues<'a> {
         self.change.states.unchanged.iter().any(|name| name == column)
     }
 
+    /// Returns the JSON text of a column's old value, or `None` if the record does not prove it.
     pub(super) fn old_value(&self, column: &str) -> Option<&'a str> {
         let new = self.after.as_ref().and_then(|after| after.value(column));
         let Some(before) = &self.before else {
@@ -209,6 +213,7 @@ impl<'a> RowValues<'a> {
         };
 
         let old = before.value(column)?;
+        // An unchanged column has its real value in the old row, unless both rows have the same placeholder.
         let is_placeholder =
             self.change.lacks(column) && (!self.is_unchanged(column) || new == Some(old));
         if is_placeholder { None } else { Some(old) }
@@ -224,7 +229,8 @@ impl<'a> RowValues<'a> {
         self.after.as_ref()?.value(column)
     }
 
-    /// Tests the row. An update that moves it into or out of the conditions is an uncertain match.
+    /// Tests the row. An update that moves it into or out of the conditions is an uncertain match. With
+    /// `assumes_null`, a column that the table gets only later counts as NULL.
     pub(super) fn satisfies(&self, conditions: &Conditions, assumes_null: bool) -> FilterMatch {
         let test = |value: fn(&Self, &str) -> Option<&'a str>| {
             let results = conditions.iter().map(|(column, condition)| {

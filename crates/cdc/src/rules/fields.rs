@@ -61,6 +61,7 @@ impl Problem {
 pub struct Fields<'a> {
     path: String,
     values: Option<&'a Map<String, Value>>,
+    /// The attributes that the parser has asked for. [`Self::finish`] reports any other as unknown.
     known: Vec<&'static str>,
     problems: Vec<Problem>,
 }
@@ -149,9 +150,9 @@ impl<'a> Fields<'a> {
 
     /// Parses `value` as a nested object and collects its problems.
     pub fn object<T>(&mut self, name: &str, value: &Value, parse: fn(&mut Fields<'_>) -> T) -> T {
-        let mut own = Fields::of(&self.path_of(name), value);
-        let parsed = parse(&mut own);
-        self.problems.extend(own.finish());
+        let mut nested = Fields::of(&self.path_of(name), value);
+        let parsed = parse(&mut nested);
+        self.problems.extend(nested.finish());
         parsed
     }
 

@@ -103,15 +103,17 @@ impl Rules {
         (1..).zip(self.0.iter().map(|rule| &rule.filter))
     }
 
-    /// Returns false if the rules keep all of a table's records back, by its name alone.
+    /// Returns false if the table's name alone makes the rules drop all of its records.
     pub(super) fn may_deliver(&self, table: &DescribedTable) -> bool {
         let filters = |action| {
             self.0.iter().filter(move |rule| rule.action == action).map(|rule| &rule.filter)
         };
-        let takes_all = |it: &&RuleFilter| !it.tests_columns() && it.operation_types.is_empty();
+        let covers_all_rows =
+            |it: &&RuleFilter| !it.tests_columns() && it.operation_types.is_empty();
+        // `max` is `None` without include rules, and `Some(false)` if none of them applies.
         filters(RuleAction::Include).map(|filter| filter.applies_to(table)).max() != Some(false)
             && !filters(RuleAction::Exclude)
-                .filter(takes_all)
+                .filter(covers_all_rows)
                 .any(|filter| filter.applies_to(table))
     }
 
@@ -121,8 +123,9 @@ impl Rules {
         table: &'a str,
         aliases: &'a Aliases,
     ) -> impl Iterator<Item = (usize, &'a RuleFilter)> {
-        self.filters()
-            .filter(move |(_, filter)| filter.names(Some(table), Some(aliases)) == FilterMatch::Yes)
+        self.filters().filter(move |(_, filter)| {
+            filter.match_table(Some(table), Some(aliases)) == FilterMatch::Yes
+        })
     }
 
     /// Returns the columns of a table that a rule tests. Without a description, it may have any.
@@ -141,14 +144,17 @@ impl Rules {
     pub fn selects_table(&self, table: &str, aliases: Option<&Aliases>) -> bool {
         let matches = |filter: &RuleFilter| {
             let row = if filter.tests_columns() { FilterMatch::Perhaps } else { FilterMatch::Yes };
-            filter.names(Some(table), aliases).min(filter.has_type(Operation::SnapshotRow)).min(row)
+            filter
+                .match_table(Some(table), aliases)
+                .min(filter.has_type(Operation::SnapshotRow))
+                .min(row)
         };
-        let best = |action| {
+        let best_match = |action| {
             let rules = self.0.iter().filter(|rule| rule.action == action);
             rules.map(|rule| matches(&rule.filter)).max()
         };
-        best(RuleAction::Include) != Some(FilterMatch::No)
-            && best(RuleAction::Exclude) != Some(FilterMatch::Yes)
+        best_match(RuleAction::Include) != Some(FilterMatch::No)
+            && best_match(RuleAction::Exclude) != Some(FilterMatch::Yes)
     }
 
     /// Returns a warning for each table name, column name or operation in a filter rule that
@@ -173,9 +179,9 @@ impl Rules {
                 }));
             }
 
-            let named = || tables.iter().filter(|table| filter.applies_to(table));
+            let selected_tables = || tables.iter().filter(|table| filter.applies_to(table));
             let is_unknown = |name: &&String| {
-                !named()
+                !selected_tables()
                     .flat_map(|table| &table.description.columns)
                     .any(|column| column.name == **name)
             };
@@ -222,6 +228,7 @@ impl Rules {
             })
             .collect();
 
+        // An include rule without names includes every table anyway.
         if rules(RuleAction::Include).any(|(_, rule)| rule.filter.object_names.is_empty()) {
             return Vec::new();
         }
@@ -232,7 +239,7 @@ impl Rules {
             let aliases = Some(&table.aliases);
             let is_excluded = rules(RuleAction::Exclude).any(|(_, FilterRule { filter, .. })| {
                 !filter.object_names.is_empty()
-                    && filter.names(Some(name), aliases) == FilterMatch::Yes
+                    && filter.match_table(Some(name), aliases) == FilterMatch::Yes
             });
             if is_excluded || included.iter().any(|(.., pattern)| has_name(pattern, table)) {
                 return None;
@@ -251,18 +258,22 @@ impl Rules {
     }
 
     /// Returns false if the rules leave out the table to which a journal entry belongs.
-    fn select_field(&self, field: &JournalField) -> bool {
-        let names = |filter: &RuleFilter| {
-            field.tables.iter().any(|table| filter.names(Some(table), None) == FilterMatch::Yes)
+    fn selects_journal_field(&self, field: &JournalField) -> bool {
+        let names_table = |filter: &RuleFilter| {
+            field
+                .tables
+                .iter()
+                .any(|table| filter.match_table(Some(table), None) == FilterMatch::Yes)
         };
         let filters = |action| {
             self.0.iter().filter(move |rule| rule.action == action).map(|rule| &rule.filter)
         };
-        let takes_all = |it: &&RuleFilter| {
+        let covers_all_rows = |it: &&RuleFilter| {
             !it.tests_columns() && it.has_type(Operation::Insert) == FilterMatch::Yes
         };
-        filters(RuleAction::Include).map(names).max() != Some(false)
-            && !filters(RuleAction::Exclude).filter(takes_all).any(names)
+        // `max` is `None` without include rules, and `Some(false)` if none of them names the table.
+        filters(RuleAction::Include).map(names_table).max() != Some(false)
+            && !filters(RuleAction::Exclude).filter(covers_all_rows).any(names_table)
     }
 
     /// Returns true if the filter rules let a record through. `aliases` contains the other names of
@@ -271,17 +282,19 @@ impl Rules {
         if self.is_empty() {
             return true;
         }
-        if JournalField::of(change).is_some_and(|field| !self.select_field(&field)) {
+        if JournalField::of(change).is_some_and(|field| !self.selects_journal_field(&field)) {
             return false;
         }
 
-        let best = |action| {
-            let of_ddl = ddl_aliases(change, aliases, action);
+        let best_match = |action| {
+            let aliases_for_ddl = ddl_aliases(change, aliases, action);
             let rules = self.0.iter().filter(|rule| rule.action == action);
-            rules.map(|rule| rule.filter.matches(change, of_ddl.as_ref().or(aliases))).max()
+            rules
+                .map(|rule| rule.filter.matches(change, aliases_for_ddl.as_ref().or(aliases)))
+                .max()
         };
-        best(RuleAction::Include) != Some(FilterMatch::No)
-            && best(RuleAction::Exclude) != Some(FilterMatch::Yes)
+        best_match(RuleAction::Include) != Some(FilterMatch::No)
+            && best_match(RuleAction::Exclude) != Some(FilterMatch::Yes)
     }
 }
 
@@ -325,9 +338,9 @@ pub(super) fn existing(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
     let mut newest = BTreeMap::<&str, &DescribedTable>::new();
     for table in tables {
         let Some(id) = &table.description.identity.id else { continue };
-        let known = newest.entry(id).or_insert(table);
-        if known.description.identity.revision < table.description.identity.revision {
-            *known = table;
+        let latest = newest.entry(id).or_insert(table);
+        if latest.description.identity.revision < table.description.identity.revision {
+            *latest = table;
         }
     }
     newest.into_values().filter(|table| !table.description.identity.is_dropped).collect()
@@ -347,17 +360,16 @@ fn ddl_aliases(
     let mut parents: Vec<String> = change.parents.into_iter().map(|parent| parent.table).collect();
     parents.extend(aliases.into_iter().flat_map(|aliases| &aliases.parents).cloned());
 
-    // Oracle's record of a rename carries the old name.
-
     if action == RuleAction::Include {
+        // Oracle's record of a rename carries the old name.
         parents.push(change.table);
         for step in change.actions {
             match step {
                 SchemaAction::TableRenamed { from } | SchemaAction::ParentRenamed { from, .. } => {
                     parents.push(from)
                 }
-                SchemaAction::PartitionDetached { parents: left } => {
-                    parents.extend(left.into_iter().map(|parent| parent.table));
+                SchemaAction::PartitionDetached { parents: former_parents } => {
+                    parents.extend(former_parents.into_iter().map(|parent| parent.table));
                 }
                 _ => {}
             }
@@ -384,8 +396,8 @@ impl FilterRule {
 
 impl RuleFilter {
     fn parse(fields: &mut Fields<'_>) -> Self {
-        let object_names = texts(fields, "objectNames");
-        let operation_types = texts(fields, "operationTypes");
+        let object_names = parse_string_list(fields, "objectNames");
+        let operation_types = parse_string_list(fields, "operationTypes");
         let column_values = column_values(fields);
         if !operation_types.iter().all(|name| OPERATION_TYPES.contains(&name.as_str())) {
             fields.wrong(
@@ -395,7 +407,7 @@ impl RuleFilter {
         }
 
         let conditions = ColumnCondition::parse_all(fields);
-        let changed_columns = texts(fields, "changedColumns");
+        let changed_columns = parse_string_list(fields, "changedColumns");
         let filter =
             Self { object_names, operation_types, column_values, conditions, changed_columns };
         if filter.object_names.is_empty()
@@ -448,17 +460,18 @@ impl RuleFilter {
     fn matches(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> FilterMatch {
         // A tombstone's aliases are those of all tables together, which only masks can use.
         let aliases = if change.operation == Operation::Tombstone { None } else { aliases };
-        let mut kind =
-            self.names(change.qualified_table(), aliases).min(self.has_type(change.operation));
-        if kind != FilterMatch::No && self.compared_columns().next().is_some() {
+        let mut result = self
+            .match_table(change.qualified_table(), aliases)
+            .min(self.has_type(change.operation));
+        if result != FilterMatch::No && self.compared_columns().next().is_some() {
             let row = RowValues::of(change, aliases);
-            kind = kind
+            result = result
                 .min(row.satisfies(&self.conditions, self.assumes_null(change)))
                 .min(row.changes_any(&self.changed_columns));
         }
 
-        if kind == FilterMatch::No || self.column_values.is_empty() {
-            return kind;
+        if result == FilterMatch::No || self.column_values.is_empty() {
+            return result;
         }
 
         let images = [change.envelope.before, change.envelope.after].into_iter().flatten();
@@ -472,7 +485,7 @@ impl RuleFilter {
             (Some(before), Some(after)) if before == after => after,
             _ => FilterMatch::Perhaps,
         };
-        kind.min(row)
+        result.min(row)
     }
 
     /// Returns the table names that the `objectNames` filter is compared with: the table's own name,
@@ -490,8 +503,8 @@ impl RuleFilter {
         std::iter::once(table).chain(parents.chain(former).map(String::as_str))
     }
 
-    /// Returns an existing table that `pattern` no longer matches. A successor satisfies an inclusion,
-    /// but the table that has left an exclusion is delivered.
+    /// Returns an existing table that `pattern` once matched and no longer does. For an include rule, returns `None`
+    /// if the pattern still matches any table. For an exclude rule the loss matters anyway: the table is delivered.
     fn lost_table<'a>(
         &self,
         pattern: &str,
@@ -508,7 +521,7 @@ impl RuleFilter {
             }
 
             if aliases.former_tables.iter().any(|name| fits(pattern, name))
-                && self.names(Some(table), Some(aliases)) == FilterMatch::No
+                && self.match_table(Some(table), Some(aliases)) == FilterMatch::No
             {
                 lost = Some(table);
             }
@@ -517,10 +530,11 @@ impl RuleFilter {
     }
 
     pub(super) fn applies_to(&self, table: &DescribedTable) -> bool {
-        self.names(Some(&table.description.table), Some(&table.aliases)) == FilterMatch::Yes
+        self.match_table(Some(&table.description.table), Some(&table.aliases)) == FilterMatch::Yes
     }
 
-    fn names(&self, table: Option<&str>, aliases: Option<&Aliases>) -> FilterMatch {
+    /// Tests a table's names against `objectNames`. An unknown table is an uncertain match.
+    fn match_table(&self, table: Option<&str>, aliases: Option<&Aliases>) -> FilterMatch {
         match table {
             _ if self.object_names.is_empty() => FilterMatch::Yes,
             Some(table) => self
@@ -568,13 +582,14 @@ impl RuleFilter {
         !self.object_names.is_empty() && self.object_names.iter().all(|name| !name.contains('*'))
     }
 
+    /// Tests one row image against `columnValues`.
     fn has_values(
         &self,
         image: &Image<'_>,
         change: &ChangeEvent<'_>,
         aliases: Option<&Aliases>,
     ) -> FilterMatch {
-        let has = |(column, wanted): (&String, &Vec<Value>)| {
+        let match_column = |(column, wanted): (&String, &Vec<Value>)| {
             let column = aliases.and_then(|aliases| aliases.renamed.get(column)).unwrap_or(column);
             let value = if change.lacks(column) { None } else { image.value(column) };
             let value = value.or_else(|| {
@@ -592,7 +607,7 @@ impl RuleFilter {
                 });
             results.max().unwrap_or(FilterMatch::Perhaps)
         };
-        self.column_values.iter().map(has).min().unwrap_or(FilterMatch::Yes)
+        self.column_values.iter().map(match_column).min().unwrap_or(FilterMatch::Yes)
     }
 }
 
@@ -605,8 +620,8 @@ fn compare(one: &Value, other: &Value) -> FilterMatch {
         return (one == other).into();
     }
 
-    let one = plain(one);
-    let other = plain(other);
+    let one = normalized_text(one);
+    let other = normalized_text(other);
     if one == other {
         return FilterMatch::Yes;
     }
@@ -618,7 +633,7 @@ fn compare(one: &Value, other: &Value) -> FilterMatch {
 
 /// Returns a JSON value as text, without trailing zeros after a decimal point. For example, `1.50`
 /// becomes `1.5`.
-fn plain(value: &Value) -> String {
+fn normalized_text(value: &Value) -> String {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let ends_with_fraction = text.contains('.') && !text.contains(['e', 'E']);
     if ends_with_fraction {
@@ -628,7 +643,7 @@ fn plain(value: &Value) -> String {
     }
 }
 
-fn texts(fields: &mut Fields<'_>, name: &'static str) -> Vec<String> {
+fn parse_string_list(fields: &mut Fields<'_>, name: &'static str) -> Vec<String> {
     let Some(value) = fields.get(name) else { return Vec::new() };
     let texts = list(value)
         .and_then(|items| items.iter().map(|it| it.as_str().map(str::to_owned)).collect());

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::lineage::Names;
 
-/// The names that each table, partitioned or not, has answered to so far.
+/// The names by which rules match each table, partitioned or not. A name's *holder* is the table that has it.
 ///
 /// A table keeps its former names until it takes a name that another table had. It then has that
 /// table's names instead: a migration that fills `orders_tmp` and renames it to `orders` makes it
@@ -23,12 +23,15 @@ impl FollowedNames {
     pub(super) fn note(&mut self, id: Option<&str>, name: &str) -> Names {
         let mut names = self.of(id).cloned().unwrap_or_default();
         // A migration that is rolled back returns a name which another table has had since.
-        let last = id.and_then(|id| self.holders.insert(name.to_owned(), id.to_owned()));
-        if !names.contains(name) || last.is_some_and(|last| Some(last.as_str()) != id) {
-            if let Some(taken) = self.by_name.get(name) {
-                // A table that is set aside, as `audit_old`, replaces nothing.
-                names.retain(|own| name.starts_with(own.as_str()));
-                names.extend(taken.iter().cloned());
+        let previous_holder = id.and_then(|id| self.holders.insert(name.to_owned(), id.to_owned()));
+        if !names.contains(name)
+            || previous_holder.is_some_and(|holder| Some(holder.as_str()) != id)
+        {
+            if let Some(inherited) = self.by_name.get(name) {
+                // Keep only the former names that the new name extends, as `audit_old` extends `audit`. Such a
+                // table was set aside, and replaces nothing.
+                names.retain(|former| name.starts_with(former.as_str()));
+                names.extend(inherited.iter().cloned());
             }
             names.insert(name.to_owned());
         }

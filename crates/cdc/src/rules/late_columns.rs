@@ -1,4 +1,4 @@
-//! Finds the tested names that came to mean a column after the table had rows.
+//! Finds the *late* columns that rules test: those that got their name after the table was first described.
 //!
 //! The earlier rows passed for lack of the column, or were tested by another one. No record selects
 //! them again, so a reader's copy can keep a row whose delete is dropped, or lack a row.
@@ -21,12 +21,13 @@ enum NameOrigin {
     Replaced,
 }
 
+/// The time and the way in which a late column got its name.
 struct LateName {
     origin: NameOrigin,
     /// The revision of the table in which the column got the name.
     revision: u32,
     /// The number of the table's versions before that one.
-    earlier: usize,
+    earlier_versions: usize,
 }
 
 /// Returns the late names of a table, whose versions are in ascending order.
@@ -36,19 +37,21 @@ fn late_names(versions: &[&TableDescription]) -> BTreeMap<String, LateName> {
     };
 
     let mut late = BTreeMap::new();
-    let mut meanings = BTreeMap::new();
+    // The id of the column that last had each name.
+    let mut id_by_name = BTreeMap::new();
 
     for (index, version) in versions.iter().enumerate() {
         for (name, id) in version.columns.iter().filter_map(|it| Some((&it.name, it.id.as_ref()?)))
         {
-            let origin = match meanings.insert(name, id) {
+            let origin = match id_by_name.insert(name, id) {
                 _ if index == 0 => continue,
                 None if position(versions[0], id).is_some() => NameOrigin::Renamed,
                 None => NameOrigin::Added,
                 Some(old) if old == id => continue,
                 Some(old) => {
                     let previous = versions[index - 1];
-                    // The source has only lost its proof that this is the same column.
+                    // A new id at the same position, without a drop or a move, is the same column. The source has
+                    // only lost its proof of that.
                     let is_same = position(previous, old) == position(version, id)
                         && position(previous, id).or(position(version, old)).is_none()
                         && !version.identity.dropped_columns.contains(old);
@@ -61,7 +64,7 @@ fn late_names(versions: &[&TableDescription]) -> BTreeMap<String, LateName> {
 
             late.insert(
                 name.clone(),
-                LateName { origin, revision: version.identity.revision, earlier: index },
+                LateName { origin, revision: version.identity.revision, earlier_versions: index },
             );
         }
     }
@@ -76,13 +79,14 @@ struct TableWithLateNames {
 
 /// A late column that a rule tests.
 pub struct LateColumn<'a> {
+    /// The rule's number, starting at 1.
     number: usize,
     filter: &'a RuleFilter,
     table: &'a TableWithLateNames,
     name: &'a str,
     late: &'a LateName,
     /// Whether the rule is older than the column, if that is known.
-    follows_rule: Option<bool>,
+    is_newer_than_rule: Option<bool>,
 }
 
 impl<'a> LateColumn<'a> {
@@ -92,7 +96,7 @@ impl<'a> LateColumn<'a> {
     }
 
     /// Returns true if a rule that knows the column gives the right answer for earlier records.
-    fn is_implied(&self) -> bool {
+    fn is_correct_for_earlier_rows(&self) -> bool {
         match self.late.origin {
             NameOrigin::Added => self.filter.has_exact_names(),
             NameOrigin::Renamed => true,
@@ -101,12 +105,12 @@ impl<'a> LateColumn<'a> {
     }
 
     fn has_earlier_rows(&self, trail: Option<&RowVersions>) -> Option<bool> {
-        trail?.has_rows(&self.table.versions, self.late.earlier)
+        trail?.has_rows(&self.table.versions, self.late.earlier_versions)
     }
 
     /// Returns true if every reader of the earlier rows has selected them without this column.
     pub fn affects_all_readers(&self) -> bool {
-        self.follows_rule == Some(true) || self.late.origin == NameOrigin::Replaced
+        self.is_newer_than_rule == Some(true) || self.late.origin == NameOrigin::Replaced
     }
 
     /// Returns the table's name if its readers still have rows from before the column, or if
@@ -122,7 +126,7 @@ impl<'a> LateColumn<'a> {
     pub fn warning(&self, trail: Option<&RowVersions>) -> Option<Warning> {
         let remedy = match self.has_earlier_rows(trail) {
             Some(true) => "read the table again with highwater snapshot",
-            None if self.follows_rule.unwrap_or(trail.is_some()) => {
+            None if self.is_newer_than_rule.unwrap_or(trail.is_some()) => {
                 "unless they have reloaded the table since, start them over; a recreated stream \
                  has no such warning"
             }
@@ -179,19 +183,19 @@ impl LateColumns {
             for (number, filter) in rules.filters_of(&description.table, aliases) {
                 tested.extend(filter.value_columns().filter_map(|name| {
                     let late = table.names.get(name)?;
-                    Some(LateColumn { number, filter, table, name, late, follows_rule: None })
+                    Some(LateColumn { number, filter, table, name, late, is_newer_than_rule: None })
                 }));
             }
         }
         tested
     }
 
-    /// Returns the ids of the tested ones, which a stream stores with new rules.
+    /// Returns the ids of the late columns that the rules test, which a stream stores with new rules.
     pub fn ids(&self, rules: &Rules) -> BTreeSet<String> {
         self.tested(rules).iter().map(LateColumn::id).collect()
     }
 
-    /// Returns the tested ones for which earlier rows may have been selected wrongly. `known` is the
+    /// Returns the tested late columns for which earlier rows may have been selected wrongly. `known` is the
     /// result of [`Self::ids`] from when the rules were written, if that was stored.
     pub fn suspects<'a>(
         &'a self,
@@ -200,8 +204,8 @@ impl LateColumns {
     ) -> Vec<LateColumn<'a>> {
         let mut tested = self.tested(rules);
         tested.retain_mut(|column| {
-            column.follows_rule = known.map(|known| !known.contains(&column.id()));
-            column.follows_rule != Some(false) || !column.is_implied()
+            column.is_newer_than_rule = known.map(|known| !known.contains(&column.id()));
+            column.is_newer_than_rule != Some(false) || !column.is_correct_for_earlier_rows()
         });
         tested
     }

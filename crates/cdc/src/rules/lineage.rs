@@ -161,30 +161,32 @@ impl Lineage {
         let mut version = LineageVersion::new(description, tables);
         version.followed = self.follow(&version.description);
 
-        let own = identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
-        let named = self.newest_by_name.get(&name);
+        let same_id = identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
+        let same_name = self.newest_by_name.get(&name);
         let lacks_id = |earlier: &&Arc<LineageVersion>| earlier.description.identity.id.is_none();
 
         // The last holder of the name was described without an id, so it is this table.
-        let adopts = own.is_none() && named.filter(lacks_id).is_some();
+        let gets_first_id = same_id.is_none() && same_name.filter(lacks_id).is_some();
 
         let root = identity.parents.last().and_then(|root| root.id.clone());
-        if let Some(own) = own {
-            version.inherit(own, VersionRelation::SameTable);
+        if let Some(same_id) = same_id {
+            version.inherit(same_id, VersionRelation::SameTable);
         }
 
         // A table that has just got its name also inherits from the name's last holder.
-        if own.is_none_or(|own| own.description.table != name) {
-            let is_same = adopts || identity.id.is_none();
+        if same_id.is_none_or(|same_id| same_id.description.table != name) {
+            let is_same = gets_first_id || identity.id.is_none();
             let relation =
                 if is_same { VersionRelation::SameTable } else { VersionRelation::Replaced };
-            if let Some(named) = named {
-                version.inherit(named, relation);
+            if let Some(same_name) = same_name {
+                version.inherit(same_name, relation);
             }
         }
 
+        // A partition that is new in its tree inherits from the tree's newest partition and from its root.
         if let Some(root) = &root
-            && own.is_none_or(|own| own.description.identity.parents != identity.parents)
+            && same_id
+                .is_none_or(|same_id| same_id.description.identity.parents != identity.parents)
         {
             let members = [&self.newest_by_tree, &self.newest_by_id].map(|newest| newest.get(root));
             for other in members.into_iter().flatten() {
@@ -196,7 +198,7 @@ impl Lineage {
 
         let version = Arc::new(version);
         if let Some(id) = identity.id {
-            if adopts {
+            if gets_first_id {
                 self.first_with_ids.insert(name.clone(), version.clone());
             }
             self.newest_by_id.insert(id, version.clone());
@@ -204,7 +206,7 @@ impl Lineage {
 
         self.newest_by_tree.extend(root.map(|root| (root, version.clone())));
         // The name of a dropped table may already belong to another one.
-        if !identity.is_dropped || self.has_name(&version) {
+        if !identity.is_dropped || self.is_last_holder_of_name(&version) {
             self.newest_by_name.insert(name, version.clone());
         }
         self.versions.insert(version.description.key(), version);
@@ -227,7 +229,8 @@ impl Lineage {
         names
     }
 
-    fn has_name(&self, version: &LineageVersion) -> bool {
+    /// Returns true unless another table was the last to have this version's name.
+    fn is_last_holder_of_name(&self, version: &LineageVersion) -> bool {
         let named = self.newest_by_name.get(&version.description.table);
         named.is_none_or(|named| named.description.identity.id == version.description.identity.id)
     }
@@ -271,7 +274,9 @@ impl Lineage {
             let first = self.description(&TableKey { table: (*name).clone(), version: 1 });
             let mut parents = self.parent_names.iter();
             first.is_none_or(|first| first.identity.id == **id)
-                && parents.all(|(other, had)| Some(other) == id.as_ref() || !had.contains(*name))
+                && parents.all(|(other, parent_names)| {
+                    Some(other) == id.as_ref() || !parent_names.contains(*name)
+                })
         };
 
         let names = names.chain([(&newest.table, &newest.identity.id)]).filter(is_first_holder);
@@ -312,6 +317,7 @@ impl Lineage {
             ..Aliases::default()
         };
 
+        // A description from release 0.2.0 has no ids. The first one with ids links it to the later versions.
         let identified = match description.identity.id {
             Some(_) => Some(description),
             None => self.first_with_ids.get(&description.table).map(|first| &first.description),
@@ -326,8 +332,8 @@ impl Lineage {
         let is_listed = |name: &str| description.columns.iter().any(|other| other.name == name);
         for (column, former) in version.each_column().filter(|(column, _)| is_listed(&column.name))
         {
-            let free = former.proved.iter().filter(|old| !is_listed(old));
-            aliases.renamed.extend(free.map(|old| (old.clone(), column.name.clone())));
+            let unused_names = former.proved.iter().filter(|old| !is_listed(old));
+            aliases.renamed.extend(unused_names.map(|old| (old.clone(), column.name.clone())));
 
             let mut names: Names = former.all().collect();
             let id = identified.and_then(|table| {
@@ -340,6 +346,7 @@ impl Lineage {
                 names.extend(former.all().chain([later.name.clone()]));
             }
 
+            // Only a generated column lists its own name, which is how `Aliases::is_generated` recognizes it.
             if id.is_some_and(|id| !inputs.read_by(id).is_empty()) {
                 names.insert(column.name.clone());
             } else {
@@ -351,7 +358,7 @@ impl Lineage {
             }
         }
 
-        // A rule that is written today also meets the retained rows of this version.
+        // A rule that uses today's column names must also apply to the retained rows of this version.
         for (later, former) in newest.into_iter().flat_map(|newest| newest.each_column()) {
             if let Some(own) = version.name_of(later, former) {
                 aliases.renamed.entry(later.name.clone()).or_insert_with(|| own.clone());
@@ -389,6 +396,7 @@ impl LineageVersion {
         let excluded: BTreeMap<_, _> =
             excluded.filter_map(|hidden| Some((hidden.position?, hidden))).collect();
 
+        // Put the excluded columns back at their positions, in ascending order.
         for (position, hidden) in excluded {
             let index = position.min(columns.len());
             let column =
@@ -435,10 +443,11 @@ impl LineageVersion {
         let inputs = Inputs::of(&self.description);
         for (index, column) in self.columns.iter().enumerate() {
             let ids = column.id.iter().flat_map(|id| inputs.read_by(id));
-            let read =
+            let input_columns =
                 ids.filter_map(|id| self.each_column().find(|(it, _)| it.id.as_ref() == Some(id)));
-            let names: Names =
-                read.flat_map(|(input, former)| former.all().chain([input.name.clone()])).collect();
+            let names: Names = input_columns
+                .flat_map(|(input, former)| former.all().chain([input.name.clone()]))
+                .collect();
             self.former[index].possible.extend(names);
         }
     }
@@ -454,6 +463,7 @@ impl LineageVersion {
 
         let old = &earlier.description;
         let new = &self.description;
+        // For each of this version's columns, the index of the same column in `earlier`.
         let origins: Vec<Option<usize>> =
             (0..self.columns.len()).map(|index| origin(earlier, self, index, relation)).collect();
         let is_accounted_for = |index: usize, column: &Column| {
@@ -492,6 +502,7 @@ impl LineageVersion {
                     }
                     names.possible.extend(former.possible.iter().cloned());
                 }
+                // A column without an origin may be any vanished column under a new name.
                 None => names.possible.extend(vanished.iter().cloned()),
             }
         }

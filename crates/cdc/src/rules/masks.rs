@@ -14,14 +14,14 @@ use crate::decode::ChangeEvent;
 use crate::schema::SchemaAction;
 
 /// The closing words of the warning that a column mask or filter rule matches no table or column.
-pub(super) const SO_FAR: &str = "that the source has delivered so far";
+pub(super) const DELIVERED_SO_FAR: &str = "that the source has delivered so far";
 
 /// Maximum number of table names listed in a warning.
-const NAMED: usize = 5;
+const MAX_NAMES_IN_WARNING: usize = 5;
 
 /// The mask of a column that is generated from a masked one. Its last characters can be any part
 /// of the masked value, so it keeps none.
-static WHOLE: Mask = Mask {
+static FULL_MASK: Mask = Mask {
     table: String::new(),
     column: String::new(),
     keep_last: 0,
@@ -30,10 +30,10 @@ static WHOLE: Mask = Mask {
 };
 
 /// Lists the first few of some names for a warning. Returns `None` if there are none.
-pub(super) fn some_names<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
+pub(super) fn list_first_names<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
     let names = Vec::from_iter(BTreeSet::from_iter(names));
-    let more = if names.len() > NAMED { " and others" } else { "" };
-    Some(names.chunks(NAMED).next()?.join(", ") + more)
+    let more = if names.len() > MAX_NAMES_IN_WARNING { " and others" } else { "" };
+    Some(names.chunks(MAX_NAMES_IN_WARNING).next()?.join(", ") + more)
 }
 
 /// The masks of a stream or webhook.
@@ -90,8 +90,9 @@ impl Masks {
             return Some(strictest);
         }
 
+        // A generated column is hidden entirely, unless a mask matches its own name.
         let own = masks.filter(|mask| mask.covers_column(table, column));
-        Some(own.min_by_key(|mask| mask.keep_last).unwrap_or(&WHOLE))
+        Some(own.min_by_key(|mask| mask.keep_last).unwrap_or(&FULL_MASK))
     }
 
     /// Warns about each key column that is masked only because it is generated from a masked one.
@@ -101,7 +102,7 @@ impl Masks {
         for DescribedTable { description, aliases } in present(tables) {
             let table = description.table.as_str();
             for key in description.key_columns() {
-                if self.find(Some(table), Some(aliases), key) == Some(&WHOLE) {
+                if self.find(Some(table), Some(aliases), key) == Some(&FULL_MASK) {
                     let what = format!(
                         "key column {key} of {table} is generated from a masked column, so it is \
                          masked too and no longer decides a row's shard; add a mask that names it, \
@@ -129,11 +130,11 @@ impl Masks {
         }
 
         let mut shown = change.schema_change().ok()??;
-        let left = shown.actions.iter_mut().filter_map(|action| match action {
+        let former_parents = shown.actions.iter_mut().filter_map(|action| match action {
             SchemaAction::PartitionDetached { parents } => Some(parents),
             _ => None,
         });
-        for parent in left.flatten().chain(&mut shown.parents) {
+        for parent in former_parents.flatten().chain(&mut shown.parents) {
             parent.bounds = None;
         }
         serde_json::to_string(&shown).ok()
@@ -232,12 +233,13 @@ impl Mask {
         }
 
         let Self { table, column, .. } = self;
-        let warning =
-            format!("the mask for column {column} of table {table} matches no column {SO_FAR}");
+        let warning = format!(
+            "the mask for column {column} of table {table} matches no column {DELIVERED_SO_FAR}"
+        );
         let exposed = tables.iter().map(|table| &table.description).filter(|table| {
             table.columns.iter().any(|column| self.covers_column(None, &column.name))
         });
-        let Some(names) = some_names(exposed.map(|table| table.table.as_str())) else {
+        let Some(names) = list_first_names(exposed.map(|table| table.table.as_str())) else {
             return Some(warning);
         };
 
@@ -255,8 +257,8 @@ impl Mask {
             text => text.ok().flatten().unwrap_or_else(|| json.to_owned()),
         };
         let length = text.chars().count();
-        let kept = if length >= 2 * self.keep_last { self.keep_last } else { 0 };
-        "****".chars().chain(text.chars().skip(length - kept)).collect::<String>().into()
+        let visible_length = if length >= 2 * self.keep_last { self.keep_last } else { 0 };
+        "****".chars().chain(text.chars().skip(length - visible_length)).collect::<String>().into()
     }
 }
 
@@ -293,7 +295,7 @@ mod tests {
                 warning(table, column).unwrap().contains("not hide that column in public.orders")
             );
         }
-        assert!(warning("public.parent", "card").unwrap().ends_with(SO_FAR));
+        assert!(warning("public.parent", "card").unwrap().ends_with(DELIVERED_SO_FAR));
         assert_eq!(warning("*", "total"), None);
     }
 }

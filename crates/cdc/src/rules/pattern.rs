@@ -10,6 +10,7 @@ pub(super) fn fits(pattern: &str, name: &str) -> bool {
         return pattern == name;
     };
 
+    // The parts between the first and the last `*` must occur in order in the rest of the name.
     let middle = name.strip_prefix(head).and_then(|rest| rest.strip_suffix(tail));
     middle
         .and_then(|middle| parts.try_fold(middle, |rest, part| Some(rest.split_once(part)?.1)))

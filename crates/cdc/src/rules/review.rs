@@ -1,4 +1,4 @@
-//! Checks the columns that rules test, and tells mistakes from other warnings.
+//! Checks the columns that rules test, and separates mistakes from other warnings.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::agreement::{OperandTest, check_listed, is_user_defined, needs_catalog
 use super::catalog::SourceCatalog;
 use super::filter::{RuleFilter, Rules, existing};
 use super::lineage::DescribedTable;
-use super::masks::{Masks, SO_FAR, some_names};
+use super::masks::{DELIVERED_SO_FAR, Masks, list_first_names};
 use super::warning::{Warning, newest};
 use crate::encode::ValueModes;
 use crate::schema::described_types::DescribedType;
@@ -32,9 +32,10 @@ impl Review {
         catalog: &SourceCatalog,
     ) -> Self {
         let mut review = Self::default();
-        let of_rules = rules.unmatched(tables).into_iter().map(|what| format!("{what} {SO_FAR}"));
+        let rule_warnings =
+            rules.unmatched(tables).into_iter().map(|what| format!("{what} {DELIVERED_SO_FAR}"));
         for what in
-            masks.unmatched(tables).into_iter().chain(of_rules).chain(rules.outdated(tables))
+            masks.unmatched(tables).into_iter().chain(rule_warnings).chain(rules.outdated(tables))
         {
             review.warn(Warning::UNMATCHED, what);
         }
@@ -117,7 +118,8 @@ impl Review {
         let mut hidden = description.identity.hidden.iter().filter(|it| it.position.is_some());
         let hidden = hidden.find(|hidden| hidden.name == column.name);
 
-        // The other members can test a hash, because they take values as they appear in rows.
+        // Only `where` is rejected for a masked column. `columnValues` and `changedColumns` can test a hash,
+        // because they take values as they appear in rows.
         let is_altered = hidden.is_some() || facts.is_some_and(|facts| facts.is_masked);
         if hidden.is_some_and(|it| it.is_excluded)
             || facts.is_some_and(|facts| facts.is_excluded)
@@ -188,6 +190,7 @@ impl<'a> TestedName<'a> {
 /// Returns the newest version of each table that has not been dropped.
 pub(super) fn present(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
     let mut present = newest(tables);
+    // Tables without an id are found by name, and the others by id.
     present.retain(|table| table.description.identity.id.is_none());
     present.extend(existing(tables));
     present.sort_by(|one, other| one.description.table.cmp(&other.description.table));
@@ -214,10 +217,11 @@ impl Rules {
         self.tested(tables).iter().any(|tested| {
             let compares =
                 tested.filter.conditions.get(tested.name).is_some_and(|it| it.compares());
-            let lists = tested.filter.column_values.contains_key(tested.name);
+            let has_listed_values = tested.filter.column_values.contains_key(tested.name);
             tested.columns().any(|(table, column)| {
                 let described = DescribedType::unresolved(&table.description, column);
-                compares && needs_catalog(column, &described) || lists && is_user_defined(column)
+                compares && needs_catalog(column, &described)
+                    || has_listed_values && is_user_defined(column)
             })
         })
     }
@@ -241,9 +245,9 @@ impl Rules {
             let TestedName { number, filter, name, .. } = tested;
             // A column that never existed has its own warning.
             tables.iter().find(|it| filter.applies_to(it) && it.aliases.column(name).is_some())?;
-            let read = tested.tables.iter().filter(|table| reads_all || has_topic(table));
-            let lacking = read.filter(|table| tested.column_of(table).is_none());
-            let lacking = some_names(lacking.map(|table| table.description.table.as_str()))?;
+            let tables_read = tested.tables.iter().filter(|table| reads_all || has_topic(table));
+            let lacking = tables_read.filter(|table| tested.column_of(table).is_none());
+            let lacking = list_first_names(lacking.map(|table| table.description.table.as_str()))?;
             let what = format!(
                 "rule {number} tests {name}, so all rows of the tables without that column pass \
                  the test: {lacking}; in objectNames, name only tables that have it"
@@ -266,6 +270,7 @@ impl Rules {
             }
         }
 
+        // The result is `None` if any table has no statement that fixes it.
         let remedy = match fixes.into_iter().collect::<Option<Vec<_>>>() {
             Some(fixes) if fixes.is_empty() => return None,
             Some(fixes) => format!("run in the source database: {}", fixes.join("; ")),

@@ -27,8 +27,8 @@ impl RowFormat<'_> {
         self.write_kept(row, |column| !self.masks.removes(self.table, self.aliases, column))
     }
 
-    /// Rewrites a key. It keeps a removed column with a masked value, because the rest of a chosen
-    /// key would pass for a whole one.
+    /// Rewrites a key. It keeps a removed column with a masked value, because a reader would otherwise
+    /// mistake the rest of the key for a whole key.
     pub fn write_key(&self, key: &RawValue) -> String {
         self.write_kept(key, |_| true)
     }
@@ -43,6 +43,7 @@ impl RowFormat<'_> {
         format!("{{{}}}", members.collect::<Vec<_>>().join(","))
     }
 
+    /// Returns the JSON of the masked or typed value, or `None` if the value stays as it is.
     fn value(&self, column: &str, json: &str) -> Option<String> {
         if let Some(mask) = self.masks.find(self.table, self.aliases, column) {
             return Some(mask.apply(json).to_string());

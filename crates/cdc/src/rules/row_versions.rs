@@ -16,7 +16,7 @@ impl LastOffsets {
         }
     }
 
-    fn among(&self, versions: &[TableKey]) -> Option<i64> {
+    fn latest_among(&self, versions: &[TableKey]) -> Option<i64> {
         versions.iter().filter_map(|key| self.0.get(&key.table)?.get(&key.version)).max().copied()
     }
 }
@@ -49,8 +49,9 @@ impl RowVersions {
         // A mark can have a version that was never described.
         let by_name = self.snapshots.0.get(&versions.last()?.table);
         let by_name = by_name.and_then(|marks| marks.values().max().copied());
-        let emptied = self.snapshots.among(versions).max(by_name);
-        let has_rows = self.rows.among(versions.get(..count)?) > emptied;
-        if has_rows || emptied.is_some() || !self.has_gap { Some(has_rows) } else { None }
+        let emptied_at = self.snapshots.latest_among(versions).max(by_name);
+        // Readers still have the rows that follow the last snapshot mark. `None` is less than any offset.
+        let has_rows = self.rows.latest_among(versions.get(..count)?) > emptied_at;
+        if has_rows || emptied_at.is_some() || !self.has_gap { Some(has_rows) } else { None }
     }
 }

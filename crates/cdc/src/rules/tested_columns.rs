@@ -30,26 +30,29 @@ impl TestedColumns {
             let filters = rules.filters_of(table, aliases).map(|(_, filter)| filter);
             filters.flat_map(|filter| filter.value_columns().map(move |name| (filter, name)))
         };
+
+        // A row shows which column each tested name meant for it.
         if change.envelope.after.is_some() {
             for (filter, name) in tested() {
-                let own = aliases.current_name(name);
-                if !(aliases.is_added_later(own) && filter.assumes_null(change)) {
-                    let id = aliases.column(own).and_then(|column| column.id.clone());
+                let current_name = aliases.current_name(name);
+                if !(aliases.is_added_later(current_name) && filter.assumes_null(change)) {
+                    let id = aliases.column(current_name).and_then(|column| column.id.clone());
                     self.used.entry(key(name)).or_default().insert(id);
                 }
             }
         }
 
+        // A schema change can give a tested name to another column.
         let actions = change.schema_change().ok()??.actions;
-        let mut named = actions.into_iter().filter_map(|action| match action {
+        let mut newly_named = actions.into_iter().filter_map(|action| match action {
             SchemaAction::ColumnAdded { name, id, .. }
             | SchemaAction::ColumnRenamed { to: name, id, .. } => Some((name, id)),
             _ => None,
         });
-        let (late, _) = named.find(|(name, id)| {
+        let (reassigned_name, _) = newly_named.find(|(name, id)| {
             let mut used = self.used.get(&key(name)).into_iter().flatten();
             tested().any(|(_, it)| it == name) && (is_resumed || used.any(|it| it != id))
         })?;
-        if rules.selects_table(table, Some(aliases)) { Some(late) } else { None }
+        if rules.selects_table(table, Some(aliases)) { Some(reassigned_name) } else { None }
     }
 }

@@ -7,7 +7,7 @@ use regex::Regex;
 
 use crate::encode::temporal;
 
-/// Bounds every field, so that the arithmetic on a time cannot overflow.
+/// The syntax of a time. It bounds every field, so that the arithmetic on a time cannot overflow.
 static CLOCK: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(r"(?-u)^\d{1,3}:[0-5]\d:[0-5]\d(\.\d{1,9})?([+-]\d\d(:\d\d){0,2})?$").ok()
 });
@@ -66,6 +66,7 @@ pub(super) fn time_of_day(text: &str) -> Option<(i128, i128)> {
 /// Returns the UTC offset of a time or timestamp in microseconds, or zero if it has none.
 pub(super) fn utc_offset(text: &str) -> i128 {
     let time = text.trim_end_matches(" BC").split_once(':').map_or("", |(_, rest)| rest);
+    // `clock` subtracts the offset, so its result for midnight is the negated offset.
     let offset = time.find(['+', '-']).and_then(|at| clock(&format!("00:00:00{}", &time[at..])));
     offset.map_or(0, |nanos| -nanos / 1_000)
 }
@@ -82,6 +83,7 @@ pub(super) fn is_in_calendar(text: &str) -> bool {
         _ => 0,
     };
     let hour = text.split([' ', 'T', ':']).nth(1).and_then(|hour| hour.parse::<u32>().ok());
+    // The year needs at least four digits. A missing hour is `None`, which is less than any number.
     text.find('-') >= Some(4) && (1..=days).contains(&day) && hour < Some(24)
 }
 
@@ -94,7 +96,7 @@ fn date_fields(text: &str) -> Option<[u32; 3]> {
 /// Completes a time such as `09:30` or `2024-02-29 09:30+02`.
 fn with_seconds(text: &str) -> Cow<'_, str> {
     match text.find(':').and_then(|colon| text.split_at_checked(colon + 3)) {
-        // Both databases read `09:30.5` otherwise.
+        // `09:30.5` is not completed, because databases would not read it as `09:30:00.5`.
         Some((head, tail)) if !tail.starts_with([':', '.']) => format!("{head}:00{tail}").into(),
         _ => text.into(),
     }

@@ -116,6 +116,7 @@ fn depth(value: &Value) -> usize {
 fn rfc_3339_time(text: &str) -> Option<String> {
     clock(text)?;
     let (time, offset) = text.split_at(text.find(['+', '-']).unwrap_or(text.len()));
+    // An offset of 3 characters is `+02`, and one of 6 is `+02:00`. RFC 3339 has no offset with seconds.
     match offset.len() {
         _ if matches!(offset, "+00" | "+00:00") => Some(format!("{time}Z")),
         3 => Some(format!("{text}:00")),
@@ -157,6 +158,7 @@ fn dimension<'a>(
     rest.strip_prefix('}')
 }
 
+/// Converts the array element at the start of `text`, and returns the remaining text.
 fn element<'a>(kind: &LogicalType, text: &'a str, out: &mut String) -> Option<&'a str> {
     let (value, rest) = if text.starts_with('"') {
         crate::encode::composite::item(text)?

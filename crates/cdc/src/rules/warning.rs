@@ -82,6 +82,7 @@ pub fn warnings(rules: &Rules, masks: &Masks, tables: &[DescribedTable]) -> Vec<
 pub(super) fn newest(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
     let mut newest: Vec<_> = tables.iter().collect();
     newest.retain(|table| !table.description.identity.is_displaced);
+    // Sort the newest version of each name first, because `dedup_by` keeps the first.
     newest.sort_by_cached_key(|table| std::cmp::Reverse(table.description.key()));
     newest.dedup_by(|older, newer| older.description.table == newer.description.table);
     newest
@@ -151,7 +152,7 @@ impl Rules {
         for DescribedTable { description, aliases } in newest(tables) {
             for (number, filter) in self.filters_of(&description.table, aliases) {
                 let compared = filter.conditions.iter().filter(|(_, tests)| tests.compares());
-                // A list can have other encoded values as they appear in rows.
+                // `columnValues` can list encoded values as they appear in rows, so only its decimals are checked.
                 let decimals = filter.column_values.keys().filter(|name| {
                     let column = aliases.column(aliases.current_name(name));
                     column.is_some_and(|it| is_decimal(&DescribedType::unresolved(description, it)))
@@ -175,10 +176,16 @@ impl Rules {
     }
 
     /// Warns about each rule that needs old values which the source reports as not logged.
-    pub fn undecidable(&self, tables: &[DescribedTable], partial: &[OldValues]) -> Vec<Warning> {
+    pub fn undecidable(
+        &self,
+        tables: &[DescribedTable],
+        without_old_rows: &[OldValues],
+    ) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for DescribedTable { description, aliases } in newest(tables) {
-            let found = partial.iter().find(|partial| partial.table == description.table);
+            let found = without_old_rows
+                .iter()
+                .find(|without_old_rows| without_old_rows.table == description.table);
             let Some(OldValues { table, sql }) = found else { continue };
             let remedy = match sql {
                 Some(sql) => format!("run in the source database: {sql}"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::catalog::{SourceCatalog, SourceColumn};
 use super::filter::Rules;
 use super::lineage::DescribedTable;
-use super::masks::{Masks, some_names};
+use super::masks::{Masks, list_first_names};
 use super::review::present;
 use super::warning::OldValues;
 
@@ -47,8 +47,11 @@ impl ReplacingWebhook {
 
     /// Reads a sink's settings. Returns `None` for any other sink.
     pub fn of<'a>(setting: impl Fn(&str) -> &'a str) -> Option<Self> {
-        let has = |key: &str, value: &str| setting(key).trim().eq_ignore_ascii_case(value);
-        if !has("http.mode", "copy") || !has(Self::KEY, "row") || has("http.method", "PATCH") {
+        let has_value = |key: &str, value: &str| setting(key).trim().eq_ignore_ascii_case(value);
+        if !has_value("http.mode", "copy")
+            || !has_value(Self::KEY, "row")
+            || has_value("http.method", "PATCH")
+        {
             return None;
         }
 
@@ -104,15 +107,15 @@ impl PartialTables {
 
     /// Removes the tables that the `stored` webhook already has, so that they block no other edit.
     pub fn remove_stored(&mut self, stored: &Self) {
-        let known: BTreeSet<_> = stored.0.iter().map(|it| &it.table).collect();
-        self.0.retain(|it| !known.contains(&it.table));
+        let stored_tables: BTreeSet<_> = stored.0.iter().map(|it| &it.table).collect();
+        self.0.retain(|it| !stored_tables.contains(&it.table));
     }
 
     /// Describes the risk and its remedy. The text continues a sentence about the webhook.
     pub fn problem(&self) -> Option<String> {
         const MERGE: &str = "set http.method=PATCH for a receiver that keeps omitted values";
 
-        let tables = some_names(self.0.iter().map(|it| it.table.as_str()))?;
+        let tables = list_first_names(self.0.iter().map(|it| it.table.as_str()))?;
         let fixes: Option<BTreeSet<_>> = self.0.iter().map(|it| it.sql.as_deref()).collect();
         let remedy = match fixes {
             Some(fixes) => {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{ColumnSchema, LogicalType};
 use crate::types::{ColumnType, SqlType, dialect_of, split_type};
 
-const MEMBER: &str = "types";
+const NOTES_MEMBER: &str = "types";
 
 /// The types of one table's columns. Its JSON is a stored format: fields may only be added.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ impl DescribedType {
         ColumnNote::of(table, column).described()
     }
 
-    /// Does the same, but treats a domain as an unknown type, as the `rules` of streams do.
+    /// Like [`Self::of`], but treats a domain as an unknown type, as the `rules` of streams do.
     pub(crate) fn unresolved(table: &TableDescription, column: &Column) -> Self {
         ColumnNote::of(table, column).without_domain().described()
     }
@@ -136,7 +136,7 @@ impl<'a> ColumnNote<'a> {
 
     /// Decodes only this column's part of the notes, because rules do so for each record.
     fn of(table: &TableDescription, column: &'a Column) -> Self {
-        let types = table.notes.as_ref().and_then(|notes| notes.get(MEMBER));
+        let types = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
         let database = types.and_then(|it| it.get("database")?.as_str());
         let noted = types.and_then(|it| it.get("declared")?.get(&column.source_type));
         Self::new(column, database, noted.and_then(|it| NotedType::deserialize(it).ok()))
@@ -203,7 +203,7 @@ impl DescribedTypes {
 
     /// Reads the types that a description carries, if any.
     pub fn of(table: &TableDescription) -> Self {
-        let member = table.notes.as_ref().and_then(|notes| notes.get(MEMBER));
+        let member = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
         member.and_then(|it| Self::deserialize(it).ok()).unwrap_or_default()
     }
 
@@ -251,15 +251,17 @@ impl DescribedTypes {
         };
         let mut schemas: Vec<_> = table.columns.iter().map(schema).collect();
 
-        let in_table: Vec<_> = (0..schemas.len()).filter(|at| table.columns[*at].key).collect();
+        let key_in_table_order: Vec<_> =
+            (0..schemas.len()).filter(|at| table.columns[*at].key).collect();
         let mut key = Vec::new();
         for noted in types.key {
-            if let Some(&at) = in_table.get(noted.nth) {
+            if let Some(&at) = key_in_table_order.get(noted.nth) {
                 schemas[at].default = noted.default;
                 key.push(at);
             }
         }
-        (schemas, if key.len() == in_table.len() { key } else { in_table })
+        // If the notes do not cover the whole key, its columns are taken in the table's order.
+        (schemas, if key.len() == key_in_table_order.len() { key } else { key_in_table_order })
     }
 
     pub(crate) fn forget_defaults(&mut self) {
@@ -273,13 +275,14 @@ impl DescribedTypes {
         let mut earlier = Self::of(earlier);
         // PostgreSQL's periodic check knows a domain's type, but not its length.
         self.declared.retain(|name, own| {
-            let known = earlier.declared.get(name).and_then(|it| it.base.as_ref()?.split_once('('));
-            known.is_none_or(|(unsized_name, _)| own.base.as_deref() != Some(unsized_name))
+            let earlier_sized =
+                earlier.declared.get(name).and_then(|it| it.base.as_ref()?.split_once('('));
+            earlier_sized.is_none_or(|(unsized_name, _)| own.base.as_deref() != Some(unsized_name))
         });
         earlier.declared.append(&mut self.declared);
         earlier.encoded.append(&mut self.encoded);
 
-        // It does not know defaults either.
+        // That check does not know the defaults either, so the earlier ones stay if the key is the same.
         let order = |key: &[NotedKeyColumn]| key.iter().map(|it| it.nth).collect::<Vec<_>>();
         if self.lacks_defaults && order(&self.key) == order(&earlier.key) {
             self.key.clone_from(&earlier.key);
@@ -306,7 +309,7 @@ impl DescribedTypes {
         }
 
         if let Value::Object(notes) = table.notes.get_or_insert_with(|| json!({})) {
-            notes.insert(MEMBER.to_owned(), json!(self));
+            notes.insert(NOTES_MEMBER.to_owned(), json!(self));
         }
     }
 
@@ -317,7 +320,8 @@ impl DescribedTypes {
     }
 }
 
-/// Recognizes two databases in a description that names none, by the form of their type ids.
+/// Infers the database of a description that names none. PostgreSQL's type ids start with an OID, and Oracle's are
+/// type names in upper case.
 fn dialect_of_type_id(column: &Column) -> Option<Dialect> {
     match column.type_id.chars().next()? {
         '0'..='9' => Some(Dialect::Postgres),
@@ -332,9 +336,9 @@ fn infer_dialect(declared: &str) -> Dialect {
         return Dialect::SqlServer;
     }
 
-    let knows = |dialect: &Dialect| classify(*dialect, declared) != LogicalType::Other;
+    let recognizes_type = |dialect: &Dialect| classify(*dialect, declared) != LogicalType::Other;
     let candidates = [Dialect::MySql, Dialect::SqlServer, Dialect::Postgres, Dialect::Oracle];
-    candidates.into_iter().find(knows).unwrap_or(Dialect::MySql)
+    candidates.into_iter().find(recognizes_type).unwrap_or(Dialect::MySql)
 }
 
 fn classify(dialect: Dialect, declared: &str) -> LogicalType {

@@ -96,6 +96,7 @@ impl SchemaChange {
     /// Tables and columns are paired by id, or by name if either description lacks the id.
     pub fn between(before: Option<&TableDescription>, after: &TableDescription) -> Option<Self> {
         let actions = match before.filter(|before| !before.identity.is_dropped) {
+            // The table was already dropped in `before`.
             None if after.identity.is_dropped && before.is_some() => Vec::new(),
             _ if after.identity.is_dropped => vec![SchemaAction::TableDropped],
             Some(before) if is_same_table(before, after) => alterations(before, after),
@@ -198,7 +199,7 @@ fn alterations(before: &TableDescription, after: &TableDescription) -> Vec<Schem
     if before.identity.id.is_some() && after.identity.id.is_some() {
         actions.extend(partition_actions(&before.identity.parents, &after.identity.parents));
     }
-    actions.extend(departures(before, after));
+    actions.extend(departed_column_actions(before, after));
     actions.extend(column_actions(&before.columns, &after.columns));
     actions
 }
@@ -254,7 +255,10 @@ fn is_same_place(old: &Parent, new: &Parent) -> bool {
 
 /// Returns an action for each column that is gone in `after`: first those known to be dropped, then
 /// those that are missing for another reason.
-fn departures(before: &TableDescription, after: &TableDescription) -> Vec<SchemaAction> {
+fn departed_column_actions(
+    before: &TableDescription,
+    after: &TableDescription,
+) -> Vec<SchemaAction> {
     let TableIdentity { dropped_columns, hidden, .. } = &after.identity;
     let is_dropped = |id: Option<&String>| id.is_some_and(|id| dropped_columns.contains(id));
     let mut dropped = Vec::new();
@@ -285,19 +289,19 @@ fn departures(before: &TableDescription, after: &TableDescription) -> Vec<Schema
 }
 
 fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
-    let earlier = |new: &Column| before.iter().position(|old| is_same_column(old, new));
-    let kept: Vec<(&Column, &Column)> =
-        after.iter().filter_map(|new| Some((before.get(earlier(new)?)?, new))).collect();
+    let old_index = |new: &Column| before.iter().position(|old| is_same_column(old, new));
+    let retained: Vec<(&Column, &Column)> =
+        after.iter().filter_map(|new| Some((before.get(old_index(new)?)?, new))).collect();
 
     let mut actions = Vec::new();
-    for (old, new) in kept.iter().filter(|(old, new)| old.name != new.name) {
+    for (old, new) in retained.iter().filter(|(old, new)| old.name != new.name) {
         let id = new.id.clone();
         let from = old.name.clone();
         let to = new.name.clone();
         actions.push(SchemaAction::ColumnRenamed { id, from, to });
     }
 
-    for (old, new) in kept.iter().filter(|(old, new)| type_of(old) != type_of(new)) {
+    for (old, new) in retained.iter().filter(|(old, new)| type_of(old) != type_of(new)) {
         let from = old.source_type.clone();
         let to = new.source_type.clone();
         let id = new.id.clone();
@@ -305,13 +309,13 @@ fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
         actions.push(SchemaAction::ColumnRetyped { id, name, from, to });
     }
 
-    for (_, new) in kept.iter().filter(|(old, new)| old.nullable != new.nullable) {
+    for (_, new) in retained.iter().filter(|(old, new)| old.nullable != new.nullable) {
         let id = new.id.clone();
         let name = new.name.clone();
         actions.push(SchemaAction::NullabilityChanged { id, name, nullable: new.nullable });
     }
 
-    for new in after.iter().filter(|new| earlier(new).is_none()) {
+    for new in after.iter().filter(|new| old_index(new).is_none()) {
         let id = new.id.clone();
         let name = new.name.clone();
         let source_type = new.source_type.clone();
@@ -323,12 +327,12 @@ fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
     };
     let from = key(before);
     let to = key(after);
-    let kept_key = kept.iter().filter(|(old, new)| old.key && new.key).count();
-    if kept_key != from.len() || kept_key != to.len() {
+    let retained_key_columns = retained.iter().filter(|(old, new)| old.key && new.key).count();
+    if retained_key_columns != from.len() || retained_key_columns != to.len() {
         actions.push(SchemaAction::KeyChanged { from, to });
     }
 
-    if !after.iter().filter_map(earlier).is_sorted() {
+    if !after.iter().filter_map(old_index).is_sorted() {
         actions.push(SchemaAction::ColumnsReordered);
     }
     actions

@@ -18,20 +18,22 @@ use crate::generated::Inputs;
 pub const HANDOVER_KEY: &str = "cutover.handover";
 
 /// The member of a description's notes.
-const MEMBER: &str = "handover";
+const NOTES_MEMBER: &str = "handover";
 
-/// The prefix of a local id that stands for nothing in the present database.
-const FOREIGN: char = '^';
+/// The prefix of a local id whose table or column does not exist in the present database.
+const FOREIGN_ID_PREFIX: char = '^';
 
 /// The prefix of a position in an earlier database. It sorts before every digit.
-const EARLIER: char = '!';
+const EARLIER_POSITION_PREFIX: char = '!';
 
 /// The local position of a handover, which precedes the whole log of the present database.
 const START: &str = "0";
 
 #[derive(Serialize, Deserialize)]
 struct HandoverNote {
+    /// The number of handovers so far.
     era: u32,
+    /// The value of [`HANDOVER_KEY`] at the last handover.
     token: String,
     /// The published id of each local one.
     ids: BTreeMap<String, String>,
@@ -39,7 +41,7 @@ struct HandoverNote {
 
 impl HandoverNote {
     fn of(description: &TableDescription) -> Option<Self> {
-        Self::deserialize(description.notes.as_ref()?.get(MEMBER)?).ok()
+        Self::deserialize(description.notes.as_ref()?.get(NOTES_MEMBER)?).ok()
     }
 }
 
@@ -55,7 +57,7 @@ pub struct PublishedIds {
 }
 
 impl PublishedIds {
-    /// Reads the pairs of the last handover. A `token` that it did not have begins another one.
+    /// Reads the pairs of the last handover. A `token` that differs from the stored one begins a new handover.
     pub fn load(stored: &[TableDescription], token: Option<&str>) -> Self {
         let notes: Vec<_> = stored.iter().filter_map(HandoverNote::of).collect();
         let era = notes.iter().map(|note| note.era).max().unwrap_or(0);
@@ -109,7 +111,7 @@ impl PublishedIds {
         let position = &description.from_position;
         description.from_position = match position.strip_prefix(&self.position_prefix()) {
             Some(own) => own.to_owned(),
-            None => format!("{EARLIER}{position}"),
+            None => format!("{EARLIER_POSITION_PREFIX}{position}"),
         };
         description
     }
@@ -130,7 +132,7 @@ impl PublishedIds {
 
         let note = HandoverNote { era: self.era, token: self.token.clone(), ids };
         if let Some(notes) = description.notes.get_or_insert_with(|| json!({})).as_object_mut() {
-            notes.insert(MEMBER.to_owned(), json!(note));
+            notes.insert(NOTES_MEMBER.to_owned(), json!(note));
         }
         description.from_position.insert_str(0, &self.position_prefix());
         description
@@ -150,25 +152,25 @@ impl PublishedIds {
         change
     }
 
-    /// Returns the id that consumers know. That of a new object names the handover, because an
+    /// Returns the id that consumers know. A new object's id ends with the handover's number, because an
     /// earlier database may have used the same local id.
     pub fn published_id(&self, local: &str) -> String {
         if self.era == 0 {
             return local.to_owned();
         }
 
-        let known = self.by_local.get(local).map(String::as_str);
-        match known.or_else(|| local.strip_prefix(FOREIGN)) {
+        let paired = self.by_local.get(local).map(String::as_str);
+        match paired.or_else(|| local.strip_prefix(FOREIGN_ID_PREFIX)) {
             Some(published) => published.to_owned(),
             None => local.to_owned() + &self.id_suffix(),
         }
     }
 
     fn local_id(&self, published: &str) -> String {
-        let known = self.by_published.get(published).map(String::as_str);
-        match known.or_else(|| published.strip_suffix(&self.id_suffix())) {
+        let paired = self.by_published.get(published).map(String::as_str);
+        match paired.or_else(|| published.strip_suffix(&self.id_suffix())) {
             Some(local) => local.to_owned(),
-            None => format!("{FOREIGN}{published}"),
+            None => format!("{FOREIGN_ID_PREFIX}{published}"),
         }
     }
 
@@ -176,7 +178,8 @@ impl PublishedIds {
         format!("+{}", self.era)
     }
 
-    /// Consumers sort descriptions by position, and the new log may be shorter than the old one.
+    /// Returns a prefix that sorts after all positions of earlier databases. Consumers sort descriptions by
+    /// position, and the new log may be shorter than the old one.
     fn position_prefix(&self) -> String {
         format!("~{:06}/", self.era)
     }

@@ -101,12 +101,15 @@ impl SchemaHistory {
     /// Returns the newest definition stored under the name `table`, even if that table was later
     /// renamed or dropped.
     pub fn newest(&self, table: &str) -> Option<Arc<TableDescription>> {
-        self.holders(table).max_by_key(|known| known.version).cloned()
+        self.holders(table).max_by_key(|described| described.version).cloned()
     }
 
     /// Returns the newest version of the table with this id, under any name.
     pub fn by_id(&self, id: &str) -> Option<Arc<TableDescription>> {
-        self.identified(Some(id)).iter().max_by_key(|known| known.identity.revision).cloned()
+        self.versions_with_id(Some(id))
+            .iter()
+            .max_by_key(|described| described.identity.revision)
+            .cloned()
     }
 
     /// Returns the newest definition of each table that is not known to be dropped, sorted by name.
@@ -115,11 +118,11 @@ impl SchemaHistory {
     /// or drop is recorded.
     pub fn current(&self) -> Vec<Arc<TableDescription>> {
         let unidentified = self.tables().filter_map(|table| self.newest(table));
-        let unidentified = unidentified.filter(|known| known.identity.id.is_none());
+        let unidentified = unidentified.filter(|described| described.identity.id.is_none());
         let mut current: Vec<_> = self
             .newest_by_id()
             .chain(unidentified)
-            .filter(|known| !known.identity.is_dropped)
+            .filter(|described| !described.identity.is_dropped)
             .collect();
         current.sort_by(|a, b| (&a.table, a.version).cmp(&(&b.table, b.version)));
         current
@@ -154,45 +157,52 @@ impl SchemaHistory {
         at: At<'_>,
     ) -> Resolved {
         conceal_bounds(&mut seen.identity);
-        let own = self.previous(table, seen.identity.id.as_deref(), at);
+        let previous = self.previous(table, seen.identity.id.as_deref(), at);
 
-        let is_current = |known: &&Arc<TableDescription>| {
-            fits(known, table, &seen)
-                && !self.proves_late_drop(known, &seen)
-                && !self.has_lost_name(known, at)
-                && (inputs.are_in(known) || self.is_replayed(known, at))
+        // The version in force still applies if nothing has changed.
+        let is_current = |described: &&Arc<TableDescription>| {
+            matches_observed(described, table, &seen)
+                && !self.proves_late_drop(described, &seen)
+                && !self.has_lost_name(described, at)
+                && (inputs.are_in(described) || self.is_replayed(described, at))
         };
-        if let Some(description) = own.as_ref().filter(is_current) {
+        if let Some(description) = previous.as_ref().filter(is_current) {
             let description = Arc::clone(description);
             return Resolved { description, fresh: false, before: None, change: None };
         }
 
-        let stored = self.beginning(table, at).rfind(|known| fits(known, table, &seen)).cloned();
+        // When the log is read again, the version that begins here is already stored.
+        let stored = self
+            .beginning(table, at)
+            .rfind(|described| matches_observed(described, table, &seen))
+            .cloned();
         let fresh = stored.is_none();
         let description =
-            stored.unwrap_or_else(|| self.add(table, seen, inputs, types, at, own.as_deref()));
+            stored.unwrap_or_else(|| self.add(table, seen, inputs, types, at, previous.as_deref()));
 
-        // A table returns if it takes back a name that another table has had in the meantime.
-        let returns =
-            own.as_ref().is_some_and(|own| own.table == table && self.has_lost_name(own, at));
-        let replaced = if returns {
+        // Find the other table, if any, whose name this one takes. It may take back its own former name.
+        let regains_name = previous
+            .as_ref()
+            .is_some_and(|previous| previous.table == table && self.has_lost_name(previous, at));
+        let replaced = if regains_name {
             self.named_before(table, at)
         } else {
             self.occupant(table, at).filter(|other| {
-                own.as_ref()
-                    .is_none_or(|own| own.table != table && other.identity.id != own.identity.id)
+                previous.as_ref().is_none_or(|previous| {
+                    previous.table != table && other.identity.id != previous.identity.id
+                })
             })
         };
 
-        let before = own.clone().or_else(|| replaced.clone());
+        let before = previous.clone().or_else(|| replaced.clone());
         let mut change = SchemaChange::between(before.as_deref(), &description);
         if let Some(other) = replaced
-            && own.is_some()
+            && previous.is_some()
         {
             let change = change.get_or_insert_with(|| SchemaChange::of(&description, Vec::new()));
-            // It follows the rename, if there is one.
+            // The action comes second, after the rename. A table that regains its name has no rename.
             let action = SchemaAction::TableReplaced { id: other.identity.id.clone() };
-            change.actions.insert(usize::from(!returns).min(change.actions.len()), action);
+            change.actions.insert(usize::from(!regains_name).min(change.actions.len()), action);
         }
         Resolved { description, fresh, before, change }
     }
@@ -219,14 +229,15 @@ impl SchemaHistory {
         at: At<'_>,
         is_rebuilt: bool,
     ) -> Option<Resolved> {
-        let before = self.previous(table, id, at).filter(|known| !known.identity.is_dropped)?;
+        let before =
+            self.previous(table, id, at).filter(|described| !described.identity.is_dropped)?;
         let mut identity =
             TableIdentity { is_dropped: true, is_rebuilt, ..before.identity.clone() };
         identity.id = identity.id.or_else(|| id.map(str::to_owned));
         identity.is_displaced = self.has_lost_name(&before, at);
 
-        let is_this_drop = |known: &&Arc<TableDescription>| {
-            known.identity.is_dropped && known.identity.id == identity.id
+        let is_this_drop = |described: &&Arc<TableDescription>| {
+            described.identity.is_dropped && described.identity.id == identity.id
         };
         let stored = self.beginning(&before.table, at).find(is_this_drop).cloned();
         let fresh = stored.is_none();
@@ -262,9 +273,12 @@ impl SchemaHistory {
         at: At<'_>,
     ) -> Option<Arc<TableDescription>> {
         let named = self.named_before(table, at);
-        let named = named.filter(|known| id.is_none() || known.identity.id.is_none());
-        match (in_force(self.identified(id), at), named) {
-            (Some(own), Some(named)) if begins(&named) > begins(&own) => Some(named),
+        let named = named.filter(|described| id.is_none() || described.identity.id.is_none());
+        match (in_force(self.versions_with_id(id), at), named) {
+            // A later description without an id, as release 0.2.0 wrote them, overrides the one found by id.
+            (Some(own), Some(named)) if start_position(&named) > start_position(&own) => {
+                Some(named)
+            }
             (own, named) => own.or(named),
         }
     }
@@ -272,8 +286,8 @@ impl SchemaHistory {
     /// Returns the last definition that was stored under the name `table` before the log position
     /// `at`.
     pub(crate) fn named_before(&self, table: &str, at: At<'_>) -> Option<Arc<TableDescription>> {
-        let below = self.holders(table).filter(|known| begins(known) < at);
-        below.max_by_key(|known| (begins(known), known.version)).cloned()
+        let below = self.holders(table).filter(|described| start_position(described) < at);
+        below.max_by_key(|described| (start_position(described), described.version)).cloned()
     }
 
     /// Returns the definitions stored under the name `table` that take effect exactly at the log
@@ -283,27 +297,32 @@ impl SchemaHistory {
         table: &str,
         at: At<'a>,
     ) -> impl DoubleEndedIterator<Item = &'a Arc<TableDescription>> + use<'a> {
-        self.named(table).iter().filter(move |known| begins(known) == at)
+        self.versions_named(table).iter().filter(move |described| start_position(described) == at)
     }
 
     /// Returns true if an earlier run has passed `at` without beginning a version of the table.
-    fn is_replayed(&self, known: &TableDescription, at: At<'_>) -> bool {
-        let starts = self.identified(known.identity.id.as_deref()).iter().map(|it| begins(it));
+    fn is_replayed(&self, described: &TableDescription, at: At<'_>) -> bool {
+        let starts = self
+            .versions_with_id(described.identity.id.as_deref())
+            .iter()
+            .map(|it| start_position(it));
         starts.filter(|start| *start >= at).min().is_some_and(|next| next > at)
     }
 
     /// Returns true if `seen` confirms the drop of a column that had already disappeared from the
-    /// table version `known` without a recorded drop.
-    fn proves_late_drop(&self, known: &TableDescription, seen: &ObservedColumns) -> bool {
-        let has = |version: &TableDescription, id: &String| {
+    /// table version `described` without a recorded drop.
+    fn proves_late_drop(&self, described: &TableDescription, seen: &ObservedColumns) -> bool {
+        let has_column = |version: &TableDescription, id: &String| {
             version.columns.iter().any(|column| column.id.as_ref() == Some(id))
         };
-        let versions = self.identified(known.identity.id.as_deref());
-        let earlier = || versions.iter().filter(|version| begins(version) < begins(known));
+        let versions = self.versions_with_id(described.identity.id.as_deref());
+        let earlier = || {
+            versions.iter().filter(|version| start_position(version) < start_position(described))
+        };
         seen.identity.dropped_columns.iter().any(|id| {
-            !known.identity.dropped_columns.contains(id)
-                && !has(known, id)
-                && earlier().any(|version| has(version, id))
+            !described.identity.dropped_columns.contains(id)
+                && !has_column(described, id)
+                && earlier().any(|version| has_column(version, id))
         })
     }
 
@@ -311,24 +330,26 @@ impl SchemaHistory {
     /// `at`. Returns `None` if it had been renamed or dropped by then.
     fn occupant(&self, table: &str, at: At<'_>) -> Option<Arc<TableDescription>> {
         let last = self.named_before(table, at)?;
-        let latest = in_force(self.identified(last.identity.id.as_deref()), at).unwrap_or(last);
-        Some(latest).filter(|known| known.table == table && !known.identity.is_dropped)
+        let latest =
+            in_force(self.versions_with_id(last.identity.id.as_deref()), at).unwrap_or(last);
+        Some(latest).filter(|described| described.table == table && !described.identity.is_dropped)
     }
 
     /// Returns the definitions stored under the name `table`. It skips the drop entries of tables
     /// that had already lost this name to another table.
     fn holders(&self, table: &str) -> impl Iterator<Item = &Arc<TableDescription>> + use<'_> {
-        self.named(table).iter().filter(|known| !known.identity.is_displaced)
+        self.versions_named(table).iter().filter(|described| !described.identity.is_displaced)
     }
 
-    /// Returns true if another table had taken the name of the table `known` before the log
+    /// Returns true if another table had taken the name of the table `described` before the log
     /// position `at`.
-    fn has_lost_name(&self, known: &TableDescription, at: At<'_>) -> bool {
-        let holder = self.named_before(&known.table, at).and_then(|last| last.identity.id.clone());
-        holder.is_some() && known.identity.id.is_some() && holder != known.identity.id
+    fn has_lost_name(&self, described: &TableDescription, at: At<'_>) -> bool {
+        let holder =
+            self.named_before(&described.table, at).and_then(|last| last.identity.id.clone());
+        holder.is_some() && described.identity.id.is_some() && holder != described.identity.id
     }
 
-    fn named(&self, table: &str) -> &[Arc<TableDescription>] {
+    fn versions_named(&self, table: &str) -> &[Arc<TableDescription>] {
         self.by_name.get(table).map_or(&[], Vec::as_slice)
     }
 
@@ -337,11 +358,11 @@ impl SchemaHistory {
         self.hiding
             .iter()
             .filter_map(|id| self.by_id(id))
-            .filter(|known| !known.identity.is_dropped)
+            .filter(|described| !described.identity.is_dropped)
     }
 
     /// Returns all versions of the table with this id, in no particular order.
-    pub(crate) fn identified(&self, id: Option<&str>) -> &[Arc<TableDescription>] {
+    pub(crate) fn versions_with_id(&self, id: Option<&str>) -> &[Arc<TableDescription>] {
         id.and_then(|id| self.by_id.get(id)).map_or(&[], Vec::as_slice)
     }
 
@@ -366,12 +387,14 @@ impl SchemaHistory {
         before: Option<&TableDescription>,
     ) -> Arc<TableDescription> {
         let (position, index) = at;
-        let seen = carried(seen, before);
+        let seen = carry_over(seen, before);
+        // Revisions count the versions of an id from 1. A table without an id has revision 0.
         let newest = seen.identity.id.as_ref().map(|id| self.by_id(id));
         let revision = newest.map_or(0, |newest| {
-            newest.map_or(1, |known| known.identity.revision.saturating_add(1))
+            newest.map_or(1, |described| described.identity.revision.saturating_add(1))
         });
-        let last_version = self.named(table).iter().map(|known| known.version).max();
+        let last_version =
+            self.versions_named(table).iter().map(|described| described.version).max();
 
         let mut description = TableDescription {
             table: table.to_owned(),
@@ -391,36 +414,37 @@ impl SchemaHistory {
 }
 
 /// Returns the log position at which a table version takes effect.
-fn begins(description: &TableDescription) -> At<'_> {
+fn start_position(description: &TableDescription) -> At<'_> {
     (&description.from_position, description.from_index)
 }
 
 /// Returns the last of a table's `versions` that took effect before the log position `at`.
 fn in_force(versions: &[Arc<TableDescription>], at: At<'_>) -> Option<Arc<TableDescription>> {
-    let below = versions.iter().filter(|known| begins(known) < at);
-    below.max_by_key(|known| (begins(known), known.identity.revision)).cloned()
+    let below = versions.iter().filter(|described| start_position(described) < at);
+    below.max_by_key(|described| (start_position(described), described.identity.revision)).cloned()
 }
 
-fn fits(known: &TableDescription, table: &str, seen: &ObservedColumns) -> bool {
-    let stored = &known.identity;
+/// Returns true if a stored version describes the observed table. Ids and key flags count only where they are known.
+fn matches_observed(described: &TableDescription, table: &str, seen: &ObservedColumns) -> bool {
+    let stored = &described.identity;
     let observed = &seen.identity;
-    let same = |(known, column): (&Column, &Column)| {
-        (column.id.is_none() || known.id == column.id)
-            && (known.key == column.key || !seen.keys_certain)
+    let same = |(described, column): (&Column, &Column)| {
+        (column.id.is_none() || described.id == column.id)
+            && (described.key == column.key || !seen.keys_certain)
     };
-    known.table == table
+    described.table == table
         && !stored.is_dropped
         && (observed.id.is_none() || stored.id == observed.id)
         && stored.parents == observed.parents
         && stored.hidden == observed.hidden
         && stored.cascades == observed.cascades
-        && has_same_names_and_types(&known.columns, &seen.columns)
-        && known.columns.iter().zip(&seen.columns).all(same)
+        && has_same_names_and_types(&described.columns, &seen.columns)
+        && described.columns.iter().zip(&seen.columns).all(same)
 }
 
-fn has_same_names_and_types(known: &[Column], seen: &[Column]) -> bool {
-    known.len() == seen.len()
-        && known
+fn has_same_names_and_types(described: &[Column], seen: &[Column]) -> bool {
+    described.len() == seen.len()
+        && described
             .iter()
             .zip(seen)
             .all(|(old, new)| old.name == new.name && old.type_id == new.type_id)
@@ -440,19 +464,21 @@ fn conceal_bounds(identity: &mut TableIdentity) {
 ///
 /// It copies the key and nullability flags if they are uncertain, and adds the ids of previously
 /// dropped columns.
-fn carried(mut seen: ObservedColumns, before: Option<&TableDescription>) -> ObservedColumns {
+fn carry_over(mut seen: ObservedColumns, before: Option<&TableDescription>) -> ObservedColumns {
     let Some(before) = before else { return seen };
-    // A version that only ids cause must not take a key from the current catalog.
+    // If the names and types are unchanged, the key must not be taken from the current catalog.
     let keeps_key = !seen.keys_certain && has_same_names_and_types(&before.columns, &seen.columns);
     for column in &mut seen.columns {
-        let Some(known) = before.columns.iter().find(|known| is_same_column(known, column)) else {
+        let Some(described) =
+            before.columns.iter().find(|described| is_same_column(described, column))
+        else {
             continue;
         };
         if keeps_key {
-            column.key = known.key;
+            column.key = described.key;
         }
         if !seen.nulls_certain {
-            column.nullable = known.nullable && !column.key;
+            column.nullable = described.nullable && !column.key;
         }
     }
 

@@ -5,7 +5,7 @@ use sha2::Digest;
 use super::LogicalType;
 
 /// The longest mask, in characters.
-const MAX_MASK: usize = 10_000;
+const MAX_MASK_LENGTH: usize = 10_000;
 
 type DigestFunction = fn(&[u8]) -> Vec<u8>;
 
@@ -70,6 +70,7 @@ impl Hash {
 fn java_serialized(text: &str) -> Vec<u8> {
     let mut body = Vec::with_capacity(text.len());
     for unit in text.encode_utf16() {
+        // Each UTF-16 unit takes one to three bytes, as in UTF-8, except that NUL takes two.
         let bits = |shift: u16, mark: u8| mark | (unit >> shift & 0x3F) as u8;
         match unit {
             1..=0x7F => body.push(unit as u8),
@@ -78,6 +79,7 @@ fn java_serialized(text: &str) -> Vec<u8> {
         }
     }
 
+    // 0x74 is TC_STRING and 0x7C is TC_LONGSTRING. The stream starts with the magic number 0xACED and version 5.
     let head = match u16::try_from(body.len()) {
         Ok(length) => [&[0x74][..], &length.to_be_bytes()].concat(),
         Err(_) => [&[0x7C][..], &(body.len() as u64).to_be_bytes()].concat(),
@@ -89,12 +91,12 @@ impl Mask {
     /// Parses a mask from the name of a configuration key, such as `column.mask.with.8.chars`.
     /// Returns `None` if the key does not define a mask.
     pub(crate) fn of_key(key: &str) -> Option<Result<Self, String>> {
-        let length = |rest: &str, most: usize| {
+        let length = |rest: &str, limit: usize| {
             let length = rest.strip_suffix(".chars").and_then(|it| it.parse().ok());
-            length.filter(|it| *it <= most).ok_or(format!("must name a length from 0 to {most}"))
+            length.filter(|it| *it <= limit).ok_or(format!("must name a length from 0 to {limit}"))
         };
         if let Some(rest) = key.strip_prefix("column.mask.with.") {
-            return Some(length(rest, MAX_MASK).map(|it| Self::Constant("*".repeat(it))));
+            return Some(length(rest, MAX_MASK_LENGTH).map(|it| Self::Constant("*".repeat(it))));
         }
 
         if let Some(rest) = key.strip_prefix("column.truncate.to.") {
@@ -102,13 +104,13 @@ impl Mask {
         }
 
         let rest = key.strip_prefix("column.mask.hash.")?;
-        let second = rest.strip_prefix("v2.");
-        let hash = second.unwrap_or(rest).split_once(".with.salt.").and_then(|(name, salt)| {
+        let after_v2 = rest.strip_prefix("v2.");
+        let hash = after_v2.unwrap_or(rest).split_once(".with.salt.").and_then(|(name, salt)| {
             let algorithm = DIGESTS.iter().position(|it| it.0.eq_ignore_ascii_case(name))?;
             Some(Hash {
                 algorithm,
                 salt: salt.into(),
-                is_serialized: second.is_none(),
+                is_serialized: after_v2.is_none(),
                 length: None,
             })
         });

@@ -34,10 +34,11 @@ impl SchemaChange {
     pub fn statement(&self, dialect: Dialect) -> String {
         let table = quote_table(dialect, &self.table);
         let mut script = DdlBuilder { change: self, dialect, table, sql: vec![], remarks: vec![] };
+        // Consecutive column renames take effect at once, so they are collected and written together.
         let mut renames = Vec::new();
         for action in &self.actions {
             if let SchemaAction::ColumnRenamed { from, to, .. } = action {
-                renames.push(Rename { from: from.clone(), to: to.clone() });
+                renames.push(ColumnRename { from: from.clone(), to: to.clone() });
             } else {
                 script.rename_columns(&mut renames);
                 script.add(action);
@@ -53,7 +54,7 @@ impl SchemaChange {
     }
 }
 
-struct Rename {
+struct ColumnRename {
     from: String,
     to: String,
 }
@@ -175,16 +176,17 @@ impl DdlBuilder<'_> {
 
     /// Writes the statements for column renames, ordered so that no new name is still in use.
     /// Columns that swap names go through a temporary name.
-    fn rename_columns(&mut self, renames: &mut Vec<Rename>) {
+    fn rename_columns(&mut self, renames: &mut Vec<ColumnRename>) {
         while !renames.is_empty() {
-            let is_free = |rename: &Rename| renames.iter().all(|other| other.from != rename.to);
-            let Rename { from, to } = if let Some(index) = renames.iter().position(is_free) {
+            let is_free =
+                |rename: &ColumnRename| renames.iter().all(|other| other.from != rename.to);
+            let ColumnRename { from, to } = if let Some(index) = renames.iter().position(is_free) {
                 renames.remove(index)
             } else {
-                let Rename { from, to } = renames.remove(0);
+                let ColumnRename { from, to } = renames.remove(0);
                 let temporary = format!("{from}__swap");
-                renames.push(Rename { from: temporary.clone(), to });
-                Rename { from, to: temporary }
+                renames.push(ColumnRename { from: temporary.clone(), to });
+                ColumnRename { from, to: temporary }
             };
 
             let from = self.dialect.quote(&from);

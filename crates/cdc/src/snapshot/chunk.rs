@@ -67,7 +67,9 @@ pub struct RowProgress {
     /// The snapshot progress before this chunk's rows, the table's name, and the names of its sort
     /// columns.
     chunk: Arc<(Progress, String, Vec<String>)>,
+    /// The row's sort key.
     frontier: Vec<String>,
+    /// The number of snapshot records up to and including this row.
     records: u64,
 }
 
@@ -76,6 +78,7 @@ impl RowProgress {
     pub fn get(&self) -> Progress {
         let (before, table, order) = &*self.chunk;
         let mut progress = before.clone();
+        // `rule!` runs the code before `=>`. The code after it is a deliberate fault for mutation tests.
         rule!("snapshot.frontier", progress.reach(table, order, &self.frontier) => ());
         progress.records = self.records;
         progress
@@ -129,43 +132,44 @@ impl<P, C, R> Chunk<P, C, R> {
         // A baseline has only the configured condition, and its consumers have no other rows.
         let is_baseline = progress.is_baseline();
         let has_marks = self.condition.is_none() || is_baseline;
-        let marked = |progress: &mut Progress, edge| {
+        // A mark takes a record index even if it is not written.
+        let mark_step = |progress: &mut Progress, edge| {
             progress.records += 1;
             Step::Advance(progress.clone(), has_marks.then_some((edge, progress.records - 1)))
         };
 
         let begin = if self.after.is_none() {
             progress.reach(&self.table, &self.order, &[]);
-            Some(marked(&mut progress, SnapshotEdge::Begin))
+            Some(mark_step(&mut progress, SnapshotEdge::Begin))
         } else {
             None
         };
 
         // Each row's progress is derived from the progress before the chunk's rows.
         let chunk = Arc::new((progress.clone(), self.table.clone(), self.order.clone()));
-        let first = progress.records;
+        let first_index = progress.records;
         let is_scoped = progress.is_scoped();
         let is_new = progress.is_untouched();
 
         self.advance(&mut progress);
         progress.records += self.rows.len() as u64;
-        let after_rows = progress.records;
+        let index_after_rows = progress.records;
         let end = if self.is_last {
-            marked(&mut progress, SnapshotEdge::End)
+            mark_step(&mut progress, SnapshotEdge::End)
         } else {
             Step::Advance(progress, None)
         };
 
-        let rows = (first..).zip(std::mem::take(&mut self.rows));
+        let rows = (first_index..).zip(std::mem::take(&mut self.rows));
         let rows = rows.map(move |(index, (row, frontier))| {
             let records = index + 1;
             let mark = if is_baseline {
                 SnapshotMark::Baseline
             } else if is_scoped {
                 SnapshotMark::Incremental
-            } else if ends_snapshot && records == after_rows {
+            } else if ends_snapshot && records == index_after_rows {
                 SnapshotMark::Last
-            } else if is_new && index == first {
+            } else if is_new && index == first_index {
                 SnapshotMark::First
             } else {
                 SnapshotMark::True

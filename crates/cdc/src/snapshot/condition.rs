@@ -19,10 +19,11 @@ pub fn check_condition(condition: &str) -> Result<(), &'static str> {
 
     let mut depth = 0_u32;
     let mut quote = None;
-    let mut before = ' ';
-    // A cast is not a bind variable.
+    let mut previous = ' ';
+    // A colon could start a bind variable, so the `::` of casts is removed first.
     for letter in condition.replace("::", "  ").chars() {
-        match (quote, before, letter) {
+        match (quote, previous, letter) {
+            // Inside quotes, only the closing quote matters.
             (Some(open), ..) => quote = Some(open).filter(|open| *open != letter),
             (_, 'q' | 'Q', '\'') => return Err("contains a literal of the form q'...'"),
             (_, _, '\'' | '"') => quote = Some(letter),
@@ -34,7 +35,7 @@ pub fn check_condition(condition: &str) -> Result<(), &'static str> {
             }
             _ => {}
         }
-        before = letter;
+        previous = letter;
     }
     if depth == 0 && quote.is_none() { Ok(()) } else { Err("has an unclosed quote or parenthesis") }
 }

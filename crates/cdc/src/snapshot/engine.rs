@@ -1,5 +1,7 @@
 //! Plans snapshot chunks, buffers each until the log reader reaches its position, and decides how
 //! to retry a failed read.
+//!
+//! `rule!("name", a => b)` evaluates `a`. The expression `b` is a deliberate fault for mutation tests.
 
 use std::collections::VecDeque;
 

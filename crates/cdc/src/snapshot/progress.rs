@@ -1,4 +1,6 @@
 //! The progress of a snapshot, as a source stores it in its offset.
+//!
+//! `rule!("name", a => b)` evaluates `a`. The expression `b` is a deliberate fault for mutation tests.
 
 use std::collections::BTreeMap;
 
@@ -130,12 +132,15 @@ impl Progress {
         }
 
         let (done, begun): (Vec<_>, Vec<_>) = self.tables.iter().partition(|(_, it)| it.done);
-        let of = self.scope.as_ref().map_or("all tables".to_owned(), |scope| scope.join(", "));
+        let scope_text =
+            self.scope.as_ref().map_or("all tables".to_owned(), |scope| scope.join(", "));
         let state = if self.paused { "is paused" } else { "is running" };
-        let at = begun.first().map(|(table, _)| format!(", and {table} is in progress"));
+        let current_table = begun.first().map(|(table, _)| format!(", and {table} is in progress"));
         let done = done.len();
-        let at = at.unwrap_or_default();
-        Some(format!("A snapshot of {of} {state}: {done} tables are complete{at}."))
+        let current_table = current_table.unwrap_or_default();
+        Some(format!(
+            "A snapshot of {scope_text} {state}: {done} tables are complete{current_table}."
+        ))
     }
 
     /// Returns true if a snapshot is unfinished.

@@ -56,20 +56,21 @@ pub struct Signal {
     pub request: Result<Request, Refusal>,
 }
 
+/// A signal as it is written in the record's JSON.
 #[derive(Deserialize)]
-struct Written {
+struct RawSignal {
     #[serde(default)]
     id: serde_json::Value,
     #[serde(rename = "type")]
     kind: String,
-    data: Option<Data>,
+    data: Option<SignalData>,
 }
 
 /// The `data` of a signal. Unknown members are rejected, because a misspelled one would change what
 /// is read.
 #[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields)]
-struct Data {
+struct SignalData {
     tables: Vec<String>,
     predicate: Option<String>,
     /// A free-text note for readers of the topic. The source ignores it.
@@ -91,7 +92,7 @@ impl Signal {
             _ => Err(format!("the record is longer than {MAX_SIGNAL_BYTES} bytes")),
         };
         match written {
-            Ok(Written { id, kind, data }) => Self {
+            Ok(RawSignal { id, kind, data }) => Self {
                 id: id.as_str().map_or_else(|| id.to_string(), str::to_owned),
                 request: request(&kind, data.unwrap_or_default(), check),
                 kind,
@@ -104,7 +105,7 @@ impl Signal {
     }
 }
 
-fn request(kind: &str, data: Data, check: CheckCondition) -> Result<Request, Refusal> {
+fn request(kind: &str, data: SignalData, check: CheckCondition) -> Result<Request, Refusal> {
     match kind {
         "snapshot" => snapshot(data, check),
         "baseline" if data.predicate.is_none() => Ok(Request::Baseline { tables: data.tables }),
@@ -122,7 +123,7 @@ fn request(kind: &str, data: Data, check: CheckCondition) -> Result<Request, Ref
 }
 
 fn snapshot(
-    Data { tables, predicate, .. }: Data,
+    SignalData { tables, predicate, .. }: SignalData,
     check: CheckCondition,
 ) -> Result<Request, Refusal> {
     if tables.is_empty() {

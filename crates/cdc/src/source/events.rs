@@ -1,5 +1,5 @@
 //! Events that a source has handled, so that nobody needs to act (rule U12). A task lists its recent
-//! events in one fact, which the worker removes from the status and stores. No I/O.
+//! events in one fact (a named value in its status), which the worker removes from the status and stores. No I/O.
 
 use std::time::UNIX_EPOCH;
 
@@ -56,7 +56,8 @@ impl HandledEvent {
         })
     }
 
-    /// Unlike JSON, a line has no escapes that would keep the worker from recognising a secret.
+    /// Formats the event as one line of the fact. Unlike JSON, a line has no escapes
+    /// that would keep the worker from recognising a secret.
     fn line(&self) -> String {
         format!("{} {} {}", self.at_us, self.is_recovery, self.what)
     }
@@ -78,8 +79,10 @@ impl RecentEvents {
 
         self.0.push(event);
         if self.0.len() > KEPT_EVENTS {
-            let is_spare = self.0.iter().filter(|it| it.is_recovery).count() > KEPT_RECOVERIES;
-            let oldest = self.0.iter().position(|it| is_spare || !it.is_recovery);
+            // Remove the oldest event, but skip recoveries unless there are more than `KEPT_RECOVERIES` of them.
+            let has_surplus_recoveries =
+                self.0.iter().filter(|it| it.is_recovery).count() > KEPT_RECOVERIES;
+            let oldest = self.0.iter().position(|it| has_surplus_recoveries || !it.is_recovery);
             self.0.remove(oldest.unwrap_or_default());
         }
         true

@@ -42,6 +42,7 @@ impl Name for QualifiedName {
         };
         let split =
             |(dot, _)| Self { schema: unquoted(&text[..dot]), table: unquoted(&text[dot + 1..]) };
+        // A quoted part can contain dots, so try each dot until the parsed name prints as the same text.
         text.match_indices('.').map(split).find(|name| name.to_string() == text)
     }
 

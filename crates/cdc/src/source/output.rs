@@ -267,7 +267,7 @@ impl Output {
             }
             Ok(size) => size,
             Err(rejected) => {
-                let gap = self.explain(&change, rejected);
+                let gap = self.describe_rejected_row(&change, rejected);
                 return self.gap(&change, gap, position);
             }
         };
@@ -288,22 +288,22 @@ impl Output {
         change: &Change<'_, R, S>,
         position: impl FnMut(bool) -> Arc<dyn Position>,
     ) -> Result<usize, Rejected<R::Error>> {
-        let from = self.records.len();
+        let first_new = self.records.len();
         self.factory.records(change, position, &mut self.records).map_err(Rejected::Value)?;
 
         let size =
             |record: &SourceRecord| record.key.iter().chain(&record.value).map(Bytes::len).sum();
-        let size = self.records[from..].iter().map(size).max().unwrap_or(0);
+        let size = self.records[first_new..].iter().map(size).max().unwrap_or(0);
         if size <= self.settings.record_limit {
             return Ok(size);
         }
 
-        self.records.truncate(from);
+        self.records.truncate(first_new);
         Err(Rejected::TooLarge(size))
     }
 
     #[cold]
-    fn explain<R: SourceRow, S: Display>(
+    fn describe_rejected_row<R: SourceRow, S: Display>(
         &mut self,
         change: &Change<'_, R, S>,
         rejected: Rejected<R::Error>,
@@ -325,13 +325,14 @@ impl Output {
         let row = after.or(before);
         let name = table_name(table);
         let key = row.and_then(|row| self.key(table, row));
-        let shown =
+        let key_text =
             key.as_deref().map_or("unknown".into(), |key| row_data(String::from_utf8_lossy(key)));
+        // Only a change from the log has a lane, and a position that is the same at each attempt.
         let place = origin.lane.map(|_| (origin.position, origin.index));
         let id = RowId::new(place, (&name, key.as_deref()), || row.map(R::values));
 
         let what =
-            format!("a row of {name} with key {shown} at {source} cannot be delivered: {cause}");
+            format!("a row of {name} with key {key_text} at {source} cannot be delivered: {cause}");
         let remedy = format!(
             "{fix}; or, {}; or, to skip such rows: {}",
             id.remedy(code),
@@ -354,7 +355,7 @@ impl Output {
         Gap { id, key, mut error, cause, dead_letter }: Gap,
         position: impl FnMut(bool) -> Arc<dyn Position>,
     ) -> Result<()> {
-        // A new consumer must not stop the changes of all others.
+        // A bad row in a baseline is always skipped, so that a new consumer cannot stop the task for all others.
         let is_baseline = change.origin.snapshot == Some(SnapshotMark::Baseline);
         let note = match self.settings.options.skips.note(&id) {
             None if !self.is_tolerant && !is_baseline => return Err(error),
@@ -430,6 +431,7 @@ impl Output {
             appended.map_err(|error| self.settings.dialect.transient(error.to_string()))?;
         }
 
+        // Keep only the second record, with the value of the first in its header.
         if let Ok([SourceRecord { value: Some(delete), .. }, mut carrier]) =
             <[_; 2]>::try_from(records)
         {

@@ -159,6 +159,7 @@ impl SourceSettings {
             options,
             skipped: Skipped::of(config),
             snapshot: match config.text("snapshot.mode") {
+                // After a cut-over, the new database equals the previous one, so no table needs to be read.
                 _ if config.given(HANDOVER_KEY).is_some() => SnapshotMode::NoData,
                 "initial" => SnapshotMode::Initial,
                 "initial_only" => SnapshotMode::InitialOnly,
@@ -186,8 +187,13 @@ impl SourceSettings {
     /// is `fallback`.
     pub fn handling(&self, fallback: ChangeHandling) -> ChangeHandling {
         // Transforms may turn rows into events, which a second snapshot would send again.
-        let reads = self.snapshot.reads_data() && self.options.path != RecordPath::Transformed;
-        self.change_handling.unwrap_or(if reads { ChangeHandling::Snapshot } else { fallback })
+        let may_snapshot =
+            self.snapshot.reads_data() && self.options.path != RecordPath::Transformed;
+        self.change_handling.unwrap_or(if may_snapshot {
+            ChangeHandling::Snapshot
+        } else {
+            fallback
+        })
     }
 
     /// Adjusts an error's advice for `snapshot.mode=no_data`.

@@ -153,6 +153,8 @@ impl<I: Eq + Hash> Journal<I> {
         std::iter::from_fn(next).map(|(_, number)| key(number))
     }
 
+    /// Makes record `number` the entry's current one. The record that it replaces can be deleted once the stored
+    /// offset includes the sequence number `after`.
     fn supersede(&mut self, entry: &impl Entry<Id = I>, number: u64, after: u64) {
         let (id, exists) = entry.id();
         let old = if exists { self.current.insert(id, number) } else { self.current.remove(&id) };

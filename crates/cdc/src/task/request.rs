@@ -27,10 +27,10 @@ impl Arguments {
     ///
     /// If they name no table, or the condition could escape its parentheses.
     pub fn read(
-        order: &OperatorAction,
+        action: &OperatorAction,
         check: fn(&str) -> Result<(), &'static str>,
     ) -> Result<Self, ConnectorError> {
-        let arguments = Self::deserialize(&order.arguments).map_err(|error| {
+        let arguments = Self::deserialize(&action.arguments).map_err(|error| {
             invalid(
                 format!("the request is invalid: {error}"),
                 r#"send {"tables": ["public.orders"]}"#,
@@ -86,6 +86,7 @@ pub fn table_named<T>(
     tables: impl Iterator<Item = T>,
     names: impl Fn(&T) -> [String; 3],
 ) -> Result<T, ConnectorError> {
+    // Yields the rank of the match (0 is the most exact), the exact name and the table.
     let rank = |table: T| {
         let [exact, plain, short] = names(&table);
         let matches =

@@ -22,7 +22,7 @@ use crate::schema::TableSchema;
 const PASS_BYTES: usize = 64 << 20;
 
 /// Maximum number of keys in one batch.
-const BATCH: usize = 1_000;
+const BATCH_KEYS: usize = 1_000;
 
 /// One message from the search for deleted rows: a batch of `(partition, key)` pairs, or `Ok(None)`
 /// when the search is finished.
@@ -95,17 +95,17 @@ impl Search {
     pub async fn run(self, store: Arc<dyn TaskStore>, found: mpsc::Sender<Vanished>) {
         let hasher = RandomState::new();
 
-        // A share is the keys whose hash modulo `of` is `share`. One that is too large is halved.
+        // A share is the keys whose hash modulo `modulus` is `share`. One that is too large is halved.
         let mut shares = vec![(0_u64, 1_u64)];
-        while let Some((share, of)) = shares.pop() {
-            let is_in_share = |key: &Bytes| hasher.hash_one(payload(key)) % of == share;
-            match self.pass(store.as_ref(), is_in_share).await {
+        while let Some((share, modulus)) = shares.pop() {
+            let is_in_share = |key: &Bytes| hasher.hash_one(payload(key)) % modulus == share;
+            match self.search_share(store.as_ref(), is_in_share).await {
                 Ok(Some(keys)) => {
-                    for batch in keys.chunks(BATCH) {
+                    for batch in keys.chunks(BATCH_KEYS) {
                         let _ = found.send(Ok(Some(batch.to_vec()))).await;
                     }
                 }
-                Ok(None) => shares.extend([(share, 2 * of), (share + of, 2 * of)]),
+                Ok(None) => shares.extend([(share, 2 * modulus), (share + modulus, 2 * modulus)]),
                 Err(error) => return drop(found.send(Err(error)).await),
             }
         }
@@ -114,7 +114,7 @@ impl Search {
 
     /// Reads the topic once, and returns the keys of deleted rows. Only keys for which
     /// `is_in_share` is true are considered. Returns `None` if those keys exceed the memory limit.
-    async fn pass(
+    async fn search_share(
         &self,
         store: &dyn TaskStore,
         is_in_share: impl Fn(&Bytes) -> bool + Send + Sync,
@@ -122,10 +122,11 @@ impl Search {
         let mut seen = HashSet::new();
         let mut bytes = 0;
         let mut vanished = Vec::new();
+        // The keys, without their schemas, whose rows must stay.
         let mut delivered = HashSet::new();
 
         // The topic is read newest first, so the first record of a key decides its state.
-        let mut take = |record: LoggedRecord, header: Option<Bytes>| {
+        let mut visit = |record: LoggedRecord, header: Option<Bytes>| {
             let Some(key) = record.key.filter(&is_in_share) else {
                 return ControlFlow::Continue(());
             };
@@ -135,13 +136,14 @@ impl Search {
             if !seen.contains(&key) && !self.is_foreign(record.value.as_deref(), header.as_deref())
             {
                 seen.insert(key.clone());
+                // An estimate of the memory that the key takes in the three collections.
                 bytes += key.1.len() + 3 * size_of_val(&key);
-                let is_new = record.hw.is_some_and(|hw| {
+                let is_since_snapshot = record.hw.is_some_and(|hw| {
                     hw.generation == self.generation && hw.position >= self.position
                 });
                 match &record.value {
                     None => {}
-                    Some(value) if !is_new && self.is_own(value) => vanished.push(key),
+                    Some(value) if !is_since_snapshot && self.is_own(value) => vanished.push(key),
                     Some(_) => drop(delivered.insert(key.1.slice_ref(payload(&key.1)))),
                 }
             }
@@ -152,10 +154,11 @@ impl Search {
                 ControlFlow::Continue(())
             }
         };
-        store.read_newest_with_header(&self.topic, SOURCE_HEADER, &mut take).await?;
+        store.read_newest_with_header(&self.topic, SOURCE_HEADER, &mut visit).await?;
 
         // A key that the snapshot delivered with another schema is the same row.
         vanished.retain(|(_, key): &(i32, Bytes)| !delivered.contains(payload(key)));
+        // A share of one key cannot be split, so it may exceed the limit.
         Ok((bytes <= PASS_BYTES || seen.len() == 1).then_some(vanished))
     }
 

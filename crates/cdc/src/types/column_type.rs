@@ -36,6 +36,7 @@ impl From<T> for ColumnType {
     }
 }
 
+/// PostgreSQL's built-in types that have no `SqlType` of their own.
 const POSTGRES_OTHERS: [&str; 36] = [
     "bit varying",
     "box",
@@ -110,14 +111,14 @@ impl ColumnType {
         let declared = declared.to_ascii_lowercase();
         // MariaDB appends comments, such as /*M!100301 COMPRESSED*/.
         let declared = declared.split("/*").next().unwrap_or_default().trim();
-        let item = declared.trim_end_matches("[]");
-        let (name, sizes, is_plain) = split_type(item);
+        let element_type = declared.trim_end_matches("[]");
+        let (name, sizes, has_numeric_sizes) = split_type(element_type);
         let size = |at: usize| sizes.get(at).and_then(|size| u32::try_from(*size).ok());
         let decimal = sizes.first().map(|all| decimal(*all, sizes.get(1).copied().unwrap_or(0)));
         let kind = match origin {
             Dialect::Postgres => postgres(&name, size(0), decimal),
             Dialect::MySql => mysql(&name, size(0), decimal),
-            Dialect::Oracle => oracle(&name, size(0), decimal, item),
+            Dialect::Oracle => oracle(&name, size(0), decimal, element_type),
             Dialect::SqlServer => sql_server(&name, size(0), decimal),
         };
         let engine = match (origin, kind) {
@@ -126,8 +127,12 @@ impl ColumnType {
             (Dialect::MySql, Some(kind)) if !matches!(kind, T::Text(_)) => Some(Dialect::MySql),
             _ => None,
         };
-        let native = engine.filter(|_| is_plain).map(|engine| (engine, declared.to_owned()));
-        let kind = kind.filter(|_| item == declared).unwrap_or(T::Other);
+
+        // A name with text in its parentheses, such as `enum('a')`, is not safe to put into a statement.
+        let native =
+            engine.filter(|_| has_numeric_sizes).map(|engine| (engine, declared.to_owned()));
+        // An array, whose name ended with `[]`, is `Other` whatever its element.
+        let kind = kind.filter(|_| element_type == declared).unwrap_or(T::Other);
         // MySQL removes the padding itself.
         let is_padded = origin != Dialect::MySql
             && matches!(kind, T::Text(_))
@@ -198,15 +203,16 @@ fn postgres(name: &str, size: Option<u32>, decimal: Option<(u32, u32)>) -> Optio
 
 fn mysql(name: &str, size: Option<u32>, decimal: Option<(u32, u32)>) -> Option<T> {
     let signed = name.trim_end_matches(" zerofill");
-    let (name, extra) = signed.strip_suffix(" unsigned").map_or((signed, 0), |name| (name, 1));
+    // An unsigned type needs one more bit to fit a signed integer.
+    let (name, extra_bits) = signed.strip_suffix(" unsigned").map_or((signed, 0), |name| (name, 1));
     let digits = size.unwrap_or(0);
     Some(match name {
-        "tinyint" => T::Integer(8 + extra),
-        "smallint" => T::Integer(16 + extra),
+        "tinyint" => T::Integer(8 + extra_bits),
+        "smallint" => T::Integer(16 + extra_bits),
         "year" => T::Integer(16),
-        "mediumint" => T::Integer(24 + extra),
-        "int" | "integer" => T::Integer(32 + extra),
-        "bigint" if extra > 0 => T::Decimal(Some((20, 0))),
+        "mediumint" => T::Integer(24 + extra_bits),
+        "int" | "integer" => T::Integer(32 + extra_bits),
+        "bigint" if extra_bits > 0 => T::Decimal(Some((20, 0))),
         "bigint" => T::Integer(64),
         "decimal" => T::Decimal(decimal.or(Some((10, 0)))),
         "float" => T::Float32,
@@ -232,10 +238,10 @@ fn mysql(name: &str, size: Option<u32>, decimal: Option<(u32, u32)>) -> Option<T
     })
 }
 
-fn oracle(name: &str, size: Option<u32>, decimal: Option<(u32, u32)>, whole: &str) -> Option<T> {
+fn oracle(name: &str, size: Option<u32>, decimal: Option<(u32, u32)>, declared: &str) -> Option<T> {
     let digits = size.unwrap_or(6);
     Some(match (name, decimal) {
-        ("number", _) if whole.contains('*') => T::Decimal(None),
+        ("number", _) if declared.contains('*') => T::Decimal(None),
         ("number", Some((..=4, 0))) => T::Integer(16),
         ("number", Some((..=9, 0))) => T::Integer(32),
         ("number", Some((..=18, 0))) => T::Integer(64),

@@ -45,6 +45,7 @@ impl SqlType {
     /// unrelated types, such as a date and an integer.
     pub fn union(self, other: Self) -> Option<Self> {
         use SqlType as T;
+        // `None` is an unlimited length, so it wins.
         let longer = |a: Option<u32>, b: Option<u32>| a.zip(b).map(|(a, b)| a.max(b));
         Some(match (self, other) {
             _ if self == other => self,
@@ -72,6 +73,7 @@ impl SqlType {
     /// type or a decimal type with a precision.
     fn digits(self) -> Option<(u32, u32)> {
         match self {
+            // The number of decimal digits of 2^(bits - 1), the largest magnitude.
             Self::Integer(bits) => Some(((1_u128 << (bits.clamp(2, 64) - 1)).ilog10() + 1, 0)),
             Self::Decimal(size) => size.map(|(all, scale)| (all.saturating_sub(scale), scale)),
             _ => None,

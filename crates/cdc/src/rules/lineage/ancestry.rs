@@ -1,4 +1,4 @@
-//! Tells a table version's proved names from its possible ones, which [`Aliases`](super::Aliases) merge.
+//! Lists a table version's proved names separately from its possible ones. [`Aliases`](super::Aliases) merges them.
 
 use std::sync::Arc;
 
@@ -35,13 +35,14 @@ impl Lineage {
     pub(crate) fn ancestry(&self, table: &TableDescription) -> TableAncestry {
         let id = table.identity.id.as_ref();
         let latest = id.and_then(|id| self.newest_by_id.get(id));
-        let known = self.versions.get(&table.key()).filter(|known| {
-            known.description.identity.id.as_ref() == id
-                && known.description.columns == table.columns
+        let stored = self.versions.get(&table.key()).filter(|stored| {
+            stored.description.identity.id.as_ref() == id
+                && stored.description.columns == table.columns
         });
-        let (version, newest, earlier) = match known {
-            Some(known) => (Arc::clone(known), latest, None),
-            None => (Arc::new(self.announced(table)), None, latest),
+        // A version that is not stored yet is itself the newest, and the latest stored version precedes it.
+        let (version, newest, earlier) = match stored {
+            Some(stored) => (Arc::clone(stored), latest, None),
+            None => (Arc::new(self.derive_unstored_version(table)), None, latest),
         };
         let newest = newest.unwrap_or(&version);
 
@@ -66,6 +67,7 @@ impl Lineage {
         }
     }
 
+    /// Returns true if an earlier version of the table had a column with this name.
     fn had_column(&self, table: &TableDescription, name: &str) -> bool {
         self.versions.values().map(|version| &version.description).any(|other| {
             other.identity.id == table.identity.id
@@ -75,7 +77,7 @@ impl Lineage {
     }
 
     /// Derives the former names of a version that follows all known ones.
-    fn announced(&self, table: &TableDescription) -> LineageVersion {
+    fn derive_unstored_version(&self, table: &TableDescription) -> LineageVersion {
         let mut version =
             LineageVersion::new(Arc::new(table.clone()), [table.table.clone()].into());
         let own = table.identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
@@ -97,7 +99,7 @@ impl Lineage {
         version
     }
 
-    /// Returns the names to which a table or partitioned table answers, starting with its newest
+    /// Returns the names by which rules match a table or partitioned table, starting with its newest
     /// one. Without an `id`, the table is the latest holder of `name`.
     pub(crate) fn own_names(&self, name: &str, id: Option<&str>) -> Vec<String> {
         let id = id.or_else(|| self.followed.holder(name));
@@ -139,11 +141,11 @@ impl LineageVersion {
         }
 
         let Some(id) = &column.id else { return names };
-        let read = inputs.read_by(id);
+        let input_ids = inputs.read_by(id);
         for (later, former) in newest.each_column() {
             if later.id == column.id {
                 names.later.extend(former.proved.iter().chain([&later.name]).cloned());
-            } else if later.id.as_ref().is_some_and(|id| read.contains(id)) {
+            } else if later.id.as_ref().is_some_and(|id| input_ids.contains(id)) {
                 // Earlier releases stored no inputs, so only a later version may show them.
                 names.possible.extend(former.all().chain([later.name.clone()]));
             }

@@ -1,4 +1,6 @@
 //! Resolves the names in rules against one table version, following renames (rules R9 and R10).
+//!
+//! A *holder* of a name is a column that has, had or will have that name.
 
 use highwater_connector::{TableDescription, name_parts, nearest};
 use serde_json::Value;
@@ -48,7 +50,8 @@ impl DestinationShape {
         facts: &[SourceColumn],
     ) -> Result<TableShape, ShapeError> {
         let ancestry = lineage.ancestry(table);
-        let is_named = |entry: &&ShapeEntry| ancestry.all_names.iter().any(|it| entry.names(it));
+        let is_named =
+            |entry: &&ShapeEntry| ancestry.all_names.iter().any(|it| entry.matches_table(it));
         let columns = table.columns.iter().map(|column| {
             let is_hidden = hidden.contains(&column.name.as_str());
             let target = if is_hidden { None } else { Some(column.name.clone()) };
@@ -91,7 +94,7 @@ impl DestinationShape {
             entries: binder.entries.into_iter().cloned().collect(),
             source: table.clone(),
             description: TableDescription::default(),
-            target_name: self.renaming(&names).and_then(|entry| entry.spec.name.clone()),
+            target_name: self.renaming_entry(&names).and_then(|entry| entry.spec.name.clone()),
             members: members.collect(),
             columns: binder.columns,
             filter,
@@ -103,13 +106,13 @@ impl DestinationShape {
 
     /// Returns the new name of a table or partitioned table, given any of its names in the source.
     pub fn target_name(&self, lineage: &Lineage, table: &str) -> Option<&str> {
-        self.renaming(&lineage.own_names(table, None))?.spec.name.as_deref()
+        self.renaming_entry(&lineage.own_names(table, None))?.spec.name.as_deref()
     }
 
     /// Returns the entry that renames a table. The first of its `names` with an entry decides.
-    fn renaming(&self, names: &[String]) -> Option<&ShapeEntry> {
+    fn renaming_entry(&self, names: &[String]) -> Option<&ShapeEntry> {
         let renames = || self.entries.iter().filter(|entry| entry.spec.name.is_some());
-        names.iter().find_map(|name| renames().find(|entry| entry.names(name)))
+        names.iter().find_map(|name| renames().find(|entry| entry.matches_table(name)))
     }
 
     /// Fails if a rename gives this table and another existing one the same name.
@@ -127,9 +130,10 @@ impl DestinationShape {
             None => other.table == table.table,
         };
         let Some(newest) = lineage.existing().find(is_same) else { return Ok(()) };
+        // A new name replaces the last parts of the qualified name, so one without a schema keeps the schema.
         let target = |table: &TableDescription| {
             let entry =
-                self.renaming(&lineage.own_names(&table.table, table.identity.id.as_deref()));
+                self.renaming_entry(&lineage.own_names(&table.table, table.identity.id.as_deref()));
             let new =
                 entry.and_then(|it| it.spec.name.as_deref()).map(name_parts).unwrap_or_default();
             let mut parts = name_parts(&table.table);
@@ -158,6 +162,7 @@ impl DestinationShape {
     }
 }
 
+/// The state while the rules are applied to the columns of one table version.
 struct ShapeBinder<'a> {
     shape: &'a DestinationShape,
     table: &'a TableDescription,
@@ -173,13 +178,13 @@ struct ShapeBinder<'a> {
 impl<'a> ShapeBinder<'a> {
     /// Returns the entries that have a rule. One for the table's present name replaces those for its
     /// other names, but never that of a parent.
-    fn in_force(&self, has_rule: fn(&ShapeEntry) -> bool) -> Vec<&'a ShapeEntry> {
+    fn entries_in_force(&self, has_rule: fn(&ShapeEntry) -> bool) -> Vec<&'a ShapeEntry> {
         let mut entries = self.entries.clone();
         entries.retain(|entry| has_rule(entry));
 
-        if entries.iter().any(|entry| entry.names(&self.table.table)) {
+        if entries.iter().any(|entry| entry.matches_table(&self.table.table)) {
             let names = || self.ancestry.parent_names.iter().chain([&self.table.table]);
-            entries.retain(|entry| names().any(|name| entry.names(name)));
+            entries.retain(|entry| names().any(|name| entry.matches_table(name)));
         }
         entries
     }
@@ -216,12 +221,13 @@ impl<'a> ShapeBinder<'a> {
     }
 
     fn bind_conditions(&self) -> Result<Option<BoundCondition>, ShapeError> {
-        let entries = self.in_force(|entry| entry.condition.is_some());
+        let entries = self.entries_in_force(|entry| entry.condition.is_some());
         let Some(first) = entries.first() else { return Ok(None) };
 
         let mut conditions = Vec::new();
         let mut predicates = Vec::new();
         let mut tested = Vec::new();
+        // The tested names that could also mean another column.
         let mut contested = Vec::new();
         for entry in &entries {
             let Some(mut condition) = entry.condition.clone() else { continue };
@@ -241,7 +247,8 @@ impl<'a> ShapeBinder<'a> {
             conditions.push(condition);
         }
 
-        let mut written = self.entries.iter().filter(|entry| entry.condition.is_some());
+        // `replaces_another` is true if a different condition was written for another name of the table.
+        let mut all_conditions = self.entries.iter().filter(|entry| entry.condition.is_some());
         Ok(Some(BoundCondition {
             table: first.table.clone(),
             condition: match conditions.len() {
@@ -251,7 +258,7 @@ impl<'a> ShapeBinder<'a> {
             predicate: RowPredicate::And(predicates),
             tested,
             contested,
-            replaces_another: written
+            replaces_another: all_conditions
                 .any(|it| entries.iter().all(|own| own.condition != it.condition)),
         }))
     }
@@ -271,6 +278,7 @@ impl<'a> ShapeBinder<'a> {
             RowCondition::Not(term) => Ok(RowPredicate::Not(self.predicate(entry, term)?.into())),
             RowCondition::IsNull(name) => {
                 let column = self.tested_column(entry, name)?;
+                // A column that is added only later is NULL in this version's rows.
                 Ok(column.map_or(RowPredicate::Fixed(FilterMatch::Yes), RowPredicate::IsNull))
             }
             RowCondition::Compare(name, operator, value) => {
@@ -331,7 +339,7 @@ impl<'a> ShapeBinder<'a> {
     }
 
     fn apply_lists(&mut self) -> Result<(), ShapeError> {
-        for entry in self.in_force(|entry| entry.spec.columns.is_some()) {
+        for entry in self.entries_in_force(|entry| entry.spec.columns.is_some()) {
             let error = |what: String, remedy| ShapeRule::Columns.error(&entry.table, what, remedy);
             let mut listed = Vec::new();
             let mut displaced = Vec::new();
@@ -342,7 +350,8 @@ impl<'a> ShapeBinder<'a> {
                 displaced.extend(holders.map(|at| (name, at)));
             }
 
-            // Nothing shows whether the list was written before or after the name changed hands.
+            // `displaced` has the other holders of a listed name. Nothing shows whether the list was written
+            // before or after the name moved to another column, so it could mean either.
             displaced.retain(|(_, at)| !listed.contains(at) && self.columns[*at].target.is_some());
             if let Some((name, at)) = displaced.first() {
                 let other = &self.columns[*at].source;
@@ -442,7 +451,7 @@ impl<'a> ShapeBinder<'a> {
 
     fn apply_renames(&mut self) -> Result<(), ShapeError> {
         let mut renamed = Vec::new();
-        for entry in self.in_force(|entry| !entry.spec.rename.is_empty()) {
+        for entry in self.entries_in_force(|entry| !entry.spec.rename.is_empty()) {
             for (name, new) in &entry.spec.rename {
                 let holders = self.expected_holders(ShapeRule::Rename, entry, name);
                 if let Some(at) = holders.first()

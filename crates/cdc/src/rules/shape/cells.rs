@@ -21,18 +21,19 @@ impl TableShape {
     /// If the rules cannot be applied to a row.
     #[doc(hidden)]
     pub fn apply_to_cells(&self, offered: &[String], batch: &[u8]) -> Result<Bytes, ShapeError> {
+        // For each offered column, its index in the table's description.
         let positions: Vec<_> = offered.iter().map(|name| self.position(name)).collect();
         let mut shaped = Vec::with_capacity(batch.len());
         let mut cells = vec![None; self.columns.len()];
 
-        for row in rows_of(batch).map_err(|_| self.unreadable())? {
+        for row in rows_of(batch).map_err(|_| self.unreadable_error())? {
             cells.fill(None);
             for (json, position) in row.zip(&positions) {
                 if let Some(at) = position {
                     cells[*at] = Some(json);
                 }
             }
-            if !self.verdict(&cells)?.ok_or_else(|| self.lacks("a tested value"))? {
+            if !self.test_row(&cells)?.ok_or_else(|| self.missing_value_error("a tested value"))? {
                 continue;
             }
 
@@ -42,7 +43,7 @@ impl TableShape {
                     continue;
                 }
 
-                let json = cells[*at].ok_or_else(|| self.unreadable())?;
+                let json = cells[*at].ok_or_else(|| self.unreadable_error())?;
                 match &column.mask {
                     Some(mask) => mask.write(json, &mut shaped),
                     None => shaped.extend_from_slice(json.as_bytes()),

@@ -33,7 +33,7 @@ impl DestinationShape {
     /// Returns a warning for each table name that matches no described table.
     pub fn unmatched(&self, lineage: &Lineage) -> Vec<String> {
         let unmatched =
-            self.entries.iter().filter(|it| !lineage.names().any(|name| it.names(name)));
+            self.entries.iter().filter(|it| !lineage.names().any(|name| it.matches_table(name)));
         let what = "the source has delivered no such table so far";
         unmatched.map(|entry| entry.first_rule().error(&entry.table, what, "").what).collect()
     }
@@ -127,6 +127,7 @@ impl DestinationShape {
     }
 }
 
+/// Returns the table or partitioned table that an entry names. Fails unless there is exactly one.
 fn only_table<'a>(
     entry: &ShapeEntry,
     catalog: &'a SourceCatalog,
@@ -134,7 +135,7 @@ fn only_table<'a>(
     let error = |what: String, remedy| entry.first_rule().error(&entry.table, what, remedy);
     let all: BTreeSet<_> =
         catalog.tables.keys().chain(catalog.parents.values().flatten()).collect();
-    let mut named = all.into_iter().filter(|table| entry.names(table));
+    let mut named = all.into_iter().filter(|table| entry.matches_table(table));
 
     match (named.next(), named.next()) {
         (Some(only), None) => Ok(only),
@@ -174,6 +175,7 @@ fn describe(catalog: &SourceCatalog, name: &str, columns: &[SourceColumn]) -> Ta
 }
 
 impl TableShape {
+    /// Reports a condition that needs old rows which the source does not log.
     fn check_old_rows(
         &self,
         catalog: &SourceCatalog,

@@ -11,10 +11,11 @@ use crate::rules::Lineage;
 use crate::schema::described_types::DescribedTypes;
 use crate::schema::{SchemaAction, SchemaChange};
 
-/// The remedy if the destination's rows were chosen by something that no longer holds.
+/// The remedy if the condition that selected the destination's rows has changed its meaning.
 pub(super) const REREAD: &str = "check the condition, then rebuild the table in this destination";
 
 impl TableShape {
+    /// Returns the table's description as the destination sees it.
     pub(super) fn describe(&self) -> TableDescription {
         let mut table = self.source.clone();
         table.columns.retain_mut(|column| self.shape_column(column));
@@ -50,6 +51,7 @@ impl TableShape {
         table
     }
 
+    /// Gives a column its name and nullability in the destination. Returns false if the column is left out.
     fn shape_column(&self, column: &mut Column) -> bool {
         column.nullable |= self.is_nulled(&column.name);
         self.rename(&mut column.name)
@@ -70,7 +72,7 @@ impl TableShape {
         true
     }
 
-    /// Does the same for a name that this version does not have.
+    /// Renames a column that this version does not have, by matching the names as the rules spell them.
     fn rename_as_written(&self, name: &mut String) {
         let mut renames = self.entries.iter().flat_map(|entry| &entry.spec.rename);
         if let Some((_, new)) = renames.find(|(old, _)| is_same_name(old, name)) {
@@ -174,22 +176,31 @@ impl TableShape {
 impl DestinationShape {
     /// Returns a table's foreign key actions in the destination's names. One that a sink cannot
     /// repeat loses its columns, so that the sink reports the child table as incomplete.
-    pub(super) fn cascades(&self, lineage: &Lineage, own: &TableShape) -> Vec<Cascade> {
-        let shaped = |key: &Cascade| {
-            self.repeatable(lineage, own, key.clone()).unwrap_or_else(|| Cascade {
-                columns: Vec::new(),
-                parent_columns: Vec::new(),
-                ..key.clone()
-            })
-        };
-        own.source.identity.cascades.iter().map(shaped).collect()
+    pub(super) fn cascades(&self, lineage: &Lineage, table_shape: &TableShape) -> Vec<Cascade> {
+        let shaped =
+            |key: &Cascade| {
+                self.repeatable_cascade(lineage, table_shape, key.clone()).unwrap_or_else(|| {
+                    Cascade { columns: Vec::new(), parent_columns: Vec::new(), ..key.clone() }
+                })
+            };
+        table_shape.source.identity.cascades.iter().map(shaped).collect()
     }
 
-    fn repeatable(&self, lineage: &Lineage, own: &TableShape, mut key: Cascade) -> Option<Cascade> {
+    /// Returns a foreign key with the destination's column names, or `None` if the rules keep a sink from repeating
+    /// its action.
+    fn repeatable_cascade(
+        &self,
+        lineage: &Lineage,
+        table_shape: &TableShape,
+        mut key: Cascade,
+    ) -> Option<Cascade> {
+        // Renames the columns of one side of the key, and returns for each whether it is hashed.
         let hashed_columns = |id: &str, columns: &mut [CascadeColumn], is_child: bool| {
-            let is_own = own.source.identity.id.as_deref() == Some(id);
-            let Some(table) = (if is_own { Some(&own.source) } else { lineage.newest(id) }) else {
-                let has_rules = is_child && self.entries.iter().any(|it| it.names(&key.table));
+            let is_own = table_shape.source.identity.id.as_deref() == Some(id);
+            let Some(table) = (if is_own { Some(&table_shape.source) } else { lineage.newest(id) })
+            else {
+                let has_rules =
+                    is_child && self.entries.iter().any(|it| it.matches_table(&key.table));
                 return if has_rules { None } else { Some(vec![false; columns.len()]) };
             };
 
@@ -199,6 +210,8 @@ impl DestinationShape {
                     // The action passes through rows that the destination may lack.
                     return !is_own || key.table_id == key.parent_id;
                 }
+
+                // An action that sets a tested column could move rows into or out of the condition.
                 let sets_values =
                     key.on_update != KeyAction::None || key.on_delete == KeyAction::SetNull;
                 let mut referring = columns.iter().filter_map(|column| shape.referenced(column));
@@ -209,6 +222,7 @@ impl DestinationShape {
 
         let in_parent = hashed_columns(&key.parent_id, &mut key.parent_columns, false)?;
         let in_child = hashed_columns(&key.table_id, &mut key.columns, true)?;
+        // The values of the two sides match only if both are hashed, or neither is.
         if in_parent == in_child { Some(key) } else { None }
     }
 }

@@ -1,5 +1,5 @@
-//! Finds the tests that the source's database could answer differently. Only a plan does so, which
-//! has the catalog.
+//! Finds the tests that the source's database could answer differently. This needs the catalog, so it
+//! runs only when a pipeline is planned.
 
 use highwater_connector::Dialect;
 
@@ -87,6 +87,7 @@ impl TableShape {
         }
     }
 
+    /// Reports an `IS NULL` test on a column in which the source also treats some values as NULL.
     fn null_difference(
         &self,
         name: &str,

@@ -1,4 +1,4 @@
-//! Tells a webhook's receiver or a stream's client that the rules have stopped a table.
+//! Builds the gap record that informs a webhook's receiver or a stream's client that the rules have stopped a table.
 
 use highwater_connector::{HW_HEADER, LogRecord, TableKey};
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ struct GapEnvelope<'a> {
 
 impl TrailShaper {
     /// Returns the gap record that replaces a record to which the rules cannot be applied. It has the
-    /// destination's name of the table, and neither a key nor a value.
+    /// destination's name of the table, and neither a key nor a row.
     ///
     /// Returns `None` if the record's rows have no description, which may still arrive.
     pub fn gap(

@@ -101,27 +101,27 @@ impl ColumnMask {
 
     fn hash(&self, key: &hmac::Key, value: &str) -> String {
         let DescribedType { dialect, logical, length, .. } = &self.described;
-        let room = length.unwrap_or(usize::MAX);
+        let max_length = length.unwrap_or(usize::MAX);
         let digest = |bytes: &[u8]| -> [u8; HASH_BYTES] {
             hmac::sign(key, bytes).as_ref().first_chunk().copied().unwrap_or_default()
         };
 
         match logical {
             LogicalType::Uuid => {
-                // MariaDB rejects some combinations of version and variant.
+                // Set the bits of a random UUID, because MariaDB rejects some combinations of version and variant.
                 let bytes = digest(value.to_ascii_lowercase().as_bytes());
                 uuid::Builder::from_random_bytes(bytes).into_uuid().to_string()
             }
             LogicalType::Binary => {
                 let bytes = decode_binary(Some(*dialect), value);
                 let hash = digest(bytes.as_deref().unwrap_or(value.as_bytes()));
-                binary_text(hash[..room.min(HASH_BYTES)].to_vec(), &self.described)
+                binary_text(hash[..max_length.min(HASH_BYTES)].to_vec(), &self.described)
             }
             _ => {
                 let is_fixed = self.described.is_fixed_text();
                 let value = if is_fixed { value.trim_end_matches(' ') } else { value };
                 let mut digits = base16ct::lower::encode_string(&digest(value.as_bytes()));
-                digits.truncate(room);
+                digits.truncate(max_length);
                 padded_text(digits, &self.described)
             }
         }
@@ -163,7 +163,7 @@ fn constant_json(text: &str, column: &Column, described: &DescribedType) -> Opti
 fn constant_text(text: &str, described: &DescribedType) -> Option<String> {
     use LogicalType as T;
 
-    let fits = |length: usize| described.length.is_none_or(|most| length <= most);
+    let fits = |length: usize| described.length.is_none_or(|limit| length <= limit);
 
     let checked = |is_valid: bool| is_valid.then(|| text.to_owned());
     match &described.logical {
@@ -179,7 +179,7 @@ fn constant_text(text: &str, described: &DescribedType) -> Option<String> {
         T::Int32 => Some(text.parse::<i32>().ok()?.to_string()),
         T::Int64 => Some(text.parse::<i64>().ok()?.to_string()),
         T::Float32 | T::Float64 | T::VariableDecimal => checked(is_decimal(text)),
-        T::Decimal { precision, scale } => scaled(text, *precision, *scale),
+        T::Decimal { precision, scale } => pad_to_scale(text, *precision, *scale),
         T::Date => checked(text.len() == "2000-01-01".len() && is_in_calendar(text)),
         T::Time { .. } | T::SignedTime { .. } => checked(clock(text).is_some()),
         T::Timestamp { .. } => whole_seconds(text),
@@ -195,19 +195,21 @@ fn is_decimal(text: &str) -> bool {
     !text.contains(['e', 'E']) && text.parse::<serde_json::Number>().is_ok()
 }
 
-fn scaled(text: &str, precision: i32, scale: i32) -> Option<String> {
+/// Pads a decimal's fraction with zeros to `scale` digits. Returns `None` if the number does not fit the type.
+fn pad_to_scale(text: &str, precision: i32, scale: i32) -> Option<String> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let room = usize::try_from(precision - scale).ok()?;
+    let max_whole_digits = usize::try_from(precision - scale).ok()?;
     let zeros = usize::try_from(scale).ok()?.checked_sub(fraction.len())?;
     let point = if scale == 0 { "" } else { "." };
 
-    if is_decimal(text) && whole.trim_start_matches(['-', '0']).len() <= room {
+    if is_decimal(text) && whole.trim_start_matches(['-', '0']).len() <= max_whole_digits {
         Some(format!("{whole}{point}{fraction}{}", "0".repeat(zeros)))
     } else {
         None
     }
 }
 
+/// Normalizes a date or timestamp to `YYYY-MM-DD HH:MM:SS`. Returns `None` if it is invalid or has a fraction.
 fn whole_seconds(text: &str) -> Option<String> {
     let (date, time) = text.split_once([' ', 'T']).unwrap_or((text, "00:00:00"));
     let text = format!("{date} {time}");

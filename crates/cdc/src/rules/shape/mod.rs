@@ -1,9 +1,9 @@
-//! The `where`, `columns`, `mask` and `rename` of a destination. These items can change in any release.
+//! A destination's *shape*: its `where`, `columns`, `mask` and `rename` rules. These items can change in any release.
 //!
 //! `spec` is the stored form, and `parser` reads a condition. `binding` resolves the rules against
 //! one table version, with `predicate` and `mask` for its types. The resulting [`TableShape`]
 //! rewrites records (`record`, `rows`) and table definitions (`definition`). `check` and `differences`
-//! serve plans, and `shaper` webhooks and streams.
+//! are used by pipeline plans, and `shaper` by webhooks and streams.
 //!
 //! Unlike [`Rules`](super::Rules), a shape fails closed: whatever it cannot decide is an error.
 

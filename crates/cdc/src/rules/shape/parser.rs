@@ -109,7 +109,7 @@ struct ConditionParser<'a> {
 impl<'a> ConditionParser<'a> {
     fn disjunction(&mut self, depth: usize) -> Result<RowCondition, String> {
         let mut terms = vec![self.conjunction(depth)?];
-        while self.keyword("or") {
+        while self.consume_keyword("or") {
             terms.push(self.conjunction(depth)?);
         }
         Ok(if terms.len() == 1 { terms.remove(0) } else { RowCondition::Or(terms) })
@@ -117,7 +117,7 @@ impl<'a> ConditionParser<'a> {
 
     fn conjunction(&mut self, depth: usize) -> Result<RowCondition, String> {
         let mut terms = vec![self.term(depth)?];
-        while self.keyword("and") {
+        while self.consume_keyword("and") {
             terms.push(self.term(depth)?);
         }
         Ok(if terms.len() == 1 { terms.remove(0) } else { RowCondition::And(terms) })
@@ -127,16 +127,20 @@ impl<'a> ConditionParser<'a> {
         if depth > MAX_DEPTH {
             return Err(format!("the condition is nested more than {MAX_DEPTH} levels deep"));
         }
-        if self.keyword("not") {
+        if self.consume_keyword("not") {
             return Ok(RowCondition::Not(Box::new(self.term(depth + 1)?)));
         }
 
-        if !self.symbol("(") {
+        if !self.consume_symbol("(") {
             return self.test();
         }
 
         let inner = self.disjunction(depth + 1)?;
-        if self.symbol(")") { Ok(inner) } else { Err(self.expected("a closing parenthesis")) }
+        if self.consume_symbol(")") {
+            Ok(inner)
+        } else {
+            Err(self.expected("a closing parenthesis"))
+        }
     }
 
     fn test(&mut self) -> Result<RowCondition, String> {
@@ -145,16 +149,16 @@ impl<'a> ConditionParser<'a> {
             return Ok(RowCondition::Compare(column, operator, self.literal()?));
         }
 
-        if self.keyword("is") {
-            let is_negated = self.keyword("not");
-            if !self.keyword("null") {
+        if self.consume_keyword("is") {
+            let is_negated = self.consume_keyword("not");
+            if !self.consume_keyword("null") {
                 return Err(self.expected("NULL"));
             }
             return Ok(RowCondition::IsNull(column).negated_if(is_negated));
         }
 
-        let is_negated = self.keyword("not");
-        if !self.keyword("in") {
+        let is_negated = self.consume_keyword("not");
+        if !self.consume_keyword("in") {
             return Err(self.expected("=, <>, <, <=, >, >=, IN or IS NULL"));
         }
         Ok(RowCondition::In(column, self.list()?).negated_if(is_negated))
@@ -163,22 +167,27 @@ impl<'a> ConditionParser<'a> {
     fn operator(&mut self) -> Option<CompareOperator> {
         use CompareOperator::{Eq, Ge, Gt, Le, Lt, Ne};
 
-        if self.symbol("!=") {
+        if self.consume_symbol("!=") {
             return Some(Ne);
         }
-        [Ne, Le, Ge, Lt, Gt, Eq].into_iter().find(|operator| self.symbol(operator.sql()))
+        // The symbols of two characters come first, so that `<=` is not read as `<`.
+        [Ne, Le, Ge, Lt, Gt, Eq].into_iter().find(|operator| self.consume_symbol(operator.sql()))
     }
 
     fn list(&mut self) -> Result<Vec<SqlLiteral>, String> {
-        if !self.symbol("(") {
+        if !self.consume_symbol("(") {
             return Err(self.expected("a list in parentheses"));
         }
 
         let mut values = vec![self.literal()?];
-        while self.symbol(",") {
+        while self.consume_symbol(",") {
             values.push(self.literal()?);
         }
-        if self.symbol(")") { Ok(values) } else { Err(self.expected("a closing parenthesis")) }
+        if self.consume_symbol(")") {
+            Ok(values)
+        } else {
+            Err(self.expected("a closing parenthesis"))
+        }
     }
 
     fn column(&mut self) -> Result<String, String> {
@@ -186,7 +195,7 @@ impl<'a> ConditionParser<'a> {
             return self.quoted(quote);
         }
 
-        let word = self.word();
+        let word = self.peek_word();
         let is_name = word.starts_with(|first: char| first.is_alphabetic() || first == '_');
         if !is_name || RESERVED.split(' ').any(|reserved| reserved.eq_ignore_ascii_case(word)) {
             return Err(self.expected("a column's name"));
@@ -203,12 +212,12 @@ impl<'a> ConditionParser<'a> {
         }
 
         for (word, value) in [("true", true), ("false", false)] {
-            if self.keyword(word) {
+            if self.consume_keyword(word) {
                 return Ok(SqlLiteral::Boolean(value));
             }
         }
 
-        if self.word().eq_ignore_ascii_case("null") {
+        if self.peek_word().eq_ignore_ascii_case("null") {
             return Err(self.expected("a value") + ": NULL equals nothing, so write IS NULL");
         }
 
@@ -237,20 +246,21 @@ impl<'a> ConditionParser<'a> {
         Err(self.expected("a closing quote for the one"))
     }
 
-    fn word(&self) -> &'a str {
+    /// Returns the next word without consuming it.
+    fn peek_word(&self) -> &'a str {
         let is_outside = |letter: char| !letter.is_alphanumeric() && !"_$".contains(letter);
         self.rest.split(is_outside).next().unwrap_or_default()
     }
 
-    fn keyword(&mut self, keyword: &str) -> bool {
-        let is_next = self.word().eq_ignore_ascii_case(keyword);
+    fn consume_keyword(&mut self, keyword: &str) -> bool {
+        let is_next = self.peek_word().eq_ignore_ascii_case(keyword);
         if is_next {
             self.advance(keyword.len());
         }
         is_next
     }
 
-    fn symbol(&mut self, symbol: &str) -> bool {
+    fn consume_symbol(&mut self, symbol: &str) -> bool {
         let is_next = self.rest.starts_with(symbol);
         if is_next {
             self.advance(symbol.len());
@@ -263,7 +273,7 @@ impl<'a> ConditionParser<'a> {
     }
 
     fn expected(&self, what: &str) -> String {
-        let read = &self.text[..self.text.len() - self.rest.len()];
-        format!("expected {what} at character {}", read.chars().count() + 1)
+        let consumed = &self.text[..self.text.len() - self.rest.len()];
+        format!("expected {what} at character {}", consumed.chars().count() + 1)
     }
 }

@@ -66,9 +66,9 @@ pub(super) struct ValueTest {
     kind: ComparisonKind,
     operator: CompareOperator,
     operand: Value,
-    /// The nearest double, if numbers are compared.
+    /// The operand's nearest double, if numbers are compared.
     rounded: Option<f64>,
-    /// The operand's place in time, if dates or timestamps are compared.
+    /// The operand in nanoseconds since 1970, if dates or timestamps are compared.
     instant: Option<i128>,
 }
 
@@ -103,7 +103,8 @@ impl ValueTest {
         let is_text =
             kind == ComparisonKind::Text || kind == ComparisonKind::PaddedText && !is_domain;
         let is_bound = !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);
-        // A comparison gets its descriptions over REST, which withholds MySQL's labels.
+        // A comparison of a copy with its source gets its descriptions over REST, which withholds MySQL's labels.
+        // The operand therefore cannot be checked against them.
         let is_label =
             matches!(&*described.base, "enum" | "set") && operand.is_string() && !is_bound;
 
@@ -146,10 +147,10 @@ impl ValueTest {
         }
 
         // Rounding keeps the order, so only numbers that round alike need their digits compared.
-        let rough =
+        let rounded_order =
             self.rounded.and_then(|operand| value.parse::<f64>().ok()?.partial_cmp(&operand));
-        if rough.is_some_and(|order| order.is_ne() || text(&self.operand) == Some(value)) {
-            return rough;
+        if rounded_order.is_some_and(|order| order.is_ne() || text(&self.operand) == Some(value)) {
+            return rounded_order;
         }
 
         match (self.kind, self.operand.as_str()) {

@@ -39,7 +39,7 @@ impl TableShape {
         record: &LogRecord,
         event: &ChangeEvent<'_>,
     ) -> Result<Option<LogRecord>, ShapeError> {
-        self.apply_with(record, event, event.schema_change().map_err(|_| self.unreadable())?)
+        self.apply_with(record, event, event.schema_change().map_err(|_| self.unreadable_error())?)
     }
 
     /// Does what [`Self::apply`] does, with `change` in place of the record's schema change.
@@ -54,7 +54,7 @@ impl TableShape {
     ) -> Result<Option<LogRecord>, ShapeError> {
         let value = record.value.as_deref().unwrap_or_default();
         if !is_source_envelope(stated_format(&record.headers), value) {
-            return Err(self.unreadable());
+            return Err(self.unreadable_error());
         }
 
         let mut images = self.images(event)?;
@@ -76,7 +76,7 @@ impl TableShape {
                 "schema_change" => Some(serde_json::to_string(&change).unwrap_or_default()),
                 _ => None,
             });
-            shaped.value = Some(value.ok_or_else(|| self.unreadable())?);
+            shaped.value = Some(value.ok_or_else(|| self.unreadable_error())?);
         }
         Ok(Some(shaped))
     }
@@ -92,11 +92,12 @@ impl TableShape {
         operation: Operation,
         rows: EnvelopeRows<'_>,
     ) -> Result<Option<LogRecord>, ShapeError> {
-        let images = self.scan_images(operation, rows).ok_or_else(|| self.unreadable())?;
+        let images = self.scan_images(operation, rows).ok_or_else(|| self.unreadable_error())?;
         let Some(images) = self.select(images, record.key.is_some())? else { return Ok(None) };
 
         let rest = record.value.as_deref().and_then(|value| value.get(rows.0.len()..));
-        let rest = rest.and_then(|it| str::from_utf8(it).ok()).ok_or_else(|| self.unreadable())?;
+        let rest =
+            rest.and_then(|it| str::from_utf8(it).ok()).ok_or_else(|| self.unreadable_error())?;
         let original = OriginalParts { operation, states: &ColumnStates::default(), rest };
         self.rewrite(record, &original, &images).map(Some)
     }
@@ -109,7 +110,7 @@ impl TableShape {
         self.rewrite(record, &self.parts(record, event).ok()?, &images).ok()
     }
 
-    pub(super) fn unreadable(&self) -> ShapeError {
+    pub(super) fn unreadable_error(&self) -> ShapeError {
         let remedy = "read a source with topic.routing=trail and without converters or transforms";
         self.error("a record is not in the default format of a trail", remedy)
     }
@@ -120,7 +121,7 @@ impl TableShape {
         event: &'a ChangeEvent<'_>,
     ) -> Result<OriginalParts<'a>, ShapeError> {
         let value = record.value.as_deref().unwrap_or_default();
-        let rest = after_images(value, event).ok_or_else(|| self.unreadable())?;
+        let rest = after_images(value, event).ok_or_else(|| self.unreadable_error())?;
         Ok(OriginalParts { operation: event.operation, states: &event.states, rest })
     }
 
@@ -138,7 +139,8 @@ impl TableShape {
         value.extend_from_slice(rest.as_bytes());
         if images.operation != original.operation {
             const MEMBER: &str = r#","op":""#;
-            let at = rest.rfind(MEMBER).ok_or_else(|| self.unreadable())?;
+            let at = rest.rfind(MEMBER).ok_or_else(|| self.unreadable_error())?;
+            // The condition has turned the change into an insert or a delete. Overwrite the letter of its `op`.
             value[rest_start + at + MEMBER.len()] = if images.new.is_some() { b'c' } else { b'd' };
         }
 
@@ -150,7 +152,7 @@ impl TableShape {
             ..*record
         };
         if has_statement(rest) {
-            return without_statements(&shaped).ok_or_else(|| self.unreadable());
+            return without_statements(&shaped).ok_or_else(|| self.unreadable_error());
         }
         Ok(shaped)
     }
@@ -163,12 +165,12 @@ impl TableShape {
     ) -> Result<Bytes, ShapeError> {
         // A row that stops matching is deleted under the key that it had.
         let old = if images.operation == original.operation { None } else { images.old.as_ref() };
-        let text = str::from_utf8(key).map_err(|_| self.unreadable())?;
+        let text = str::from_utf8(key).map_err(|_| self.unreadable_error())?;
         if old.is_none() && self.keeps_key(text) || row_id_of(key).is_some() {
             return Ok(key.clone());
         }
 
-        let Image(members) = serde_json::from_str(text).map_err(|_| self.unreadable())?;
+        let Image(members) = serde_json::from_str(text).map_err(|_| self.unreadable_error())?;
         let mut cells = Vec::with_capacity(members.len());
         for (name, json) in members {
             let is_usable = |at: &usize| {
@@ -211,7 +213,7 @@ impl TableShape {
                     self.defaults(value)?
                 }
                 STATES_HEADER | header_names::REPAIR_REMOVAL => continue,
-                own if own.starts_with("hw.") => value.clone(),
+                header_name if header_name.starts_with("hw.") => value.clone(),
                 // A source's transform can copy a column into a header.
                 _ => continue,
             };
@@ -246,10 +248,11 @@ impl TableShape {
         }
     }
 
+    /// Applies the rules to the header that carries the defaults of new columns.
     fn defaults(&self, header: &[u8]) -> Result<Bytes, ShapeError> {
         let rows = serde_json::from_slice::<Image<'_>>(header).ok();
         let new = rows.and_then(|rows| self.cells(rows.value("after")?));
-        let new = new.ok_or_else(|| self.unreadable())?;
+        let new = new.ok_or_else(|| self.unreadable_error())?;
         self.check_defaults(&new)?;
 
         let mut shaped = Vec::new();
@@ -304,6 +307,7 @@ fn after_images<'a>(value: &'a [u8], event: &ChangeEvent<'_>) -> Option<&'a str>
     str::from_utf8(rest).ok().filter(|rest| rest.starts_with(','))
 }
 
+/// Returns true if one of the [`STATEMENTS`] members may hold a string. `do_sql` matches `redo_sql` and `undo_sql`.
 fn has_statement(envelope: &str) -> bool {
     envelope.contains(r#"query":""#) || envelope.contains(r#"do_sql":""#)
 }

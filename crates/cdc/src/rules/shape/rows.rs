@@ -47,9 +47,11 @@ pub(super) fn text_of(json: &str) -> Option<Cow<'_, str>> {
 
 fn is_placeholder(json: &str) -> bool {
     let Some(text) = text_of(json) else { return false };
-    PLACEHOLDERS.into_iter().any(|known| {
-        let hex = base16ct::lower::encode_string(known.as_bytes());
-        text == known || text == STANDARD.encode(known) || text.strip_prefix("\\x") == Some(&hex)
+    PLACEHOLDERS.into_iter().any(|placeholder| {
+        let hex = base16ct::lower::encode_string(placeholder.as_bytes());
+        text == placeholder
+            || text == STANDARD.encode(placeholder)
+            || text.strip_prefix("\\x") == Some(&hex)
     })
 }
 
@@ -99,7 +101,7 @@ impl TableShape {
     /// Reads the rows of an event, without placeholders and with the values that did not change.
     pub(super) fn images<'a>(&self, event: &ChangeEvent<'a>) -> Result<RowImages<'a>, ShapeError> {
         let [old, new] = [event.envelope.before, event.envelope.after].map(|row| {
-            row.map(|row| self.cells(row.get()).ok_or_else(|| self.unreadable())).transpose()
+            row.map(|row| self.cells(row.get()).ok_or_else(|| self.unreadable_error())).transpose()
         });
         let mut images = RowImages { operation: event.operation, old: old?, new: new? };
         if !event.states.is_empty() {
@@ -109,6 +111,7 @@ impl TableShape {
         Ok(images)
     }
 
+    /// Copies values from the old row into the gaps of the new one, unless they are unavailable.
     fn fill_unchanged(&self, states: &ColumnStates, images: &mut RowImages<'_>) {
         if let (Some(old), Some(new)) = (&images.old, &mut images.new) {
             for (at, cell) in new.iter_mut().enumerate().filter(|(_, cell)| cell.is_none()) {
@@ -122,7 +125,8 @@ impl TableShape {
         }
     }
 
-    /// The header `hw.states` lists a column once for each row that lacks it, but names no row.
+    /// Clears the cells that hold a placeholder. The header `hw.states` lists a column once for each row that lacks
+    /// it, but does not say which row, so a single entry is resolved by looking at the values.
     fn remove_placeholders(
         &self,
         event: &ChangeEvent<'_>,
@@ -131,13 +135,13 @@ impl TableShape {
         let listed = || event.states.unchanged.iter().chain(&event.states.unavailable);
         for name in listed() {
             let Some(at) = self.position(name) else { continue };
-            let is_once = listed().filter(|other| *other == name).count() == 1;
+            let is_listed_once = listed().filter(|other| *other == name).count() == 1;
             let is_unchanged = event.states.unchanged.contains(name);
             let old = images.old.as_mut().map(|row| &mut row[at]);
             let new = images.new.as_mut().map(|row| &mut row[at]);
 
             match (old, new) {
-                (Some(old), Some(new)) if is_once => {
+                (Some(old), Some(new)) if is_listed_once => {
                     if old.is_some_and(is_placeholder) {
                         *old = None;
                     } else if is_unchanged || new.is_none_or(is_placeholder) {
@@ -164,38 +168,45 @@ impl TableShape {
         }
 
         let RowImages { operation, old, new } = images;
-        let is_in = match &new {
-            Some(new) => self.verdict(new)?.ok_or_else(|| self.lacks("a tested value"))?,
+        let new_matches = match &new {
+            Some(new) => {
+                self.test_row(new)?.ok_or_else(|| self.missing_value_error("a tested value"))?
+            }
             None => false,
         };
         if !matches!(operation, Operation::Update | Operation::Delete) {
-            return Ok(is_in.then_some(RowImages { operation, old: None, new }));
+            return Ok(new_matches.then_some(RowImages { operation, old: None, new }));
         }
 
         // An update without an old row has kept its key.
         let has_old = old.is_some();
         let old = old.or_else(|| new.clone().map(|new| self.key_only(new)));
-        let old = old.ok_or_else(|| self.lacks("its old row"))?;
-        let was_in = self.verdict(&old)?;
-        if was_in.is_none() && !has_key {
-            return Err(self.lacks("its old row"));
+        let old = old.ok_or_else(|| self.missing_value_error("its old row"))?;
+        let old_matches = self.test_row(&old)?;
+        // If it is unknown whether the old row matched, only a key lets the destination apply the change anyway.
+        if old_matches.is_none() && !has_key {
+            return Err(self.missing_value_error("its old row"));
         }
         if let Some(new) = &new
-            && !(is_in && was_in == Some(true))
+            && !(new_matches && old_matches == Some(true))
         {
             self.check_references(&old, new)?;
-            if is_in && !self.is_whole(new) {
-                return Err(self.lacks("values of a row that may have started to match"));
+            if new_matches && !self.is_whole(new) {
+                return Err(
+                    self.missing_value_error("values of a row that may have started to match")
+                );
             }
         }
 
-        let old = if was_in == Some(true) { old } else { self.key_only(old) };
+        let old = if old_matches == Some(true) { old } else { self.key_only(old) };
         // The children of a row that never matched can still be in the destination.
-        let cascades = has_key && new.is_none() && !self.source.identity.cascades.is_empty();
-        Ok(match (was_in, is_in) {
+        let may_cascade = has_key && new.is_none() && !self.source.identity.cascades.is_empty();
+
+        // A row that starts to match becomes an insert, and one that stops matching becomes a delete.
+        Ok(match (old_matches, new_matches) {
             (Some(false), true) => Some(RowImages { operation: Operation::Insert, old: None, new }),
             (_, true) => Some(RowImages { operation, old: has_old.then_some(old), new }),
-            (Some(false), false) if !cascades => None,
+            (Some(false), false) if !may_cascade => None,
             (_, false) => {
                 Some(RowImages { operation: Operation::Delete, old: Some(old), new: None })
             }
@@ -203,17 +214,18 @@ impl TableShape {
     }
 
     /// Tests a row. Returns `None` if it lacks a tested value.
-    pub(super) fn verdict(&self, row: &[Option<&str>]) -> Result<Option<bool>, ShapeError> {
+    pub(super) fn test_row(&self, row: &[Option<&str>]) -> Result<Option<bool>, ShapeError> {
         if self.filter.iter().flat_map(|filter| &filter.tested).any(|at| row[*at].is_none()) {
             return Ok(None);
         }
         self.test(&|at| row[at].and_then(text_of)).map(Some)
     }
 
-    pub(super) fn lacks(&self, what: &str) -> ShapeError {
+    pub(super) fn missing_value_error(&self, what: &str) -> ShapeError {
         self.error(format!("a change lacks {what}"), LOG_WHOLE_ROWS)
     }
 
+    /// Returns true if the row has a value for every column that the destination receives.
     fn is_whole(&self, row: &[Option<&str>]) -> bool {
         let excluded = || self.source.identity.hidden.iter().filter(|it| it.is_excluded);
         self.columns.iter().zip(row).all(|(column, cell)| {

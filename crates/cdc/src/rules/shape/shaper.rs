@@ -22,7 +22,7 @@ pub struct ShapedRecord {
     pub record: Option<LogRecord>,
 }
 
-/// In a new generation, table versions can start again.
+/// The cached shape of each table version. Version numbers can restart in a new generation.
 type BoundVersions = HashMap<(Generation, TableKey), Option<Arc<TableShape>>>;
 
 /// A shape, with the table versions of one trail that it was bound to.
@@ -97,6 +97,7 @@ impl TrailShaper {
                 ));
             }
 
+            // A record without rows needs only the rules about the table's name.
             let mut bare = TableDescription::default();
             bare.identity.id = lineage.holder(&key.table).map(str::to_owned);
             return bind(&TableDescription { table: key.table, ..bare });

@@ -135,7 +135,7 @@ impl TableShapeSpec {
         self.mask.values().any(|mask| *mask == MaskSpec::Hash)
     }
 
-    /// Returns true if the rules keep back the values of a column with this name.
+    /// Returns true if the rules mask or leave out a column with this name.
     pub(super) fn hides(&self, column: &str) -> bool {
         let is_named = |name: &String| is_same_name(name, column);
         self.mask.keys().any(is_named)
@@ -180,7 +180,7 @@ impl ShapeEntry {
     }
 
     /// Returns true if the entry's name is the end of this qualified name.
-    pub(super) fn names(&self, table: &str) -> bool {
+    pub(super) fn matches_table(&self, table: &str) -> bool {
         let own = name_parts(&self.table);
         let other = name_parts(table);
         own.len() <= other.len()
@@ -215,8 +215,8 @@ impl DestinationShape {
     pub fn read(config: &Config) -> Result<Self, Problem> {
         let spec = ShapeSpec::parse(config.text(SETTING));
         let spec = spec.map_err(|why| Problem::new(SETTING, why))?;
-        let is_other = |id: &str| id != mask_key_id(config.text(MASK_KEY));
-        if spec.has_hashes() && config.given(MASK_KEY_ID).is_some_and(is_other) {
+        let is_other_key = |id: &str| id != mask_key_id(config.text(MASK_KEY));
+        if spec.has_hashes() && config.given(MASK_KEY_ID).is_some_and(is_other_key) {
             let why = "has changed, so new hashes would not match the earlier ones; restore the key, \
                        or apply the pipeline file again, which hashes all rows with the new one";
             return Err(Problem::new(MASK_KEY, why));
@@ -284,7 +284,8 @@ impl DestinationShape {
     /// hidden, or they may belong to a row that fails a condition.
     pub fn withholds(&self, field: &JournalField) -> bool {
         let tables = || field.tables.iter().filter(|table| *table != JournalField::TABLE);
-        let mut entries = self.entries.iter().filter(|it| tables().any(|table| it.names(table)));
+        let mut entries =
+            self.entries.iter().filter(|it| tables().any(|table| it.matches_table(table)));
         entries.any(|entry| entry.condition.is_some() || entry.spec.hides(&field.name))
     }
 }

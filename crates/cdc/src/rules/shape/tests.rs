@@ -74,7 +74,7 @@ fn sent(shape: &TableShape, record: &LogRecord) -> Result<Value, ShapeError> {
     patterns.add(record, &event, || ());
     if let Some((_, rows)) = patterns.find(record, &event.hw) {
         let quick = shape.apply_to_rows(record, event.operation, rows);
-        assert!(quick == result || quick == Err(shape.unreadable()), "{quick:?}");
+        assert!(quick == result || quick == Err(shape.unreadable_error()), "{quick:?}");
     }
 
     let Some(shaped) = result? else { return Ok(Value::Null) };

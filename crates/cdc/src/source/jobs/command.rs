@@ -119,9 +119,12 @@ impl<N: Name> Command<N> {
                     .iter()
                     .try_for_each(|(_, condition)| (settings.dialect.check_condition)(condition))
                     .map_err(|fault| format!("a filter {fault}"))?;
-                let requested = selected(tables, &patterns, &names)?.into_iter().map(|name| {
+                let requested = select_tables(tables, &patterns, &names)?.into_iter().map(|name| {
                     let condition = tables.pattern_names(&name).iter().find_map(|alias| {
-                        let (_, condition) = conditions.iter().find(|(of, _)| of.matches(alias))?;
+                        let (_, condition) =
+                            conditions.iter().find(|(patterns_of_condition, _)| {
+                                patterns_of_condition.matches(alias)
+                            })?;
                         Some(condition.clone())
                     });
                     RequestedTable { name, condition, refusal: None }
@@ -166,20 +169,21 @@ fn matching<N: Name>(tables: &impl CapturedTables<N>, patterns: &Patterns) -> Ve
 
 /// Returns the tables that match the `patterns` of a snapshot signal, or an error if there are
 /// none. `written` has the patterns as the user wrote them.
-fn selected<N: Name>(
+fn select_tables<N: Name>(
     tables: &impl CapturedTables<N>,
     patterns: &Patterns,
     written: &[String],
 ) -> Result<Vec<N>, String> {
     let mut found = matching(tables, patterns);
-    let known: Vec<String> = found.iter().flat_map(|name| tables.pattern_names(name)).collect();
+    let matched_names: Vec<String> =
+        found.iter().flat_map(|name| tables.pattern_names(name)).collect();
 
     // A pattern that spells out a name may mean a table that is newer than the last catalog check.
-    let spelled =
+    let literal_patterns =
         written.iter().filter(|text| !text.contains(['*', '+', '?', '|', '[', '(', '\\']));
-    found.extend(spelled.filter_map(|text| N::parse(text)).filter(|name| {
+    found.extend(literal_patterns.filter_map(|text| N::parse(text)).filter(|name| {
         let plain = name.plain();
-        let is_known = known.iter().any(|alias| alias.eq_ignore_ascii_case(&plain));
+        let is_known = matched_names.iter().any(|alias| alias.eq_ignore_ascii_case(&plain));
         patterns.matches(&plain) && !is_known && tables.may_appear(name)
     }));
 
@@ -228,6 +232,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         }
     }
 
+    /// Queues a snapshot job for each requested table, or records why the table cannot be read.
     fn request(&mut self, id: &str, tables: Vec<RequestedTable<N>>) {
         let request = Job { request: Some(id.to_owned()), ..Job::default() };
         for RequestedTable { name, condition, refusal } in tables {
@@ -240,14 +245,15 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
             };
 
             tracing::warn!(request = id, "the snapshot of {name} failed: {refusal}");
-            // The outcome keeps a waiting client from taking an earlier job's for its own.
+            // Queue the job and fail it at once. A client that waits for this request then finds its outcome, and
+            // does not mistake an earlier job's outcome for it.
             self.change_table(&name, |table| {
                 table.jobs.push_front(job);
                 table.end(0, Ending::Failed, Some(refusal))
             });
         }
 
-        let tables = self.collections(&request);
+        let tables = self.request_table_list(&request);
         if !tables.is_empty() {
             self.notify(Some(id), "STARTED", &[("data_collections", &tables)]);
         }

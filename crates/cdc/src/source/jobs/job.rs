@@ -11,7 +11,7 @@ use crate::repair::Repair;
 
 /// The maximum number of queued snapshot jobs for one table. When it is exceeded, the queued jobs
 /// are replaced by one snapshot of the whole table.
-const WAITING_JOBS: usize = 64;
+const MAX_WAITING_JOBS: usize = 64;
 
 /// The source-specific progress of a snapshot job, such as the last key that was read. Its fields
 /// are flattened into the job's stored JSON.
@@ -95,7 +95,7 @@ impl<C: Cursor> Job<C> {
 
     /// Returns the reason to mark the table as stale if this job is abandoned. Returns `None` if
     /// the job has not begun or reads only part of the table.
-    fn unfinished(&self) -> Option<String> {
+    fn stale_reason_if_abandoned(&self) -> Option<String> {
         if self.cursor.has_begun() && self.replaces() {
             Some("its snapshot is incomplete".to_owned())
         } else {
@@ -118,7 +118,8 @@ impl ReadReason {
         }
 
         match job.request.as_deref().map(Self::of_request) {
-            // A job that has both has absorbed another one. The request may have been for a few rows.
+            // A job with both a request and a reason has replaced another job. The request may have been for only
+            // a few rows, so the read does not count as requested.
             Some(Self::Requested) if job.reason.is_some() => Self::Change,
             Some(reason) => reason,
             None => Self::Change,
@@ -200,6 +201,7 @@ impl<C: Cursor> TableJobs<C> {
     pub fn queue(&mut self, mut job: Job<C>) {
         if let Some(request) = &job.baseline {
             let last = self.baseline.as_ref().filter(|last| last.failure.is_none());
+            // A baseline is queued only on an idle table, and not if the same request has already succeeded.
             // The sender asks again if the queued jobs leave no complete snapshot.
             if self.jobs.is_empty() && last.is_none_or(|last| last.request != *request) {
                 self.jobs.push_back(job);
@@ -207,10 +209,11 @@ impl<C: Cursor> TableJobs<C> {
             return;
         }
 
-        if job.is_first || job.replaces() || self.jobs.len() >= WAITING_JOBS {
-            // The sink of a repair may have emptied its table, and the new job may be cancelled.
+        if job.is_first || job.replaces() || self.jobs.len() >= MAX_WAITING_JOBS {
+            // The new job replaces the queued baselines and repairs. An unfinished repair leaves the table stale,
+            // because its sink may have emptied the table, and the new job may be cancelled.
             let repairs = self.jobs.iter().filter(|waiting| Repair::of_job(waiting).is_some());
-            if let Some(reason) = repairs.filter_map(Job::unfinished).next() {
+            if let Some(reason) = repairs.filter_map(Job::stale_reason_if_abandoned).next() {
                 self.last.get_or_insert_default().stale = Some(reason);
             }
             self.jobs.retain(|waiting| !waiting.is_baseline());
@@ -221,26 +224,28 @@ impl<C: Cursor> TableJobs<C> {
             return self.jobs.push_front(job);
         }
 
-        let covers = |waiting: &Job<C>| {
+        // A job that nobody requested is dropped if a job that has not begun will read the same rows.
+        let reads_same_rows = |waiting: &Job<C>| {
             let is_same = waiting.condition == job.condition && waiting.cursor == job.cursor;
             !waiting.cursor.has_begun()
                 && (waiting.is_first && waiting.replaces() || is_same && waiting.reason.is_some())
         };
-        if job.request.is_none() && self.jobs.iter().any(covers) {
+        if job.request.is_none() && self.jobs.iter().any(reads_same_rows) {
             return;
         }
 
         // A full queue is replaced by one snapshot of the whole table.
-        if self.jobs.len() >= WAITING_JOBS {
+        if self.jobs.len() >= MAX_WAITING_JOBS {
             job.condition = None;
             job.cursor = C::requested(None);
         }
 
         if job.replaces() {
-            let kept = usize::from(self.jobs.front().is_some_and(|front| front.is_first));
-            for replaced in self.jobs.split_off(kept) {
+            // The new job replaces all others, except a first snapshot at the front of the queue.
+            let first_replaced = usize::from(self.jobs.front().is_some_and(|front| front.is_first));
+            for replaced in self.jobs.split_off(first_replaced) {
                 // Consumers may have emptied the table, and the new job may still be cancelled.
-                if let Some(reason) = replaced.unfinished() {
+                if let Some(reason) = replaced.stale_reason_if_abandoned() {
                     self.last.get_or_insert_default().stale = Some(reason);
                 }
                 job.cursor.inherit(&replaced);
@@ -272,7 +277,7 @@ impl<C: Cursor> TableJobs<C> {
         // The sink of a repair may have emptied its table.
         if state != Ending::Completed
             && Repair::of_job(&job).is_some()
-            && let Some(reason) = job.unfinished()
+            && let Some(reason) = job.stale_reason_if_abandoned()
         {
             self.last.get_or_insert_default().stale = Some(reason);
             self.baseline = None;
@@ -290,7 +295,7 @@ impl<C: Cursor> TableJobs<C> {
         let stale = match state {
             Ending::Completed if job.replaces() => None,
             Ending::Completed => was_stale,
-            _ => job.unfinished().or_else(|| job.reason.clone()).or(was_stale),
+            _ => job.stale_reason_if_abandoned().or_else(|| job.reason.clone()).or(was_stale),
         };
         let reason = failure.or_else(|| job.reason.clone());
         let request = job.request.clone();

@@ -67,7 +67,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
 
     /// Calls `change` on a table's jobs and last outcome, and updates the queue to match.
     pub fn change_table<T>(&mut self, name: &N, change: impl FnOnce(&mut TableJobs<C>) -> T) -> T {
-        let place = |table: &TableJobs<C>| {
+        let queue_place = |table: &TableJobs<C>| {
             Some(QueuePlace {
                 is_waiting: !table.jobs.front()?.cursor.has_begun(),
                 name: name.clone(),
@@ -79,10 +79,10 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
 
         if after != before {
             self.changed.insert(name.clone());
-            if let Some(old) = place(&before) {
+            if let Some(old) = queue_place(&before) {
                 self.queue.remove(&old);
             }
-            if let Some(new) = place(&after) {
+            if let Some(new) = queue_place(&after) {
                 self.queue.insert(new);
             }
 
@@ -161,7 +161,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
                 ..Repair::default()
             };
 
-            // `queue` would drop it beside another job, and nobody would ask again.
+            // Bypass `queue`, which drops a baseline if the table has another job. Nobody would request it again.
             let job = repair.into_job(C::requested(None));
             self.change_table(name, |table| table.jobs.push_back(job));
         }
@@ -173,7 +173,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     /// A job that did not complete leaves the table marked as stale in two cases: it had started to
     /// read the whole table, or the connector had queued it to bring the table up to date.
     pub fn end(&mut self, name: &N, ending: Ending, failure: Option<String>) {
-        let tables = self.job(name).map(|job| self.collections(job)).unwrap_or_default();
+        let tables = self.job(name).map(|job| self.request_table_list(job)).unwrap_or_default();
         let Some(job) = self.change_table(name, |table| table.end(0, ending, failure)) else {
             return;
         };
@@ -188,7 +188,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         if job.request.is_some() || job.is_first {
             let request = job.request.as_deref();
             self.notify_scanned(request, &name.plain(), &tables, job.rows, status);
-            if self.collections(&job).is_empty() {
+            if self.request_table_list(&job).is_empty() {
                 self.notify(request, "COMPLETED", &[]);
             }
         }
@@ -206,8 +206,9 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     /// Cancels a table's snapshot jobs. Its initial snapshot cannot be cancelled and is kept.
     pub fn cancel(&mut self, name: &N) {
         self.change_table(name, |table| {
-            let kept = usize::from(table.jobs.front().is_some_and(|job| job.is_first));
-            while table.end(kept, Ending::Cancelled, None).is_some() {
+            // End every job after the first snapshot, if that is at the front of the queue.
+            let first_cancellable = usize::from(table.jobs.front().is_some_and(|job| job.is_first));
+            while table.end(first_cancellable, Ending::Cancelled, None).is_some() {
                 tracing::warn!("the snapshot of {name} was cancelled and is incomplete");
             }
         });
@@ -304,7 +305,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     pub fn notify_progress(&mut self, name: &N) {
         let Some(job) = self.job(name).filter(|job| job.request.is_some()) else { return };
         let request = job.request.clone();
-        let tables = self.collections(job);
+        let tables = self.request_table_list(job);
         let data =
             [("data_collections", &*tables), ("current_collection_in_progress", &name.plain())];
         self.notify(request.as_deref(), "IN_PROGRESS", &data);
@@ -312,7 +313,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
 
     /// Returns the names of the tables queued by the same request as `job`, for use in
     /// notifications.
-    fn collections(&self, job: &Job<C>) -> String {
+    fn request_table_list(&self, job: &Job<C>) -> String {
         if self.notifications.is_none() {
             return String::new();
         }

@@ -11,7 +11,7 @@ use crate::snapshot::Signal;
 use crate::source::{Name, Result, SourceSettings};
 
 /// The most tables in one request for a baseline, which keeps the signal within its size limit.
-const BASELINE_TABLES: usize = 1_000;
+const MAX_BASELINE_TABLES: usize = 1_000;
 
 /// The state of one table's snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -82,14 +82,14 @@ pub async fn pending_requests(
     topics: &dyn SideTopics,
 ) -> Result<Vec<String>> {
     let mut pending = Vec::new();
-    let mut note = |record: OwnRecord| {
+    let mut collect_pending = |record: OwnRecord| {
         if let Some(value) = &record.value
             && record.offset >= next
         {
             pending.push(Signal::read(value).id);
         }
     };
-    topics.read(&signals_topic(&settings.scope), &mut note).await?;
+    topics.read(&signals_topic(&settings.scope), &mut collect_pending).await?;
     Ok(pending)
 }
 
@@ -122,7 +122,7 @@ pub fn baseline_report<N: Name, C: Cursor>(
         has_pending_signals: !pending.is_empty(),
         reads_data: settings.snapshot.reads_data(),
         takes_requests: settings.snapshot.streams(),
-        request_limit: BASELINE_TABLES,
+        request_limit: MAX_BASELINE_TABLES,
         signals_topic: signals_topic(&settings.scope),
         signal_key: settings.scope.clone(),
     }

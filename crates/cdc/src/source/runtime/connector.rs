@@ -209,21 +209,27 @@ impl<S: DatabaseSource> SourceConnector for DatabaseConnector<S> {
             return Ok(None);
         }
 
-        let own = self.settings(config)?;
-        let settings = own.as_ref();
+        let source_settings = self.settings(config)?;
+        let settings = source_settings.as_ref();
         let mut records = StoredRecords::<S::Entry>::default();
         topics.read(&state_topic(&settings.scope), &mut |record| records.add(&record)).await?;
 
-        // A running task deletes superseded records, so the offset may no longer find its own.
+        // A running task deletes superseded records, so those that the offset refers to may be gone.
+        // Load the newest state instead.
         let newest = Self::state_mark(offset).map(|mark| Mark { sequence: u64::MAX, ..mark });
         let (state, jobs) = State::<S>::load(settings, records, newest);
-        let next = state.header().signals.get(&signals_topic(&settings.scope)).copied();
-        let pending = pending_requests(settings, next.unwrap_or(i64::MAX), topics).await?;
+        let next_signal_offset =
+            state.header().signals.get(&signals_topic(&settings.scope)).copied();
+        let pending =
+            pending_requests(settings, next_signal_offset.unwrap_or(i64::MAX), topics).await?;
 
         if name == baseline::REPORT {
-            let tables =
-                state.tables().iter().filter(|(name, table)| S::has_rows(&own, name, table));
-            let captured = next.map(|_| tables.map(|(name, _)| name).collect());
+            let tables = state
+                .tables()
+                .iter()
+                .filter(|(name, table)| S::has_rows(&source_settings, name, table));
+            // Without a stored position in the signals topic, the source has not listed its tables yet.
+            let captured = next_signal_offset.map(|_| tables.map(|(name, _)| name).collect());
             return Ok(Some(json!(baseline_report(settings, &pending, captured, &jobs))));
         }
 

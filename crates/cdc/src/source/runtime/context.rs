@@ -118,7 +118,7 @@ impl<S: DatabaseSource> Context<S> {
             ));
         }
 
-        self.links.shared.stored.store(self.state.mark().sequence, Ordering::Relaxed);
+        self.links.shared.stored_sequence.store(self.state.mark().sequence, Ordering::Relaxed);
         self.follow_signals().await
     }
 
@@ -155,10 +155,10 @@ impl<S: DatabaseSource> Context<S> {
     /// Starts reading the signal topics at their stored offsets. A topic without a stored offset is
     /// read from its end, so its earlier signals are ignored.
     async fn follow_signals(&mut self) -> Result<()> {
-        let own = signals_topic(&self.shared().scope);
+        let own_topic = signals_topic(&self.shared().scope);
         let debezium = self.shared().options.signal_topic.clone();
         self.signal_topics.clear();
-        for name in debezium.into_iter().chain([own.clone()]) {
+        for name in debezium.into_iter().chain([own_topic.clone()]) {
             let next = match self.state.header().signals.get(&name).copied() {
                 Some(next) => next,
                 None => {
@@ -168,7 +168,7 @@ impl<S: DatabaseSource> Context<S> {
                 }
             };
             let signals = Signals::follow(name.clone(), Arc::clone(&self.store), next);
-            self.signal_topics.push(SignalTopic { is_own: name == own, name, signals });
+            self.signal_topics.push(SignalTopic { is_own: name == own_topic, name, signals });
         }
         Ok(())
     }
@@ -202,7 +202,7 @@ impl<S: DatabaseSource> Context<S> {
     /// instead of the current offset.
     pub fn save_state_at(&mut self, before: &Arc<dyn Position>) {
         if self.has_changes() {
-            let stored = self.links.shared.stored.load(Ordering::Relaxed);
+            let stored = self.links.shared.stored_sequence.load(Ordering::Relaxed);
             self.state.save(&mut self.jobs, stored, &mut self.output, before);
             self.offset.set_state(self.state.mark());
         }
@@ -236,7 +236,8 @@ impl<S: DatabaseSource> Context<S> {
             return self.send_first(self.output.records.len()).await;
         }
 
-        // A stopping worker waits for a boundary, which state records and heartbeats are not.
+        // Mark the last record as a transaction boundary. A stopping worker waits for one, and state records and
+        // heartbeats are not boundaries by themselves.
         self.end_batch();
 
         // If no record carries the new offset, an idle item does.
@@ -297,12 +298,13 @@ impl<S: DatabaseSource> Context<S> {
         self.request_store().await?.await.map_err(|_| stopped(self.shared()))
     }
 
+    /// Does the work of a checkpoint. The receiver completes when the worker has stored the offset.
     async fn request_store(&mut self) -> Result<oneshot::Receiver<()>> {
         self.save_state();
         self.flush().await?;
         let (done, stored) = oneshot::channel();
         self.send_message(LoopMessage::Store { offset: self.offset.offset(), done }).await?;
-        self.links.shared.stored.fetch_max(self.state.mark().sequence, Ordering::Relaxed);
+        self.links.shared.stored_sequence.fetch_max(self.state.mark().sequence, Ordering::Relaxed);
         Ok(stored)
     }
 
@@ -330,8 +332,8 @@ impl<S: DatabaseSource> Context<S> {
 
         let position = self.position();
         let dialect = self.shared().dialect;
-        let ended = || Err(dialect.transient("the search for vanished keys ended early"));
-        while let Some(keys) = found.recv().await.unwrap_or_else(ended)? {
+        let search_ended = || Err(dialect.transient("the search for vanished keys ended early"));
+        while let Some(keys) = found.recv().await.unwrap_or_else(search_ended)? {
             for key in keys {
                 let origin = stamp.origin(SnapshotMark::Incremental);
                 self.output.tombstone(table, key, origin, source, &position)?;
@@ -354,7 +356,8 @@ impl<S: DatabaseSource> Context<S> {
 
         let generation = self.output.generation();
         let delivered = &mut self.output.delivered;
-        let mut take = |record: LoggedRecord| {
+        let mut collect_key = |record: LoggedRecord| {
+            // The topic is read backwards, until a record is older than the snapshot's position.
             let hw = record.hw.filter(|hw| hw.generation == generation && *hw.position >= *point);
             let Some(hw) = hw else { return ControlFlow::Break(()) };
             // The key is copied, because it shares its memory with the values of its batch.
@@ -365,7 +368,7 @@ impl<S: DatabaseSource> Context<S> {
             }
             ControlFlow::Continue(())
         };
-        self.store.read_newest_first(topic, &mut take).await
+        self.store.read_newest_first(topic, &mut collect_key).await
     }
 
     /// Replaces the activity sentence in the task's status, to show progress during a long

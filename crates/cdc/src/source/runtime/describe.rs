@@ -69,8 +69,9 @@ impl<S: DatabaseSource> Context<S> {
             .key(&plain, columns.iter().map(|column| column.name.as_str()))
             .unwrap_or_else(primary_key);
 
+        // The record schema has every column. The description lists only those that are delivered or in the key.
         let mut schemas = Vec::new();
-        let mut listed = Vec::new();
+        let mut described_columns = Vec::new();
         let mut types = DescribedTypes::default();
         for (index, column) in columns.into_iter().enumerate() {
             let mut schema =
@@ -78,7 +79,7 @@ impl<S: DatabaseSource> Context<S> {
             rules.apply(&plain, &mut schema, None);
             if !schema.is_excluded || key.contains(&index) {
                 types.add(&column.source_type, schema.logical_type.clone());
-                listed.push(Column {
+                described_columns.push(Column {
                     id: Some(column.id),
                     name: column.name,
                     type_id: column.source_type.clone(),
@@ -92,8 +93,12 @@ impl<S: DatabaseSource> Context<S> {
         }
 
         let identity = TableIdentity { hidden, ..identity };
-        let observed =
-            ObservedColumns { columns: listed, keys_certain: true, nulls_certain: true, identity };
+        let observed = ObservedColumns {
+            columns: described_columns,
+            keys_certain: true,
+            nulls_certain: true,
+            identity,
+        };
         let resolved = self.output.history.resolve_typed(
             &qualified,
             observed,
@@ -120,19 +125,19 @@ impl<S: DatabaseSource> Context<S> {
     }
 
     fn follow_rules(&self, name: &S::Name, table: &CatalogTable<'_>) -> Followed {
-        let named = |column: &CatalogColumn| ColumnName {
+        let column_name = |column: &CatalogColumn| ColumnName {
             id: Some(column.id.clone()),
             name: column.name.clone(),
             ..ColumnName::default()
         };
-        let seen = SourceTable {
+        let source_table = SourceTable {
             table: &name.to_string(),
             names: &[name.plain()],
             related: &[],
             identity: &table.identity,
-            columns: &table.columns.iter().map(named).collect::<Vec<_>>(),
+            columns: &table.columns.iter().map(column_name).collect::<Vec<_>>(),
         };
-        self.shared().options.columns.follow(&self.output.history, &seen, (table.since, 0))
+        self.shared().options.columns.follow(&self.output.history, &source_table, (table.since, 0))
     }
 
     /// Queues a snapshot of a table whose `revealed` columns are no longer excluded or masked,
@@ -151,7 +156,7 @@ impl<S: DatabaseSource> Context<S> {
             self.jobs.mark_stale(name, reason);
         }
 
-        // The description forgets that the columns were hidden, so the job must precede it.
+        // Store the job before the new description, which no longer shows that the columns were hidden.
         self.save_state();
     }
 }

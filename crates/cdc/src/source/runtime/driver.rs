@@ -32,9 +32,9 @@ struct PendingBarrier<E> {
 /// Runs a source's main loop until it fails, or until the snapshot of `snapshot.mode=initial_only`
 /// is complete.
 pub(super) async fn run<S: DatabaseSource>(mut source: S) {
-    let ended = work(&mut source).await;
+    let result = main_loop(&mut source).await;
     let context = source.context();
-    let message = match ended {
+    let message = match result {
         Ok(()) => LoopMessage::Complete,
         Err(error) => {
             // The whole transactions before the error are delivered.
@@ -46,13 +46,13 @@ pub(super) async fn run<S: DatabaseSource>(mut source: S) {
     let _ = context.send_message(message).await;
 }
 
-async fn work<S: DatabaseSource>(source: &mut S) -> Result<()> {
+async fn main_loop<S: DatabaseSource>(source: &mut S) -> Result<()> {
     // A restart can continue a snapshot only if its job is stored.
     source.context().checkpoint().await?;
 
     let mut wait = Duration::ZERO;
     let mut barrier = None;
-    let mut passed = 0;
+    let mut last_passed_barrier = 0;
     while !is_complete(source.context()) {
         source.read_changes(wait).await?;
         wait = TICK;
@@ -67,7 +67,7 @@ async fn work<S: DatabaseSource>(source: &mut S) -> Result<()> {
         }
 
         tick(source).await?;
-        advance_barrier(source, &mut barrier, &mut passed).await?;
+        advance_barrier(source, &mut barrier, &mut last_passed_barrier).await?;
         let context = source.context();
         if context.has_changes() {
             context.checkpoint().await?;
@@ -110,7 +110,7 @@ pub async fn tick<S: DatabaseSource>(source: &mut S) -> Result<()> {
 
     source.context().next_tick = now + TICK;
     if !source.context().offset.is_inside_transaction() {
-        take_signals(source).await?;
+        apply_signals(source).await?;
     }
 
     let context = source.context();
@@ -129,7 +129,7 @@ pub async fn tick<S: DatabaseSource>(source: &mut S) -> Result<()> {
     Ok(())
 }
 
-async fn take_signals<S: DatabaseSource>(source: &mut S) -> Result<()> {
+async fn apply_signals<S: DatabaseSource>(source: &mut S) -> Result<()> {
     let settings = Arc::clone(&source.context().settings);
     let settings = (*settings).as_ref();
     for index in 0..source.context().signal_topics.len() {
@@ -162,9 +162,10 @@ pub fn publish_status<S: DatabaseSource>(source: &mut S) {
         let obstacle = source.snapshot_obstacle(&table);
         let jobs = &source.context().jobs;
         let (rows, is_first) = jobs.job(&table).map_or((0, false), |job| (job.rows, job.is_first));
-        let left = jobs.waiting_count().saturating_sub(1);
+        let remaining_tables = jobs.waiting_count().saturating_sub(1);
 
-        status.activity += &format!("; snapshot of {table}: {rows} rows, {left} more tables");
+        status.activity +=
+            &format!("; snapshot of {table}: {rows} rows, {remaining_tables} more tables");
         if let Some(obstacle) = obstacle {
             status.activity += &format!(", {obstacle}");
         }
@@ -205,9 +206,10 @@ async fn advance_barrier<S: DatabaseSource>(
     };
 
     let context = source.context();
+    // The barrier needs every snapshot job finished, and every earlier signal applied.
     let is_quiet = context.jobs.is_idle()
         && next_signals(context).zip(&barrier.signal_ends).all(|((_, next), end)| next >= *end);
-    // The catalog check may queue jobs.
+    // `has_passed` checks the catalog and may queue jobs, so the queue is tested again after it.
     if !(is_quiet && source.has_passed(&barrier.log_end).await? && source.context().jobs.is_idle())
     {
         *open = Some(barrier);

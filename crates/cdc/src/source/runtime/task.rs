@@ -45,7 +45,7 @@ pub(super) struct SharedTaskState {
     pub(super) status: watch::Sender<Status>,
     /// The sequence number of the last state topic record that a restart from the stored offset
     /// would load.
-    pub(super) stored: AtomicU64,
+    pub(super) stored_sequence: AtomicU64,
     /// The number of barriers requested so far. A barrier is a request to deliver everything
     /// committed before it.
     pub(super) barriers: AtomicU64,
@@ -83,7 +83,7 @@ impl<S: DatabaseSource> DatabaseTask<S> {
     pub(super) fn new(settings: S::Settings) -> Self {
         let shared = SharedTaskState {
             status: watch::Sender::new(Status::new("not reading", Vec::new())),
-            stored: AtomicU64::new(0),
+            stored_sequence: AtomicU64::new(0),
             barriers: AtomicU64::new(0),
         };
         Self {
@@ -160,6 +160,7 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
                     .dialect
                     .transient("the reader ended unexpectedly"));
             }
+            // The poll has timed out.
             Err(_) => {}
         }
         Ok(Vec::new())
@@ -170,7 +171,7 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
     async fn committed(&mut self, position: &dyn Position) -> Result<()> {
         let offset = S::Offset::parse(&position.offset()).ok().flatten();
         if let Some(mark) = offset.as_ref().and_then(StoredOffset::state) {
-            self.shared.stored.fetch_max(mark.sequence, Ordering::Relaxed);
+            self.shared.stored_sequence.fetch_max(mark.sequence, Ordering::Relaxed);
         }
         Ok(())
     }
