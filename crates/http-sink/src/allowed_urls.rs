@@ -88,6 +88,7 @@ fn broker_address(url: &Url) -> Option<String> {
     Some(format!("{}:{}", url.host_str()?.to_ascii_lowercase(), url.port()?))
 }
 
+/// Parses `kafka://HOST:PORT`. Returns `None` if anything else follows, or if a `*` is not the leading `*.`.
 fn broker_entry(text: &str) -> Option<Url> {
     let url = Url::parse(text.trim().trim_end_matches('/')).ok()?;
     let address = broker_address(&url)?;

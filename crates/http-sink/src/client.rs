@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::encode::attempted_row;
 use crate::error::status_text;
-use crate::message::{Message, Route, hashed};
+use crate::message::{Message, Route, hashed_id};
 use crate::response::{ResponseOutcome, retry_after};
 use crate::settings::{Body, Settings, URL};
 use crate::signature::Signer;
@@ -51,6 +51,7 @@ impl Request {
         let rows =
             named.filter_map(|it| attempted_row(&it.record, it.masked_key.as_deref())).collect();
 
+        // A single message is sent as it is. A batch is a JSON array.
         if let ([message], Body::Row | Body::Value | Body::Record) = (messages, body) {
             let Message { id, json, route, .. } = &**message;
             return Self {
@@ -63,7 +64,7 @@ impl Request {
         }
         let items: Vec<&[u8]> = messages.iter().map(|message| &*message.json).collect();
         Self {
-            id: hashed("batch", messages.iter().map(|message| message.id.as_bytes())),
+            id: hashed_id("batch", messages.iter().map(|message| message.id.as_bytes())),
             body: [b"[", items.join(&b',').as_slice(), b"]"].concat().into(),
             records: messages.len(),
             rows,
@@ -78,7 +79,7 @@ pub(crate) struct Response {
     /// `None` if no response arrived.
     pub(crate) status: Option<StatusCode>,
     pub(crate) retry_after: Option<Duration>,
-    /// It has the response's body, which must not reach an error or the log.
+    /// The entry for the list of attempts. It has the response's body, which must not reach an error or the log.
     pub(crate) attempt: Attempt,
 }
 
@@ -133,7 +134,7 @@ impl Client {
             404 | 410 if attempt.method == "DELETE" && self.settings.has_key_in_path() => {
                 ResponseOutcome::Delivered
             }
-            status => self.settings.statuses.verdict(status),
+            status => self.settings.statuses.outcome_of(status),
         };
         attempt.error = (outcome != ResponseOutcome::Delivered).then(|| status_text(status));
         attempt.response = self.body_text(response).await;
@@ -158,8 +159,8 @@ impl Client {
         for (name, value) in &route.headers {
             request = request.header(*name, value);
         }
-        let late = |_| format!("no response within {} ms", limit.as_millis());
-        timeout(*limit, request.send()).await.map_err(late)?.map_err(cause)
+        let timed_out = |_| format!("no response within {} ms", limit.as_millis());
+        timeout(*limit, request.send()).await.map_err(timed_out)?.map_err(cause)
     }
 
     /// Reads as much of a body as the limits allow, and hides the credentials in it.

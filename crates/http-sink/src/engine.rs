@@ -37,6 +37,7 @@ const SPLIT_AFTER: u64 = 3;
 /// The number of failures after which the notice of a gap is dropped, without other evidence.
 const NOTICE_ATTEMPTS: u64 = 20;
 
+/// Runs the deliveries of one task, within its limit on concurrent requests.
 pub(crate) struct Engine {
     pub(crate) client: Arc<Client>,
     pub(crate) context: Arc<dyn SinkContext>,
@@ -45,10 +46,11 @@ pub(crate) struct Engine {
     slots: Semaphore,
     /// A retry also needs one of these, so that slow retries leave slots for new records.
     retry_slots: Semaphore,
-    state: Mutex<State>,
+    state: Mutex<EngineState>,
 }
 
-pub(crate) struct State {
+/// The queue, the running deliveries and the counters, which one lock protects.
+pub(crate) struct EngineState {
     pub(crate) queue: Queue,
     /// The batches that are being delivered, keyed by a serial number that each delivery gets when
     /// it starts.
@@ -56,7 +58,7 @@ pub(crate) struct State {
     serial: u64,
     health: ReceiverHealth,
     /// The time at which a failed request was last logged.
-    logged: Option<Instant>,
+    last_logged_at: Option<Instant>,
     pub(crate) is_paused: bool,
     /// The time before which the task sends no request, as set by the latest `Retry-After` header.
     not_before: Instant,
@@ -84,7 +86,7 @@ impl Drop for Delivery {
     }
 }
 
-impl State {
+impl EngineState {
     /// Returns the remaining time for which the receiver's `Retry-After` header forbids sending.
     pub(crate) fn requested_wait(&self) -> Duration {
         self.not_before.saturating_duration_since(Instant::now())
@@ -93,11 +95,13 @@ impl State {
     /// Returns true if a request for these partitions is in flight, or about to be sent for the
     /// first time.
     pub(crate) fn is_sending(&self, partitions: &[TopicPartition]) -> bool {
-        let mut own =
+        let mut deliveries =
             self.deliveries.values().filter(|delivery| partitions.contains(&delivery.partition));
-        own.any(|delivery| delivery.is_in_flight || delivery.failing.is_none() && self.may_send())
+        deliveries
+            .any(|delivery| delivery.is_in_flight || delivery.failing.is_none() && self.may_send())
     }
 
+    /// Returns the number of deliveries that have not failed yet.
     fn first_attempts(&self) -> usize {
         self.deliveries.values().filter(|delivery| delivery.failing.is_none()).count()
     }
@@ -109,11 +113,11 @@ impl State {
 
 impl Engine {
     pub(crate) fn new(client: Arc<Client>, context: Arc<dyn SinkContext>) -> Arc<Self> {
-        let state = State {
+        let state = EngineState {
             queue: Queue::new(client.settings.limits),
             deliveries: BTreeMap::new(),
             serial: 0,
-            logged: None,
+            last_logged_at: None,
             health: ReceiverHealth::default(),
             is_paused: false,
             not_before: Instant::now(),
@@ -129,13 +133,13 @@ impl Engine {
         Arc::new(Self { client, context, signer, slots, retry_slots, state: Mutex::new(state) })
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, EngineState> {
         self.state.lock()
     }
 
     /// Applies `change` to the engine's state. Then starts a delivery for each batch that may be
     /// sent, up to the limit on concurrent requests. Deliveries that have failed do not count.
-    pub(crate) fn change(self: &Arc<Self>, change: impl FnOnce(&mut State)) {
+    pub(crate) fn change(self: &Arc<Self>, change: impl FnOnce(&mut EngineState)) {
         let mut state = self.state();
         change(&mut state);
         while state.may_send()
@@ -170,11 +174,13 @@ impl Engine {
         let settings = &self.client.settings;
         let request = Request::new(batch, settings.body);
         let mut backoff = settings.backoff.clone();
+        // A batch that was split continues from the earliest failure of its messages.
         let mut failures =
             Failures::new(batch.iter().map(|message| *message.failed.lock()).min().flatten());
         loop {
             let response = self.attempt(serial, &request, &mut failures).await;
             let is_exhausted = settings.max_attempts.is_some_and(|limit| failures.counted >= limit);
+            // A record is suspected after repeated failures that count, or whose status can depend on a record.
             let is_suspect = failures.counted >= SPLIT_AFTER
                 || failures.total >= SPLIT_AFTER
                     && !failures.lacks_path()
@@ -186,7 +192,7 @@ impl Engine {
                     state.consecutive_rejections = 0;
                 }
                 // The status warns of the gap in any case.
-                _ if request.route.is_notice && self.drops_notice(&response, &failures) => {
+                _ if request.route.is_notice && self.should_drop_notice(&response, &failures) => {
                     let receiver = &settings.origin;
                     let cause = response.attempt.error;
                     tracing::warn!(
@@ -210,6 +216,7 @@ impl Engine {
                     );
                     self.report(&SinkRecord::raw(message.record.clone()), &why).await?;
                 }
+                // A batch of several messages is halved, to find the record at fault.
                 (outcome, _, [_, _, ..])
                     if outcome == ResponseOutcome::Rejected || is_exhausted || is_suspect =>
                 {
@@ -230,12 +237,13 @@ impl Engine {
     }
 
     /// Returns true if the failure of a gap's notice suggests that the receiver lacks its path.
-    fn drops_notice(&self, response: &Response, failures: &Failures) -> bool {
+    fn should_drop_notice(&self, response: &Response, failures: &Failures) -> bool {
         if response.outcome != ResponseOutcome::Retry {
             // Some gateways answer an unknown path with 403. Only 401 concerns every request.
             return response.status != Some(StatusCode::UNAUTHORIZED);
         }
-        // Failures count only while other requests succeed, which needs a second slot and a change.
+        // Failures count only while other requests succeed, which needs a second slot and other records to send.
+        // The total number of attempts is therefore limited too.
         let is_bounded = response.status.is_some() || self.client.settings.limits.requests == 1;
         failures.counted >= SPLIT_AFTER || is_bounded && failures.total >= NOTICE_ATTEMPTS
     }
@@ -300,8 +308,11 @@ impl Engine {
         let cause = failed.error.unwrap_or_default();
         self.change(|state| {
             state.retries += 1;
-            if state.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
-                state.logged = Some(Instant::now());
+            if state
+                .last_logged_at
+                .is_none_or(|last_logged_at| last_logged_at.elapsed() >= LOG_INTERVAL)
+            {
+                state.last_logged_at = Some(Instant::now());
                 let receiver = &self.client.settings.origin;
                 let retries = state.retries;
                 tracing::warn!(receiver, retries, cause, "a request failed and will be retried");
@@ -314,6 +325,7 @@ impl Engine {
         });
     }
 
+    /// Reports a rejected record. Fails if too many records in a row were rejected.
     async fn reject(&self, message: &Message, status: StatusCode) -> Result<(), ConnectorError> {
         let settings = &self.client.settings;
         let count = {

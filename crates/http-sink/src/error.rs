@@ -68,7 +68,7 @@ fn stopped(what: String, remedy: String) -> ConnectorError {
     ConnectorError::stop("HTTP_SINK_REFUSED", ErrorKind::Sink, what, remedy).keeping(KEPT)
 }
 
-/// Names a change by its table and key, and any other record by its place.
+/// Names a change by its table and key, and any other record by its partition and offset.
 fn describe(record: &LogRecord) -> String {
     let LogRecord { from, offset, key, .. } = record;
     let Some(table) = decode(record).and_then(|change| change.table) else {

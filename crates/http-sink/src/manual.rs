@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::client::{Client, Request};
 use crate::encode::{EncodeError, Encoder};
 use crate::error;
-use crate::message::{Route, hashed};
+use crate::message::{Route, hashed_id};
 use crate::settings::{Body, Settings};
 
 /// The longest wait for a response, because the operator's REST request waits too.
@@ -32,7 +32,7 @@ impl ManualSender {
     /// Sends a signed request that has the form of the others, and no row.
     pub(crate) async fn send_test(&self) -> Attempt {
         let now = Timestamp::now();
-        let id = hashed("test", [now.to_string().as_bytes()]);
+        let id = hashed_id("test", [now.to_string().as_bytes()]);
         let value = json!({ "before": null, "after": null, "source": {}, "op": "test" });
         let record = json!({
             "id": id, "topic": "", "partition": 0, "offset": "-1", "timestamp": now.as_millisecond(),

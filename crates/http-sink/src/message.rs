@@ -21,7 +21,8 @@ use serde_json::{Map, json};
 use crate::retry::Moment;
 use crate::settings::{Body, Settings};
 
-/// It has more segments than `/{schema}/{table}/{key}`, so that no receiver takes it for a row.
+/// The path to which a gap is reported. It has more segments than `/{schema}/{table}/{key}`, so that no receiver
+/// mistakes it for a row.
 const NOTICE_PATH: &str = "/_highwater/v1/notices/gap";
 
 /// A record that is ready to be sent.
@@ -41,7 +42,7 @@ pub(crate) struct Message {
     pub(crate) masked_key: Option<Bytes>,
     /// The original record, kept for the dead-letter topic.
     pub(crate) record: LogRecord,
-    /// The failure of a batch that had this message and was split.
+    /// The moment at which a batch with this message failed, if that batch was then split.
     pub(crate) failed: Mutex<Option<Moment>>,
 }
 
@@ -73,8 +74,9 @@ impl Message {
         converter: &JsonConverter,
     ) -> Result<Self, DataError> {
         let original = &record.original;
+        // The stored JSON of the key (index 0) and of the value (index 1).
         let stored = [&original.key, &original.value].map(|it| payload(it.as_deref()?));
-        let part = |stored: Option<&str>, converted: &SchemaAndValue| -> Result<_, DataError> {
+        let to_json = |stored: Option<&str>, converted: &SchemaAndValue| -> Result<_, DataError> {
             let json = match stored.filter(|_| is_raw) {
                 Some(stored) => Some(Bytes::copy_from_slice(stored.as_bytes())),
                 None => converter.from_connect(converted.schema.as_ref(), &converted.value)?,
@@ -83,7 +85,7 @@ impl Message {
         };
         let hw = hw_header(&original.headers);
         let id = record_id(original, hw.as_ref(), topic_id);
-        let mut json = part(stored[1], &record.value)?;
+        let mut json = to_json(stored[1], &record.value)?;
         if matches!(body, Body::Record | Body::Batch) {
             let LogRecord { from, offset, timestamp, .. } = original;
             let topic = json!(*record.topic);
@@ -93,7 +95,7 @@ impl Message {
             let head = format!(
                 r#"{{"id":"{id}","topic":{topic},"partition":{partition},"offset":"{offset}","timestamp":{timestamp},"headers":{headers},"key":"#
             );
-            let key = part(stored[0], &record.key)?;
+            let key = to_json(stored[0], &record.key)?;
             json = [head.as_bytes(), &key, br#","value":"#, &json, b"}"].concat().into();
         }
 
@@ -112,14 +114,14 @@ impl Message {
 
     /// Gives a message that was built from a rewritten record the order and the dead letter of the
     /// `original`. The id stays, because a hash of a masked key would let the receiver test guesses.
-    pub(crate) fn stand_for(&mut self, original: &LogRecord) {
+    pub(crate) fn adopt_original(&mut self, original: &LogRecord) {
         let stored = [&original.key, &original.value].map(|part| payload(part.as_deref()?));
         self.order_key = order_key(original, hw_header(&original.headers).as_ref(), stored);
         self.record = detached(original);
     }
 
-    /// Redirects a gap for a receiver whose requests stand for rows or tables. It gets a path of its
-    /// own, because a request to theirs would change data. Rows do not wait for it.
+    /// Turns a gap into a notice, for a receiver whose URLs identify rows or tables. A notice has its own path,
+    /// because a request to those URLs would change data. Its own order key keeps rows from waiting for it.
     pub(crate) fn into_notice(self, base: &Url) -> Self {
         let mut url = base.clone();
         url.set_path(&format!("{}{NOTICE_PATH}", base.path().trim_end_matches('/')));
@@ -200,19 +202,19 @@ fn record_id(record: &LogRecord, hw: Option<&Hw>, topic_id: &str) -> String {
             let lane = hw.lane.as_deref().unwrap_or_default();
             let identity = hw.record_id_text();
             let [topic, lane, identity] = [&*from.topic, lane, &identity].map(str::as_bytes);
-            hashed("msg", [topic, lane, identity, key.as_deref().unwrap_or_default()])
+            hashed_id("msg", [topic, lane, identity, key.as_deref().unwrap_or_default()])
         }
         // The timestamp tells records apart that reuse an offset after a restore of the log.
         None => {
             let place = format!("{from}/{topic_id}/{offset}/{timestamp}");
-            hashed("msg", [place.as_bytes()])
+            hashed_id("msg", [place.as_bytes()])
         }
     }
 }
 
 /// Hashes `parts` into an id that is valid in an HTTP header. The id has no dot, because Standard
 /// Webhooks signatures use dots as separators.
-pub(crate) fn hashed<'a>(prefix: &str, parts: impl IntoIterator<Item = &'a [u8]>) -> String {
+pub(crate) fn hashed_id<'a>(prefix: &str, parts: impl IntoIterator<Item = &'a [u8]>) -> String {
     let mut context = digest::Context::new(&digest::SHA256);
     for part in parts {
         context.update(&(part.len() as u64).to_be_bytes());
@@ -221,6 +223,7 @@ pub(crate) fn hashed<'a>(prefix: &str, parts: impl IntoIterator<Item = &'a [u8]>
     format!("{prefix}_{}", BASE64_URL_SAFE_NO_PAD.encode(&context.finish().as_ref()[..18]))
 }
 
+/// Computes [`Message::order_key`]. Returns `None` if the record has no key, or may affect other rows too.
 fn order_key(record: &LogRecord, hw: Option<&Hw>, [key, value]: [Option<&str>; 2]) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
     record.key.as_ref()?.hash(&mut hasher);

@@ -13,7 +13,8 @@ pub(crate) fn encoded(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-enum Piece {
+/// A literal text or a placeholder of a path template.
+enum TemplatePiece {
     Text(String),
     Topic,
     Schema,
@@ -23,7 +24,7 @@ enum Piece {
 }
 
 /// A path such as `/{table}/{key}`.
-pub(crate) struct PathTemplate(Vec<Piece>);
+pub(crate) struct PathTemplate(Vec<TemplatePiece>);
 
 /// One record's values for the placeholders.
 pub(crate) struct PathValues<'a> {
@@ -41,7 +42,7 @@ impl PathTemplate {
             let is_plain = text
                 .chars()
                 .all(|letter| letter.is_ascii_alphanumeric() || "-._~:@=,/".contains(letter));
-            is_plain.then(|| Piece::Text(text.to_owned())).ok_or(FORM)
+            is_plain.then(|| TemplatePiece::Text(text.to_owned())).ok_or(FORM)
         };
         if has_dot_segment(template) {
             return Err("must not have the segments . and ..");
@@ -52,11 +53,11 @@ impl PathTemplate {
         while let Some((text, opened)) = rest.split_once('{') {
             let (name, after) = opened.split_once('}').ok_or(FORM)?;
             let placeholder = match name {
-                "topic" => Piece::Topic,
-                "schema" => Piece::Schema,
-                "table" => Piece::Table,
-                "key" => Piece::Key,
-                _ => Piece::KeyColumn(name.strip_prefix("key.").ok_or(FORM)?.to_owned()),
+                "topic" => TemplatePiece::Topic,
+                "schema" => TemplatePiece::Schema,
+                "table" => TemplatePiece::Table,
+                "key" => TemplatePiece::Key,
+                _ => TemplatePiece::KeyColumn(name.strip_prefix("key.").ok_or(FORM)?.to_owned()),
             };
             pieces.extend([literal(text)?, placeholder]);
             rest = after;
@@ -66,13 +67,13 @@ impl PathTemplate {
     }
 
     pub(crate) fn uses_key(&self) -> bool {
-        self.0.iter().any(|piece| matches!(piece, Piece::Key | Piece::KeyColumn(_)))
+        self.0.iter().any(|piece| matches!(piece, TemplatePiece::Key | TemplatePiece::KeyColumn(_)))
     }
 
     pub(crate) fn uses_column(&self, key_column: &str) -> bool {
         self.0.iter().any(|piece| match piece {
-            Piece::KeyColumn(name) => name == key_column,
-            other => matches!(other, Piece::Key),
+            TemplatePiece::KeyColumn(name) => name == key_column,
+            other => matches!(other, TemplatePiece::Key),
         })
     }
 
@@ -96,8 +97,9 @@ fn has_dot_segment(path: &str) -> bool {
     path.split('/').any(|segment| matches!(segment, "." | ".."))
 }
 
-impl Piece {
+impl TemplatePiece {
     fn fill(&self, PathValues { topic, table, key }: &PathValues<'_>) -> Option<String> {
+        // A string is used without its quotes, any other value as its JSON text, and null not at all.
         let value = |json: &str| match serde_json::from_str::<Option<String>>(json) {
             Ok(text) => text.as_deref().map(encoded),
             Err(_) => Some(encoded(json)),

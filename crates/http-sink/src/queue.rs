@@ -27,17 +27,18 @@ pub(crate) struct Limits {
 /// A non-empty list of messages from one partition that are sent together, in offset order.
 pub(crate) type Batch = Vec<Arc<Message>>;
 
-struct Entry {
+struct QueuedMessage {
     message: Arc<Message>,
+    /// Whether the message is part of a batch that is being delivered.
     is_taken: bool,
     /// The largest batch in which the message may be sent.
     max_batch: usize,
 }
 
-struct Partition {
+struct PartitionQueue {
     name: TopicPartition,
     /// The messages that are not yet delivered or skipped, in offset order.
-    entries: VecDeque<Entry>,
+    entries: VecDeque<QueuedMessage>,
     /// The highest offset in this partition that has been taken for sending.
     highest_taken: i64,
     is_draining: bool,
@@ -46,7 +47,7 @@ struct Partition {
 pub(crate) struct Queue {
     limits: Limits,
     /// The queues of the individual partitions. The partition whose turn it is to send comes first.
-    partitions: VecDeque<Partition>,
+    partitions: VecDeque<PartitionQueue>,
     len: usize,
     bytes: usize,
 }
@@ -67,18 +68,18 @@ impl Queue {
     }
 
     pub(crate) fn push(&mut self, mut message: Message) {
-        // One request at a time promises the partition's order, also while a retry waits.
+        // A limit of one request guarantees the partition's order, also while a retry waits, so the key is removed.
         message.order_key = message.order_key.filter(|_| self.limits.requests > 1);
         (self.len, self.bytes) = (self.len + 1, self.bytes + message.size());
         let name = message.record.from.clone();
-        let entry = Entry {
+        let entry = QueuedMessage {
             message: Arc::new(message),
             is_taken: false,
             max_batch: self.limits.batch_records,
         };
         match self.partitions.iter_mut().find(|partition| partition.name == name) {
             Some(partition) => partition.entries.push_back(entry),
-            None => self.partitions.push_back(Partition {
+            None => self.partitions.push_back(PartitionQueue {
                 name,
                 entries: [entry].into(),
                 highest_taken: -1,
@@ -90,6 +91,7 @@ impl Queue {
     /// Takes the next batch that may be sent.
     pub(crate) fn take(&mut self) -> Option<Batch> {
         let limits = self.limits;
+        // Try the partitions in turn, and move each one that was tried to the back.
         (0..self.partitions.len()).find_map(|_| {
             self.partitions.rotate_left(1);
             Some(self.partitions.back_mut()?.take(limits)).filter(|batch| !batch.is_empty())
@@ -103,6 +105,7 @@ impl Queue {
         let Some(partition) = self.partitions.iter_mut().find(|it| it.name == *name) else {
             return;
         };
+        // Both lists are in offset order, so one pass finds all messages.
         let mut messages = messages.iter().peekable();
         partition.entries.retain(|entry| {
             let done = messages.next_if(|message| Arc::ptr_eq(message, &entry.message));
@@ -127,7 +130,7 @@ impl Queue {
     /// first undelivered message, or its offset in `accepted` if that is lower.
     pub(crate) fn durable(&self, accepted: &SinkOffsets) -> SinkOffsets {
         let mut durable = accepted.clone();
-        for Partition { name, entries, .. } in &self.partitions {
+        for PartitionQueue { name, entries, .. } in &self.partitions {
             if let Some(offset) = durable.get_mut(name) {
                 *offset = entries.iter().map(|it| it.message.record.offset).fold(*offset, i64::min);
             }
@@ -152,19 +155,22 @@ impl Queue {
     }
 }
 
-impl Partition {
+impl PartitionQueue {
+    /// Takes the messages that need not wait for an earlier one, up to the limits of a batch.
     fn take(&mut self, limits: Limits) -> Batch {
-        // Each message adds a comma or the closing bracket to the opening bracket.
         let mut batch = Batch::new();
+        // The opening bracket. Each message then adds a comma or the closing bracket.
         let mut bytes = 1;
+        // The keys of earlier messages that are in flight or waiting.
         let mut busy_keys = HashSet::new();
         let mut max_records = usize::MAX;
-        for Entry { message, is_taken, max_batch } in &mut self.entries {
+        for QueuedMessage { message, is_taken, max_batch } in &mut self.entries {
             let is_free = match message.order_key {
                 Some(key) => !*is_taken && !busy_keys.contains(&key),
                 None => !*is_taken && busy_keys.is_empty(),
             };
             if !is_free {
+                // Nothing may overtake a message without a key.
                 let Some(key) = message.order_key else { break };
                 busy_keys.insert(key);
                 continue;

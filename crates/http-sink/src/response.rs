@@ -51,7 +51,7 @@ pub(crate) struct StatusRules {
 }
 
 impl StatusRules {
-    pub(crate) fn verdict(&self, status: u16) -> ResponseOutcome {
+    pub(crate) fn outcome_of(&self, status: u16) -> ResponseOutcome {
         match status {
             200..=299 => ResponseOutcome::Delivered,
             _ if self.rejected.contains(status) => ResponseOutcome::Rejected,

@@ -13,7 +13,7 @@ pub(crate) const fn may_concern_record(status: u16) -> bool {
     !matches!(status, 429 | 502..=504)
 }
 
-/// A point in the order of one task's attempts and failures.
+/// A logical time, which orders the attempts and failures of one task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Moment(u64);
 
@@ -30,7 +30,7 @@ pub(crate) struct ReceiverHealth {
 
 /// The start of one attempt.
 #[derive(Clone, Copy)]
-pub(crate) struct Sent {
+pub(crate) struct AttemptStart {
     at: Moment,
     /// The start of the newest attempt that had been accepted by then.
     accepted: Moment,
@@ -51,7 +51,7 @@ pub(crate) struct Failures {
 }
 
 impl Failures {
-    /// Starts the account of a request. `since` is the failure of the batch from which it was split.
+    /// Starts to count the failures of a request. `since` is the failure of the batch from which it was split.
     pub(crate) fn new(since: Option<Moment>) -> Self {
         Self { since, ..Self::default() }
     }
@@ -83,11 +83,11 @@ impl ReceiverHealth {
         self.now
     }
 
-    pub(crate) const fn send(&mut self) -> Sent {
-        Sent { at: self.tick(), accepted: self.accepted }
+    pub(crate) const fn send(&mut self) -> AttemptStart {
+        AttemptStart { at: self.tick(), accepted: self.accepted }
     }
 
-    pub(crate) fn succeed(&mut self, sent: Sent) {
+    pub(crate) fn succeed(&mut self, sent: AttemptStart) {
         self.accepted = self.accepted.max(sent.at);
         self.consecutive_failures = 0;
     }
@@ -97,21 +97,23 @@ impl ReceiverHealth {
     /// begin or end among concurrent requests.
     ///
     /// On a quiet topic, repeats of a counted answer count until a new request fails too.
-    pub(crate) fn fail(&mut self, request: &mut Failures, sent: Sent, status: Option<u16>) {
+    pub(crate) fn fail(&mut self, request: &mut Failures, sent: AttemptStart, status: Option<u16>) {
         let now = self.tick();
-        let has_accepted = request.since.is_some_and(|since| sent.accepted > since);
+        let has_accepted_another = request.since.is_some_and(|since| sent.accepted > since);
         self.consecutive_failures += 1;
         if request.since.is_none() {
             (request.since, self.new_failure) = (Some(now), now);
         }
-        if has_accepted {
+        if has_accepted_another {
             request.since = Some(now);
             request.own_status = status.filter(|status| may_concern_record(*status));
         }
-        let is_doubtful = self.new_failure > self.accepted;
-        let is_repeat = status.is_some() && request.own_status == status && !is_doubtful;
+        // If other records have begun to fail since the last success, the receiver may be at fault.
+        let may_be_outage = self.new_failure > self.accepted;
+        let is_repeat = status.is_some() && request.own_status == status && !may_be_outage;
+        // Neither a tolerated 404 nor a 429 (too many requests) is the record's fault.
         if !request.lacks_path() {
-            request.counted += u64::from(has_accepted && status != Some(429) || is_repeat);
+            request.counted += u64::from(has_accepted_another && status != Some(429) || is_repeat);
         }
         request.total += 1;
     }

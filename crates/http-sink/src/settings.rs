@@ -144,10 +144,12 @@ pub(crate) enum Body {
     Batch,
 }
 
-/// The purpose of a webhook that does more than pass records on.
+/// The value of `http.mode`. Without one, the topic's records are sent as they are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Mode {
+    /// Only the application's changes are sent, and no snapshot rows.
     Events,
+    /// The receiver is kept equal to the selected rows.
     Copy,
 }
 
@@ -262,8 +264,9 @@ impl Settings {
             let why = "requires errors.tolerance=all and errors.deadletterqueue.topic.name";
             problems.push(Problem::new(MAX_ATTEMPTS, why));
         }
-        let reads_stored = self.setting_that_needs_changes().or(self.path.as_ref().map(|_| PATH));
-        if let Some(key) = reads_stored.filter(|_| worker.has_transforms) {
+        let key_needing_stored_record =
+            self.setting_that_needs_changes().or(self.path.as_ref().map(|_| PATH));
+        if let Some(key) = key_needing_stored_record.filter(|_| worker.has_transforms) {
             let why =
                 "cannot be combined with transforms, because it uses the record as it is stored";
             problems.push(Problem::new(key, why));
@@ -283,7 +286,7 @@ impl Settings {
         self.path.as_ref().is_some_and(PathTemplate::uses_key)
     }
 
-    /// Returns true if each request stands for one row.
+    /// Returns true if each request carries or addresses one row.
     pub(crate) fn is_per_row(&self) -> bool {
         self.body == Body::Row || self.has_key_in_path()
     }
@@ -293,6 +296,7 @@ impl Settings {
         self.mode == Some(Mode::Copy) && self.body == Body::Row && self.method != Method::PATCH
     }
 
+    /// Returns true if masks or typed values change the values in a record.
     pub(crate) fn rewrites(&self) -> bool {
         self.typed_values || !self.masks.is_empty()
     }
@@ -377,6 +381,7 @@ fn tls(config: &Config, url: &Url) -> Result<ClientConfig, Problem> {
             .map_err(|error| Problem::new(URL, format!("cannot be used: {error}")));
     }
 
+    // The TLS library's error does not name a setting, so choose the one to blame in advance.
     let suspect = match (config.given(TLS_CERTIFICATE), config.given(TLS_KEY)) {
         (Some(_), None) => return Err(Problem::new(TLS_KEY, "is required with a certificate")),
         (None, Some(_)) => return Err(Problem::new(TLS_CERTIFICATE, "is required with a key")),

@@ -31,7 +31,7 @@ impl Signer {
         self.0.is_empty()
     }
 
-    /// Compares two signatures, because keys cannot be compared.
+    /// Returns true if both signers have the same secrets. Keys cannot be compared, so their signatures are.
     pub(crate) fn has_secrets_of(&self, other: &Self) -> bool {
         self.sign("", 0, &[]) == other.sign("", 0, &[])
     }

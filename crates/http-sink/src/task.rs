@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
 use crate::encode::{EncodeError, Encoder};
-use crate::engine::{Engine, State};
+use crate::engine::{Engine, EngineState};
 use crate::error;
 use crate::settings::{Mode, Settings};
 
@@ -45,14 +45,14 @@ impl HttpTask {
         })
     }
 
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    fn change(&self, change: impl FnOnce(&mut EngineState)) {
         if let Some(engine) = &self.engine {
             engine.change(change);
         }
     }
 
     /// Describes the request that has been failing for the longest time.
-    fn failing(&self, state: &State) -> Option<String> {
+    fn describe_oldest_failure(&self, state: &EngineState) -> Option<String> {
         let (since, cause) =
             state.deliveries.values().filter_map(|it| it.failing.as_ref()).min()?;
         let origin = &self.client.settings.origin;
@@ -63,6 +63,7 @@ impl HttpTask {
         Some(format!("a request to {origin} has been failing since {since:.0}: {cause}{wait}"))
     }
 
+    /// Drops the engine, and cancels its requests.
     fn end(&mut self) {
         if let Some(engine) = self.engine.take() {
             let mut state = engine.state();
@@ -124,6 +125,7 @@ impl SinkTask for HttpTask {
             if self.trails.contains(topic)
                 && let Some(store) = stop_store(&*engine.context)
             {
+                // An empty edit reads the stored ledger.
                 let ledger = store.edit_rebuilds(&|_| {}).await?;
                 self.encoder.stops.recall(&ledger.stopped, &self.client.settings);
                 self.encoder.stops.source = store.pipeline_of(topic).await;
@@ -198,7 +200,7 @@ impl SinkTask for HttpTask {
             accepted += 1;
         }
 
-        // Starting only now fills the batches.
+        // An empty change starts the deliveries. They start only after the loop, so that the batches are full.
         engine.change(|_| {});
         Ok(accepted)
     }
@@ -222,7 +224,7 @@ impl SinkTask for HttpTask {
         {
             return Some(SinkFailure::Failed(failure));
         }
-        let failing = self.failing(&state).filter(|_| !state.is_paused)?;
+        let failing = self.describe_oldest_failure(&state).filter(|_| !state.is_paused)?;
         Some(SinkFailure::Stalled(error::unavailable(failing)))
     }
 
@@ -257,7 +259,7 @@ impl SinkTask for HttpTask {
         let rejected = state.rejected;
         let waiting = state.queue.len();
         let counts = format!("{delivered} delivered, {rejected} rejected, {waiting} waiting");
-        match self.failing(&state) {
+        match self.describe_oldest_failure(&state) {
             Some(failing) => format!("Retrying: {failing}; {counts}"),
             None => format!("Posting to {}: {counts}", self.client.settings.origin),
         }
@@ -272,13 +274,14 @@ impl SinkTask for HttpTask {
             ("retries", state.retries.to_string()),
             ("waiting", state.queue.len().to_string()),
         ];
-        let (stopped, stops): (Vec<&str>, Vec<String>) =
+
+        let (stopped, stop_warnings): (Vec<&str>, Vec<String>) =
             self.encoder.stopped_tables().into_iter().unzip();
         if !stopped.is_empty() {
             facts.push(("tables_stopped", stopped.join(", ")));
         }
 
-        let warnings = stops.iter().map(String::as_str).chain(self.encoder.warnings());
+        let warnings = stop_warnings.iter().map(String::as_str).chain(self.encoder.warnings());
         let warnings: Vec<_> = warnings.collect();
         facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
         let drift: Vec<_> = self.encoder.drift.warnings.iter().map(String::as_str).collect();

@@ -9,6 +9,7 @@ use highwater_connector::LogRecord;
 
 use super::{MAX_WARNINGS, row};
 
+/// The warnings that the receiver may differ from the source, and the state from which they are derived.
 #[derive(Default)]
 pub(crate) struct Drift {
     /// Whether an earlier run may have sent rows, of any table.
@@ -51,7 +52,7 @@ impl Drift {
         self.warn(warning);
     }
 
-    /// Examines a selected change for what only a copy must be told.
+    /// Warns about the gaps and schema changes that matter only with `http.mode=copy`.
     pub(super) fn note_for_copy(&mut self, change: &ChangeEvent<'_>) {
         let Some(table) = change.qualified_table() else { return };
         if row::is_replaced_by_snapshot(change) {

@@ -13,19 +13,20 @@ use super::{MAX_WARNINGS, row};
 pub(super) fn is_event(change: &ChangeEvent<'_>) -> bool {
     match change.operation {
         Operation::SnapshotRow | Operation::SnapshotBegin | Operation::SnapshotEnd => false,
-        // A gap outside a lane stands for a snapshot's row.
+        // Only changes from the database's log have a lane, so a gap without one replaces a snapshot's row.
         Operation::Gap => change.hw.lane.is_some() || row::is_replaced_by_snapshot(change),
         _ => true,
     }
 }
 
+/// The warnings about changes that the receiver did not get.
 #[derive(Default)]
 pub(crate) struct MissedChanges {
     pub(crate) warnings: BTreeSet<String>,
 }
 
 impl MissedChanges {
-    /// Examines a selected record. The worker reports a move of the source.
+    /// Warns if a selected record is a gap. A move of the source's offset is reported by the worker instead.
     pub(super) fn note(&mut self, change: &ChangeEvent<'_>) {
         let table = change.qualified_table().unwrap_or("a table");
         if change.operation == Operation::Gap && is_event(change) {
@@ -43,7 +44,7 @@ impl MissedChanges {
         if !record.headers.iter().any(|(name, _)| name == MERGED_HEADER) {
             return;
         }
-        // Like a gap, the record stands for any operation on any row.
+        // Test the record as a gap, because it can replace any operation on any row.
         let mut gap = change.clone();
         gap.operation = Operation::Gap;
         if selects(&gap) {

@@ -2,7 +2,7 @@
 //! apply the same rules and masks.
 //!
 //! `schemas` reads table descriptions, `rewrite` applies masks and typed values, and `row` builds
-//! the requests that stand for one row. `drift` warns of what those requests cannot express, and
+//! the requests that carry one row each. `drift` warns of what those requests cannot express, and
 //! `omitted` finds the values that they lack.
 //! `events` and `selection` hold the decisions of the two values of `http.mode`. `subject` names
 //! the row of an attempt. `shaping` applies the setting `shape`, and `stops` has the tables that it fails for.
@@ -35,7 +35,7 @@ use highwater_connector::{
 use highwater_data::{DecimalFormat, JsonConverter, JsonOptions};
 
 use crate::error;
-use crate::message::{self, Message, Route, hashed, payload};
+use crate::message::{self, Message, Route, hashed_id, payload};
 use crate::path::PathValues;
 use crate::settings::{Body, Mode, PATH, RULES, Settings};
 use drift::Drift;
@@ -51,7 +51,7 @@ const MAX_WARNINGS: usize = 20;
 pub(crate) enum EncodeError {
     /// The record cannot be sent. The text continues a sentence about the record.
     BadRecord(String),
-    /// The same, with the shaped record that replaces the original as the dead letter.
+    /// Like `BadRecord`, with the shaped record that replaces the original as the dead letter.
     BadShaped(Box<LogRecord>, String),
     /// The shape cannot be applied, so the record's table must stop.
     Unshaped(ShapeError),
@@ -59,6 +59,7 @@ pub(crate) enum EncodeError {
     Stop(ConnectorError),
 }
 
+/// Encodes records as messages, and collects the warnings about what the receiver lacks.
 pub(crate) struct Encoder {
     settings: Arc<Settings>,
     converter: JsonConverter,
@@ -123,6 +124,7 @@ impl Encoder {
         })
     }
 
+    /// Returns true if the record can be sent as it is stored. Also sets `gets_raw`.
     pub(crate) fn reads_raw(&self, record: &LogRecord) -> bool {
         self.gets_raw.store(true, Ordering::Relaxed);
         message::is_json(record)
@@ -138,8 +140,8 @@ impl Encoder {
     }
 
     pub(crate) fn warnings(&self) -> Vec<&str> {
-        let of_receiver = self.drift.warnings.iter().chain(&self.missed.warnings);
-        let all = of_receiver
+        let receiver_warnings = self.drift.warnings.iter().chain(&self.missed.warnings);
+        let all = receiver_warnings
             .chain(&self.without_ddl)
             .chain(&self.schemas.warnings)
             .chain(self.undecided.values());
@@ -156,9 +158,9 @@ impl Encoder {
         let original = &record.original;
         let Some(change) = self.settings.reads_changes().then(|| decode(original)).flatten() else {
             if !self.settings.shape.is_empty() {
-                return Err(shaping::needs_trail(original));
+                return Err(shaping::not_a_trail_error(original));
             }
-            return Ok(vec![self.of_other(record, topic_id).map_err(EncodeError::BadRecord)?]);
+            return Ok(vec![self.encode_other(record, topic_id).map_err(EncodeError::BadRecord)?]);
         };
 
         let aliases = match topics {
@@ -172,7 +174,7 @@ impl Encoder {
         let aliases = JournalField::aliases(&change, aliases);
         let aliases = aliases.as_deref();
         if shaping::is_shaped(original) {
-            return self.of_letter(original, topic_id, &change, aliases);
+            return self.encode_dead_letter(original, topic_id, &change, aliases);
         }
         if !self.settings.shape.is_empty() && self.is_stopped(original, &change, aliases)? {
             return Ok(Vec::new());
@@ -183,20 +185,22 @@ impl Encoder {
         self.note_cascades(original, &change, aliases);
         let messages = match self.select(original, &change, aliases) {
             Selected::Nothing => Ok(Vec::new()),
-            Selected::Record => self.of_selected(record, topic_id, &change, aliases),
+            Selected::Record => self.encode_selected(record, topic_id, &change, aliases),
             // It also replaces the dead letter, so that a replay knows that a row must be removed.
             Selected::Replacement(replacement) => {
                 let replacement = SinkRecord::raw(replacement);
                 match decode(&replacement.original) {
-                    Some(change) => self.of_selected(&replacement, topic_id, &change, aliases),
+                    Some(change) => self.encode_selected(&replacement, topic_id, &change, aliases),
                     None if self.settings.shape.is_empty() => {
                         Err(EncodeError::BadRecord("is not valid JSON".to_owned()))
                     }
-                    None => Err(shaping::needs_trail(original)),
+                    None => Err(shaping::not_a_trail_error(original)),
                 }
             }
         };
         let mut messages = messages?;
+
+        // The first message after unsent DDL loses its order key, so that it waits for all earlier messages.
         match messages.iter_mut().find(|message| !message.route.is_notice) {
             Some(first) if self.after_ddl.remove(&original.from) => first.order_key = None,
             None if change.operation == Operation::Ddl => {
@@ -285,6 +289,7 @@ impl Encoder {
             return;
         };
 
+        // A trail's topic has the name of its source, and a per-table topic does not.
         if self.without_ddl.is_none() && change.server().is_some_and(|trail| trail != topic) {
             self.without_ddl = Some(format!(
                 "topic {topic} is not a trail and has no records of schema changes, so the receiver \
@@ -307,10 +312,11 @@ impl Encoder {
         change: &ChangeEvent<'_>,
         aliases: Option<&Aliases>,
     ) {
+        // Only a sink with `http.mode` reports these actions.
         let parent = self.settings.mode.and(aliases).and_then(|it| it.description.as_deref());
         let Some(parent) = parent else { return };
         for table in cascades::reached_tables(record, change, parent) {
-            // Like a gap, the action stands for any operation on any row of the child table.
+            // Test the action as a gap, because it can be any operation on any row of the child table.
             let mut gap = ChangeEvent {
                 operation: Operation::Gap,
                 table: Some(table.to_owned()),
@@ -332,7 +338,7 @@ impl Encoder {
         }
     }
 
-    /// Returns the gap record that tells the receiver of the deleted `offsets`.
+    /// Returns the gap record that informs the receiver of the deleted `offsets`.
     pub(crate) fn gap(
         &self,
         partition: &TopicPartition,
@@ -352,11 +358,12 @@ impl Encoder {
         let from = partition.clone();
         let value = Some(value.to_string().into());
         let record = LogRecord { from, offset, timestamp, key: None, value, headers: Vec::new() };
-        self.of_own_gap(record, topic_id)
+        self.encode_own_gap(record, topic_id)
     }
 
     /// Encodes a gap record that is not in the topic.
-    fn of_own_gap(&self, record: LogRecord, topic_id: &str) -> Option<Message> {
+    fn encode_own_gap(&self, record: LogRecord, topic_id: &str) -> Option<Message> {
+        // `true` makes the message use the record's bytes as they are.
         let gap = (&SinkRecord::raw(record), true);
         let message = Message::new(gap, topic_id, self.settings.body, &self.converter).ok()?;
         let is_routed = self.settings.is_per_row() || self.settings.path.is_some();
@@ -381,7 +388,7 @@ impl Encoder {
     }
 
     /// Encodes a record without regard to tables and operations.
-    fn of_other(&self, record: &SinkRecord, topic_id: &str) -> Result<Message, String> {
+    fn encode_other(&self, record: &SinkRecord, topic_id: &str) -> Result<Message, String> {
         let rules = (!self.settings.rules.is_empty()).then_some(RULES);
         if let Some(setting) = self.settings.setting_that_needs_changes().or(rules) {
             return Err(format!("is not a database change in JSON, which {setting} requires"));
@@ -390,7 +397,8 @@ impl Encoder {
         Ok(Message { route, ..self.message(record, topic_id)? })
     }
 
-    fn of_change(
+    /// Encodes a database change: applies masks and typed values, and builds one message for each of its requests.
+    fn encode_change(
         &self,
         record: &SinkRecord,
         topic_id: &str,
@@ -432,7 +440,7 @@ impl Encoder {
 
             message.route = self.route(&shown.original, table, part.is_delete())?;
             if rewritten.is_some() {
-                message.stand_for(original);
+                message.adopt_original(original);
             }
 
             if settings.body == Body::Row {
@@ -440,7 +448,7 @@ impl Encoder {
                 message.route.headers = part.headers(change);
                 if part.old_key.is_some() {
                     // A mask can make the old key equal to the new one.
-                    message.id = hashed("msg", [message.id.as_bytes()]);
+                    message.id = hashed_id("msg", [message.id.as_bytes()]);
                 }
             }
             Ok(message)
@@ -448,6 +456,7 @@ impl Encoder {
         messages.collect()
     }
 
+    /// Builds a request's route, with the URL from the path template if there is one.
     fn route(
         &self,
         record: &LogRecord,

@@ -20,6 +20,7 @@ pub(super) fn listed_columns<'a>(change: &'a ChangeEvent<'_>) -> Vec<&'a str> {
         states.unchanged.iter().chain(&states.unavailable).map(String::as_str).collect();
     let before = change.envelope.before.and_then(Image::parse);
     let after = change.envelope.after.and_then(Image::parse);
+    // A column that is listed once concerns the old row if that has a filler, and the new row has a real value.
     let is_only_of_old_row = |column: &str| {
         let old = before.as_ref().and_then(|row| row.value(column));
         let new = after.as_ref().and_then(|row| row.value(column));
@@ -84,6 +85,7 @@ impl PartialRows {
         }
 
         let mut omitted = BTreeSet::from_iter(listed_columns(change));
+        // An update also omits the columns that earlier rows had and this one lacks.
         if change.operation == Operation::Update && row.0.len() < seen.names.len() {
             let names = seen.names.iter().map(String::as_str);
             omitted.extend(names.filter(|name| row.value(name).is_none()));

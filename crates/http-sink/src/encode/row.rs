@@ -1,4 +1,4 @@
-//! Decides which requests a change becomes if each request stands for one row. No I/O.
+//! Decides which requests a change becomes if each request carries one row. No I/O.
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
 use highwater_cdc::rules::RowFormat;
@@ -12,14 +12,18 @@ use crate::path::encoded;
 use crate::settings::{Mode, RULES, Settings};
 
 /// One request of a change.
-pub(super) struct Part {
+pub(super) struct RequestPart {
     operation: Operation,
     /// The key that a row has left, if this request deletes the row there.
     pub(super) old_key: Option<String>,
 }
 
-pub(super) fn parts(change: &ChangeEvent<'_>, settings: &Settings) -> Result<Vec<Part>, String> {
-    let whole = |operation| Part { operation, old_key: None };
+/// Splits a change into requests. The error continues a sentence about the record.
+pub(super) fn parts(
+    change: &ChangeEvent<'_>,
+    settings: &Settings,
+) -> Result<Vec<RequestPart>, String> {
+    let single_part = |operation| RequestPart { operation, old_key: None };
     let is_per_row = settings.is_per_row();
     Ok(match change.operation {
         // A tombstone without a table follows the delete of the same row.
@@ -28,7 +32,7 @@ pub(super) fn parts(change: &ChangeEvent<'_>, settings: &Settings) -> Result<Vec
         {
             Vec::new()
         }
-        operation if !is_per_row => vec![whole(operation)],
+        operation if !is_per_row => vec![single_part(operation)],
         Operation::Ddl | Operation::SnapshotBegin | Operation::SnapshotEnd => Vec::new(),
         Operation::Truncate if settings.mode == Some(Mode::Copy) => {
             return Err("is a TRUNCATE, which a request for one row cannot express, so the \
@@ -40,21 +44,24 @@ pub(super) fn parts(change: &ChangeEvent<'_>, settings: &Settings) -> Result<Vec
                 "is a TRUNCATE, which a request for one row cannot express; {RULES} can exclude it"
             ));
         }
-        // It has no row that could be repaired, and both modes warn of it.
+        // This gap has no row that could be repaired, and both values of `http.mode` warn about it.
         Operation::Gap if settings.mode.is_some() && is_replaced_by_snapshot(change) => {
-            vec![whole(Operation::Gap)]
+            vec![single_part(Operation::Gap)]
         }
         Operation::Gap => {
             return Err("stands for a row that the source could not deliver".to_owned());
         }
         Operation::Update if let old_key @ Some(_) = old_key(change) => {
-            vec![Part { operation: Operation::Delete, old_key }, whole(Operation::Insert)]
+            vec![
+                RequestPart { operation: Operation::Delete, old_key },
+                single_part(Operation::Insert),
+            ]
         }
-        operation => vec![whole(operation)],
+        operation => vec![single_part(operation)],
     })
 }
 
-/// Returns true for the gap that stands for changes which the source lost to DDL.
+/// Returns true for the gap record that replaces changes which the source lost to DDL.
 pub(super) fn is_replaced_by_snapshot(change: &ChangeEvent<'_>) -> bool {
     change.envelope.code.as_deref() == Some(CHANGES_REPLACED)
 }
@@ -68,7 +75,7 @@ pub(super) fn old_key(change: &ChangeEvent<'_>) -> Option<String> {
     old.iter().any(|(name, value)| new.value(name) != Some(value)).then(|| object(old))
 }
 
-impl Part {
+impl RequestPart {
     /// Returns true for a gap that no request for a row can express.
     pub(super) fn is_notice(&self, settings: &Settings) -> bool {
         self.operation == Operation::Gap && settings.is_per_row()

@@ -11,8 +11,9 @@ use highwater_connector::{ConnectorError, OwnRecord, SideTopics, TableKey, schem
 
 use crate::settings::Settings;
 
+/// The key of a cached look-up of aliases.
 #[derive(PartialEq, Eq, Hash)]
-struct Lookup {
+struct AliasCacheKey {
     topic: Arc<str>,
     table: TableKey,
     /// A mark or DDL can precede its table's description, so a row must not reuse its failed lookup.
@@ -26,13 +27,13 @@ pub(super) struct Schemas {
     shapers: BTreeMap<String, TrailShaper>,
     /// The topics that the task has opened.
     topics: BTreeSet<String>,
-    cache: HashMap<Lookup, Option<Arc<Aliases>>>,
+    cache: HashMap<AliasCacheKey, Option<Arc<Aliases>>>,
     pub(super) warnings: Vec<String>,
     /// The other names of each table's newest version.
     pub(super) newest: HashMap<String, Aliases>,
 }
 
-/// Returns the topic prefixes that the source of a trail or of a table's topic can have.
+/// Returns the topic prefixes that the source of a trail or of a table's topic can have, longest first.
 fn prefixes(topic: &str) -> Vec<&str> {
     topic.match_indices('.').map(|(end, _)| &topic[..end]).chain([topic]).rev().collect()
 }
@@ -79,7 +80,7 @@ impl Schemas {
 
         let table = TableKey { table: name.to_owned(), version };
         let lookup =
-            Lookup { topic: Arc::clone(topic), table, is_row: change.table_key().is_some() };
+            AliasCacheKey { topic: Arc::clone(topic), table, is_row: change.table_key().is_some() };
         if let Some(known) = self.cache.get(&lookup) {
             return Ok(known.clone());
         }
@@ -148,6 +149,7 @@ impl Schemas {
         Ok(())
     }
 
+    /// Recomputes the warnings about the rules, masks and shape, and the aliases of each table's newest version.
     fn review(&mut self) {
         let Settings { rules, masks, shape, .. } = &*self.settings;
         let mut tables: Vec<_> = self.lineages.values().flat_map(Lineage::all).collect();
@@ -159,6 +161,7 @@ impl Schemas {
 
         tables.retain(|table| !table.description.identity.is_displaced);
         tables.sort_by_key(|table| table.description.version);
+        // The versions are in ascending order, so the newest of each name replaces the others.
         self.newest =
             tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();
     }

@@ -13,12 +13,12 @@ use super::rewrite::object;
 use super::{decode, row};
 use crate::message::payload;
 
-/// What the receiver gets for a record.
+/// The result of applying the rules to a record.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Selected {
     Nothing,
     Record,
-    /// Another record at the same offset, such as the delete of a row that has left the rules.
+    /// Another record at the same offset, such as the delete of a row that no longer matches the rules.
     Replacement(LogRecord),
 }
 
@@ -58,7 +58,7 @@ impl Selection {
             && self.in_first_snapshot.get(table) != Some(&true)
     }
 
-    /// `is_resumed` is true if an earlier run may have sent rows.
+    /// Decides what the receiver gets for a record. `is_resumed` is true if an earlier run may have sent rows.
     pub(super) fn select(
         &mut self,
         rules: &Rules,
@@ -76,8 +76,8 @@ impl Selection {
                 self.in_first_snapshot.insert(table.to_owned(), is_first);
                 is_shown.into()
             }
-            // A migration can move a row out of the rules without an update, and a replay reads a
-            // row whose update never arrived.
+            // A reread row that does not match is deleted at the receiver. A migration can make a row stop matching
+            // without an update, and a replay reads a row whose update never arrived.
             Operation::SnapshotRow
                 if !is_shown
                     && self.is_reread(record, change)
@@ -88,7 +88,7 @@ impl Selection {
                 delete.map_or(Selected::Nothing, Selected::Replacement)
             }
             Operation::Update if is_shown => {
-                of_update(rules, record, change, aliases).unwrap_or(Selected::Record)
+                select_update(rules, record, change, aliases).unwrap_or(Selected::Record)
             }
             _ => is_shown.into(),
         }
@@ -96,7 +96,7 @@ impl Selection {
 }
 
 /// Tests the old and the new row separately. Returns `None` if the update lacks them.
-fn of_update(
+fn select_update(
     rules: &Rules,
     record: &LogRecord,
     change: &ChangeEvent<'_>,
@@ -115,6 +115,8 @@ fn of_update(
         }
         record
     };
+
+    // Express the update as a delete of the old row and an insert of the new one, and test each.
     let insert = with_states(with_rows(record, "c", None, Some(&after))?);
     let old = before.or_else(|| change.key.and_then(key_columns).map(RawValue::get))?;
     let mut delete = with_states(with_rows(record, "d", Some(old), None)?);
@@ -123,8 +125,8 @@ fn of_update(
     }
 
     // A row that a rule cannot test counts as selected, so at worst an absent row is deleted.
-    let shows = |record| decode(record).map(|change| rules.show(&change, aliases));
-    Some(match (shows(&delete)?, shows(&insert)?) {
+    let is_selected = |record| decode(record).map(|change| rules.show(&change, aliases));
+    Some(match (is_selected(&delete)?, is_selected(&insert)?) {
         (false, false) => Selected::Nothing,
         (true, false) => Selected::Replacement(delete),
         (false, true) => Selected::Replacement(insert),

@@ -22,7 +22,7 @@ pub(super) fn is_shaped(record: &LogRecord) -> bool {
     record.headers.iter().any(|(name, _)| name == SHAPED_HEADER)
 }
 
-pub(super) fn needs_trail(record: &LogRecord) -> EncodeError {
+pub(super) fn not_a_trail_error(record: &LogRecord) -> EncodeError {
     let LogRecord { offset, from, .. } = record;
     let why =
         format!("needs a trail, but the record at offset {offset} of {from} is of another kind");
@@ -58,10 +58,13 @@ impl Encoder {
             }
         }
 
-        // The receiver may not get this record, but it decides about all rows, as a gap does.
+        // Check that the shape still applies. The receiver may not get this record, but it affects all rows, so the
+        // rules test it as a gap.
         let any_row = ChangeEvent { operation: Operation::Gap, ..change.clone() };
         if self.settings.rules.show(&any_row, aliases) {
-            self.with_shaper(record, change, |shaper, all| shaper.apply(all, record, change))?;
+            self.with_shaper(record, change, |shaper, lineage| {
+                shaper.apply(lineage, record, change)
+            })?;
         }
 
         if resumes {
@@ -70,8 +73,8 @@ impl Encoder {
         Ok(false)
     }
 
-    /// Stops the table of a record that cannot be shaped. Returns the gap that tells the receiver,
-    /// unless an earlier one has. Fails if the cause is not that table's.
+    /// Stops the table of a record that cannot be shaped. Returns the gap record that informs the receiver,
+    /// unless the table was already stopped. Fails if the error cannot be attributed to one described table.
     pub(crate) fn stop_table(
         &mut self,
         record: &LogRecord,
@@ -97,7 +100,7 @@ impl Encoder {
         if self.settings.mode == Some(Mode::Events) {
             self.missed.warn(format!("the receiver has missed changes of {table} ({STOPPED})"));
         }
-        Ok(self.of_own_gap(gap, topic_id))
+        Ok(self.encode_own_gap(gap, topic_id))
     }
 
     /// Returns the name and the warning of each stopped table that the receiver should still get.
@@ -112,7 +115,7 @@ impl Encoder {
     }
 
     /// Returns the messages of a record that the rules and the mode have selected.
-    pub(super) fn of_selected(
+    pub(super) fn encode_selected(
         &self,
         record: &SinkRecord,
         topic_id: &str,
@@ -121,7 +124,7 @@ impl Encoder {
     ) -> Result<Vec<Message>, EncodeError> {
         if self.settings.shape.is_empty() {
             return self
-                .of_change(record, topic_id, change, aliases)
+                .encode_change(record, topic_id, change, aliases)
                 .map_err(EncodeError::BadRecord);
         }
 
@@ -135,11 +138,11 @@ impl Encoder {
         {
             shaped.record = shaped.table.as_ref().and_then(|it| it.removal(original, change));
         }
-        self.of_shaped(shaped, topic_id, aliases)
+        self.encode_shaped(shaped, topic_id, aliases)
     }
 
     /// Returns the messages of a shaped dead letter.
-    pub(super) fn of_letter(
+    pub(super) fn encode_dead_letter(
         &self,
         letter: &LogRecord,
         topic_id: &str,
@@ -152,7 +155,7 @@ impl Encoder {
             return Err(EncodeError::BadRecord(why.to_owned()));
         }
 
-        // The values that a rule has tested may be masked now.
+        // Test the rules without the rows, because the values that a rule has tested may be masked now.
         let mut rowless = change.clone();
         rowless.envelope.before = None;
         rowless.envelope.after = None;
@@ -164,10 +167,12 @@ impl Encoder {
         record.headers.retain(|(name, _)| name != SHAPED_HEADER);
         // A schema change has lost the source's names, so the version in the header decides.
         rowless.envelope.schema_change = None;
-        let table = self.with_shaper(letter, change, |shaper, all| shaper.table(all, &rowless))?;
-        self.of_shaped(ShapedRecord { table, record: Some(record) }, topic_id, aliases)
+        let table =
+            self.with_shaper(letter, change, |shaper, lineage| shaper.table(lineage, &rowless))?;
+        self.encode_shaped(ShapedRecord { table, record: Some(record) }, topic_id, aliases)
     }
 
+    /// Runs `work` with the shaper and the table descriptions of the record's trail. Fails for any other topic.
     fn with_shaper<T>(
         &self,
         record: &LogRecord,
@@ -175,41 +180,42 @@ impl Encoder {
         work: impl FnOnce(&TrailShaper, &Lineage) -> Result<T, ShapeError>,
     ) -> Result<T, EncodeError> {
         let trail = change.server().filter(|server| *server == &*record.from.topic);
-        let trail = trail.ok_or_else(|| needs_trail(record))?;
+        let trail = trail.ok_or_else(|| not_a_trail_error(record))?;
         Ok(match self.schemas.shaper(trail) {
             Some((shaper, lineage)) => work(shaper, lineage)?,
             None => work(&TrailShaper::new(self.settings.shape.clone()), &Lineage::default())?,
         })
     }
 
-    fn of_shaped(
+    /// Encodes a shaped record under its new table name. Its dead letter keeps the source's name.
+    fn encode_shaped(
         &self,
         shaped: ShapedRecord,
         topic_id: &str,
         aliases: Option<&Aliases>,
     ) -> Result<Vec<Message>, EncodeError> {
-        let Some(mut letter) = shaped.record else { return Ok(Vec::new()) };
-        let mut sent = letter.clone();
-        let mut renamed = None;
+        let Some(mut dead_letter) = shaped.record else { return Ok(Vec::new()) };
+        let mut sent = dead_letter.clone();
+        let mut shaped_aliases = None;
         if let Some(table) = shaped.table {
             sent = table.with_target_name(sent);
             let digest = self.settings.shape.digest().to_owned();
-            letter.headers.push((SHAPED_HEADER.to_owned(), digest.into()));
+            dead_letter.headers.push((SHAPED_HEADER.to_owned(), digest.into()));
             if self.settings.rewrites() {
-                renamed = aliases.map(|aliases| table.aliases(aliases));
+                shaped_aliases = aliases.map(|aliases| table.aliases(aliases));
             }
         }
 
         let sent = SinkRecord::raw(sent);
-        let change = decode(&sent.original).ok_or_else(|| needs_trail(&letter))?;
-        match self.of_change(&sent, topic_id, &change, renamed.as_deref().or(aliases)) {
+        let change = decode(&sent.original).ok_or_else(|| not_a_trail_error(&dead_letter))?;
+        match self.encode_change(&sent, topic_id, &change, shaped_aliases.as_deref().or(aliases)) {
             Ok(mut messages) => {
                 for message in messages.iter_mut().filter(|message| !message.route.is_notice) {
-                    message.stand_for(&letter);
+                    message.adopt_original(&dead_letter);
                 }
                 Ok(messages)
             }
-            Err(why) => Err(EncodeError::BadShaped(Box::new(letter), why)),
+            Err(why) => Err(EncodeError::BadShaped(Box::new(dead_letter), why)),
         }
     }
 }

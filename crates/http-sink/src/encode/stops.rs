@@ -25,24 +25,26 @@ struct StoppedTable {
 #[derive(Default)]
 pub(crate) struct StoppedTables {
     by_name: BTreeMap<String, StoppedTable>,
+    /// Whether the stops have changed since they were last stored.
     is_unstored: bool,
     /// The connector that writes the trail, if it is known.
     pub(crate) source: Option<String>,
 }
 
 impl StoppedTables {
-    /// Continues the stops of earlier runs. A change of its own rules resumes a table's events, whereas a
-    /// copy waits for the snapshot that the change has requested.
+    /// Restores the stops of earlier runs. With `http.mode=events`, a table resumes if its own rules have changed. A
+    /// copy stays stopped until the snapshot that the change has requested.
     pub(crate) fn recall(&mut self, stored: &BTreeSet<String>, settings: &Settings) {
         let is_events = settings.mode == Some(Mode::Events);
-        let continues = |stop: &StoppedTable| {
+        let is_still_stopped = |stop: &StoppedTable| {
             let rules = settings.shape.spec().0.get(&stop.ruled_table);
             !settings.shape.is_empty() && (!is_events || stop.rules.as_ref() == rules)
         };
 
         let stops =
             stored.iter().filter_map(|json| serde_json::from_str::<StoppedTable>(json).ok());
-        self.by_name = stops.filter(continues).map(|stop| (stop.table.clone(), stop)).collect();
+        self.by_name =
+            stops.filter(is_still_stopped).map(|stop| (stop.table.clone(), stop)).collect();
         self.is_unstored = self.by_name.len() != stored.len();
     }
 
