@@ -77,12 +77,12 @@ impl From<io::Error> for Error {
 impl From<ParquetError> for Error {
     fn from(error: ParquetError) -> Self {
         let ParquetError::External(cause) = error else { return Self::Invalid(error.to_string()) };
-        let own = match cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        let wrapped = match cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
             Some(inner) => Self::within(inner),
             None => Self::within(&*cause),
         };
         // The storage wraps all of its failures, so any other I/O error comes from a decompressor.
-        own.unwrap_or_else(|| Self::Invalid(cause.to_string()))
+        wrapped.unwrap_or_else(|| Self::Invalid(cause.to_string()))
     }
 }
 

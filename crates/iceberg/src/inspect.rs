@@ -70,10 +70,10 @@ impl Inspector {
     ) -> Result<Self> {
         let invalid =
             |problem: Problem| Error::Rejected(format!("{} {}", problem.key, problem.message));
-        let mut known = config.clone();
-        known.retain(|name, _| Self::is_setting(name));
+        let mut sink_settings = config.clone();
+        sink_settings.retain(|name, _| Self::is_setting(name));
         let parsed = settings::definition()
-            .parse(&known, &[])
+            .parse(&sink_settings, &[])
             .map_err(|mut problems| invalid(problems.remove(0)))?;
         let mut settings =
             Settings::read(&parsed, allowed, &std::env::temp_dir()).map_err(invalid)?;
@@ -170,10 +170,10 @@ impl Inspector {
         let changed =
             || Error::NotFound(format!("table {name} or one of its columns no longer exists"));
         let table = self.catalog.peek(&name)?.ok_or_else(changed)?;
-        let known = describe(&table)?.columns;
+        let table_columns = describe(&table)?.columns;
         let fields = &table.metadata.schema().fields;
         let positions =
-            columns.iter().map(|name| known.iter().position(|column| column.name == *name));
+            columns.iter().map(|name| table_columns.iter().position(|column| column.name == *name));
         let positions: Vec<_> = positions.collect::<Option<_>>().ok_or_else(changed)?;
         for row in scan(self.catalog.storage(), &table.metadata)? {
             let row = row?;

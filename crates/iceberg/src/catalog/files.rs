@@ -18,8 +18,8 @@ use crate::storage::{Location, Storage, if_found};
 
 pub(super) const LOCK_FILE: &str = ".highwater.lock";
 const MAX_HINT_ATTEMPTS: usize = 5;
-/// A time in which no other writer is likely to have taken over a table.
-const PROMPT: Duration = Duration::from_secs(2);
+/// A commit that is faster than this is unlikely to have been overtaken by another writer.
+const QUICK_COMMIT: Duration = Duration::from_secs(2);
 
 pub(super) struct FileCatalog {
     pub(super) storage: Storage,
@@ -28,7 +28,8 @@ pub(super) struct FileCatalog {
     pub(super) is_probed: AtomicBool,
 }
 
-struct Version {
+/// A table as of one numbered metadata file.
+struct TableVersion {
     number: usize,
     table: LoadedTable,
 }
@@ -69,11 +70,11 @@ impl FileCatalog {
         Ok(numbers)
     }
 
-    fn current(&self, name: &TableName) -> Result<Option<Version>> {
+    fn current(&self, name: &TableName) -> Result<Option<TableVersion>> {
         let Some(number) = self.versions(name)?.pop() else { return Ok(None) };
         let metadata_location = self.version_file(name, number);
-        let json =
-            if_found(self.storage.read(&metadata_location))?.ok_or_else(|| overtaken(name))?;
+        let json = if_found(self.storage.read(&metadata_location))?
+            .ok_or_else(|| concurrent_change_error(name))?;
         let metadata =
             TableMetadata::parse(&json).map_err(|error| error.context(&metadata_location))?;
         let folder = name.folder(&self.warehouse);
@@ -85,7 +86,7 @@ impl FileCatalog {
             )));
         }
         let table = LoadedTable { name: name.clone(), metadata, metadata_location };
-        Ok(Some(Version { number, table }))
+        Ok(Some(TableVersion { number, table }))
     }
 
     /// Stores a version. Returns `None` if another writer took its number.
@@ -102,15 +103,15 @@ impl FileCatalog {
         }
 
         // Unless this writer has stalled, its version is the newest, which saves one listing.
-        let is_prompt = number > 1 && began.elapsed() < PROMPT;
-        if is_prompt {
+        let was_quick = number > 1 && began.elapsed() < QUICK_COMMIT;
+        if was_quick {
             self.storage.replace(&self.hint_file(name), number.to_string().into())?;
         }
 
-        let versions = self.update_hint(name, is_prompt.then_some(number))?;
+        let versions = self.update_hint(name, was_quick.then_some(number))?;
         // S3 has no lock, so a stalled writer can recreate a version that was already removed.
         if versions.last().is_none_or(|newest| *newest > number + PREVIOUS_VERSIONS) {
-            return Err(overtaken(name));
+            return Err(concurrent_change_error(name));
         }
 
         for old in versions.into_iter().filter(|old| old + PREVIOUS_VERSIONS < number) {
@@ -134,7 +135,7 @@ impl FileCatalog {
             self.storage.replace(&self.hint_file(name), newest.to_string().into())?;
             written = Some(newest);
         }
-        Err(overtaken(name))
+        Err(concurrent_change_error(name))
     }
 
     /// Rejects an S3 server that ignores `If-None-Match`, on which commits could be lost.
@@ -153,7 +154,7 @@ impl FileCatalog {
     }
 }
 
-fn overtaken(name: &TableName) -> Error {
+fn concurrent_change_error(name: &TableName) -> Error {
     Error::Unavailable(format!("another writer changed table {name} at the same time"))
 }
 
@@ -186,6 +187,7 @@ impl Catalog for FileCatalog {
     ) -> Result<LoadedTable> {
         let lock = self.lock()?;
         if self.versions(name)?.is_empty() {
+            // S3 has no lock, so it must support conditional writes. That is tested once.
             if lock.is_none() && !self.is_probed.load(Ordering::Relaxed) {
                 self.check_conditional_writes()?;
                 self.is_probed.store(true, Ordering::Relaxed);
@@ -209,7 +211,7 @@ impl Catalog for FileCatalog {
         updates: &[Update],
     ) -> Result<Commit> {
         let _lock = self.lock()?;
-        let Some(Version { number, table }) = self.current(&base.name)? else {
+        let Some(TableVersion { number, table }) = self.current(&base.name)? else {
             return Ok(Commit::Conflict);
         };
         table.metadata.check_writable()?;
@@ -224,7 +226,8 @@ impl Catalog for FileCatalog {
         })
     }
 
-    /// In a folder a load is cheap, and keeps the files of a commit out of a deleted table.
+    /// Returns true only on S3. In a folder, a separate load is cheap, and keeps a commit's files out of a deleted
+    /// table.
     fn loads_in_commit(&self) -> bool {
         matches!(Location::parse(&self.warehouse), Ok(Location::S3 { .. }))
     }
@@ -233,6 +236,7 @@ impl Catalog for FileCatalog {
         let _lock = self.lock()?;
         let hint = if_found(self.storage.read(&self.hint_file(name)))?.unwrap_or_default();
         let mut earlier = self.versions(name)?;
+        // Keep the newest version, and the one that the hint names.
         earlier.pop();
         earlier.retain(|number| hint != number.to_string());
         earlier

@@ -13,7 +13,7 @@ use crate::storage::{Http, block_on};
 /// The longest time for which an access token is used.
 const MAX_TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// Does not implement `Debug`, because it contains secrets.
+/// The method of authentication. It does not implement `Debug`, because it contains secrets.
 #[derive(Clone)]
 pub(super) enum Login {
     Anonymous,
@@ -69,6 +69,7 @@ impl OAuth2 {
             });
         };
 
+        // Renew the token after 90 % of its lifetime.
         let lifetime = body["expires_in"].as_u64().map_or(Duration::MAX, Duration::from_secs);
         let renew_at = Instant::now() + lifetime.min(MAX_TOKEN_LIFETIME) * 9 / 10;
         Ok(AccessToken { value: token.to_owned(), renew_at })

@@ -39,7 +39,7 @@ pub(super) fn escape(name: &str) -> String {
     if escaped.is_empty() { "~".to_owned() } else { escaped }
 }
 
-/// Returns a name of only `a-z`, `0-9` and `_` that begins with no `_`, as Glue and S3 Tables require.
+/// Returns a name of only `a-z`, `0-9` and `_` that does not begin with `_`, as Glue and S3 Tables require.
 pub(crate) fn plain_name(name: &str) -> String {
     let plain = name.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "_");
     if plain.starts_with(|first| first != '_') { plain } else { format!("x{plain}") }

@@ -26,7 +26,7 @@ pub(super) struct RestCatalog {
     settings: RestSettings,
     /// The `defaults` and `overrides` that the catalog announces for all tables.
     config: Value,
-    /// The storage renews its leases through the catalog that owns it.
+    /// A reference to this catalog, through which the storage renews its temporary credentials.
     this: Weak<Self>,
 }
 
@@ -36,6 +36,7 @@ pub(super) struct RestSettings {
     pub(super) prefix: String,
     /// The folder of new namespaces, if the operator has chosen one.
     pub(super) location: Option<String>,
+    /// Whether the catalog is asked for (vends) each table's temporary S3 credentials.
     pub(super) uses_vended: bool,
 }
 
@@ -66,6 +67,7 @@ impl RestCatalog {
         let config: Value = client.send(&Method::GET, &url, None)?.json()?;
         let uri = base_url(config["overrides"]["uri"].as_str().unwrap_or(uri))
             .map_err(|why| Error::Rejected(format!("the URL that the catalog announces {why}")))?;
+        // The catalog's override wins over the configured prefix, which wins over the catalog's default.
         let configured = Some(prefix.as_str()).filter(|prefix| !prefix.is_empty());
         let default = configured.or(config["defaults"]["prefix"].as_str());
         let prefix = config["overrides"]["prefix"].as_str().or(default);
@@ -119,15 +121,15 @@ impl RestCatalog {
     }
 
     /// Sends the request that creates a table. Some catalogs reject a location and others need one,
-    /// so the namespace's is offered only after a rejection.
+    /// so a location below the namespace's is sent only after a rejection.
     fn send_creation(&self, name: &TableName, mut body: Value) -> Result<Reply> {
-        let inherited = self.ensure_namespace(&name.namespace)?;
+        let namespace_location = self.ensure_namespace(&name.namespace)?;
         let url = self.namespace_url(&name.namespace) + "/tables";
         let location = if let Some(root) = &self.settings.location {
             name.folder(root)
         } else {
             let reply = self.client.send(&Method::POST, &url, Some(&body))?;
-            match inherited {
+            match namespace_location {
                 _ if !matches!(reply.status.as_u16(), 400 | 422) => return Ok(reply),
                 Some(folder) => format!("{folder}/{}", escape(&name.name)),
                 None => {
@@ -141,7 +143,8 @@ impl RestCatalog {
         self.client.send(&Method::POST, &url, Some(&body))
     }
 
-    fn loaded(&self, name: &TableName, reply: Reply) -> Result<LoadedTable> {
+    /// Parses a response with a table's metadata, and passes any vended credentials to the storage.
+    fn parse_table(&self, name: &TableName, reply: Reply) -> Result<LoadedTable> {
         let response: TableResponse = reply.json()?;
         let metadata = TableMetadata::parse(response.metadata.get().as_bytes())
             .map_err(|error| error.context(format_args!("table {name}")))?;
@@ -179,7 +182,7 @@ impl Catalog for RestCatalog {
 
     fn load(&self, name: &TableName) -> Result<Option<LoadedTable>> {
         let reply = self.client.send(&Method::GET, &self.table_url(name), None)?;
-        (reply.status != StatusCode::NOT_FOUND).then(|| self.loaded(name, reply)).transpose()
+        (reply.status != StatusCode::NOT_FOUND).then(|| self.parse_table(name, reply)).transpose()
     }
 
     fn create(
@@ -216,7 +219,7 @@ impl Catalog for RestCatalog {
         {
             self.load_existing(name)
         } else {
-            self.loaded(name, reply)
+            self.parse_table(name, reply)
         }
     }
 
@@ -234,11 +237,12 @@ impl Catalog for RestCatalog {
             updates.iter().flat_map(|update| update.to_json(&base.metadata)).collect();
         let body =
             json!({"identifier": identifier, "requirements": assertions, "updates": actions});
-        let added = updates.iter().rev().find_map(|update| match update {
+        let added_snapshot = updates.iter().rev().find_map(|update| match update {
             Update::AddSnapshot(snapshot) => Some(snapshot.snapshot_id),
             _ => None,
         });
         // No requirement can protect a snapshot that was tagged after `base` was loaded.
+
         if updates
             .iter()
             .any(|update| matches!(update, Update::RemoveSnapshots(_) | Update::RemoveRef(..)))
@@ -253,20 +257,23 @@ impl Catalog for RestCatalog {
         };
         if reply.status.is_success() {
             return Ok(self
-                .loaded(name, reply)
-                .map_or_else(Commit::Unknown, |table| outcome(table, added)));
+                .parse_table(name, reply)
+                .map_or_else(Commit::Unknown, |table| outcome(table, added_snapshot)));
         }
 
         // A gateway may have repeated the request, which then conflicts with its own result.
         match self.load(name) {
             Err(error) => Ok(Commit::Unknown(error)),
-            Ok(Some(table)) if added.and_then(|id| table.metadata.snapshot(id)).is_some() => {
-                Ok(outcome(table, added))
+            Ok(Some(table))
+                if added_snapshot.and_then(|id| table.metadata.snapshot(id)).is_some() =>
+            {
+                Ok(outcome(table, added_snapshot))
             }
             Ok(Some(table))
                 if reply.status != StatusCode::CONFLICT
                     && table.metadata.accepts(requirements, updates) =>
             {
+                // The request failed for a reason other than a conflict, so this returns the reply's error.
                 reply.success().map(|_| Commit::Conflict)
             }
             Ok(_) => Ok(Commit::Conflict),

@@ -36,6 +36,7 @@ pub(super) struct Reply {
 }
 
 impl Reply {
+    /// Returns the body, or the error of a rejected request.
     pub(super) fn success(self) -> Result<Bytes> {
         self.body
     }
@@ -87,7 +88,7 @@ impl RestClient {
         body: Option<&Value>,
     ) -> Result<Reply> {
         let reply = self.exchange(method, url, body)?;
-        // Iceberg uses 419 for an expired token.
+        // Iceberg uses 419 for an expired token. `take` discards the cached token, so that a new one is fetched.
         if matches!(reply.status.as_u16(), 401 | 419) && self.token.lock().take().is_some() {
             return self.exchange(method, url, body);
         }

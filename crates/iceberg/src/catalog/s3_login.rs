@@ -27,6 +27,7 @@ pub(super) fn s3_settings(config: &Config, allowed: &Allowed) -> Result<S3Settin
     Ok(S3Settings { endpoint, region, credentials })
 }
 
+/// Reads the one configured source of credentials: a web identity, a container's agent, keys or instance metadata.
 fn credentials(
     config: &Config,
     region: &str,

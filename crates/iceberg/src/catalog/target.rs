@@ -133,7 +133,7 @@ impl Allowed {
 /// The validated settings of a catalog and its storage.
 #[derive(Clone)]
 pub(crate) struct Target {
-    kind: Kind,
+    kind: CatalogKind,
     warehouse: String,
     s3: S3Settings,
     tls: ClientConfig,
@@ -142,7 +142,7 @@ pub(crate) struct Target {
 }
 
 #[derive(Clone)]
-enum Kind {
+enum CatalogKind {
     Folder,
     Bucket,
     Rest { settings: RestSettings, login: Box<Login>, headers: HeaderMap },
@@ -200,17 +200,18 @@ impl Target {
                         .map_err(|why| Problem::new(WAREHOUSE, format!("cannot be used: {why}")))?;
                     let folder: std::path::PathBuf = folder.components().collect();
                     warehouse = format!("file://{}", folder.display());
-                    Kind::Folder
+                    CatalogKind::Folder
                 }
                 Location::S3 { bucket, .. } => {
                     check_allowed(ENDPOINT, &format!("{}/{bucket}", s3.endpoint), allowed)?;
                     warehouse = warehouse.trim_end_matches('/').to_owned();
-                    Kind::Bucket
+                    CatalogKind::Bucket
                 }
             }
         };
+
         let needs_credentials =
-            matches!(kind, Kind::Bucket) || config.given(SIGV4_SERVICE).is_some();
+            matches!(kind, CatalogKind::Bucket) || config.given(SIGV4_SERVICE).is_some();
         if needs_credentials && s3.credentials.is_none() {
             return Err(Problem::new(
                 KEY_ID,
@@ -230,7 +231,7 @@ impl Target {
     }
 
     pub(crate) fn is_local(&self) -> bool {
-        matches!(self.kind, Kind::Folder)
+        matches!(self.kind, CatalogKind::Folder)
     }
 
     /// Returns the free space of a folder's disk.
@@ -245,10 +246,10 @@ impl Target {
         let s3 = Arc::new(S3::new(s3, http.clone())?);
         let storage = Storage::new(allowed.paths, Arc::clone(&s3));
         Ok(match kind {
-            Kind::Folder | Kind::Bucket => {
+            CatalogKind::Folder | CatalogKind::Bucket => {
                 Arc::new(FileCatalog { storage, warehouse, is_probed: false.into() })
             }
-            Kind::Rest { settings, login, headers } => {
+            CatalogKind::Rest { settings, login, headers } => {
                 let client = RestClient::new(http, *login, headers, s3);
                 RestCatalog::connect(client, storage, settings, &warehouse)?
             }
@@ -259,9 +260,9 @@ impl Target {
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.kind {
-            Kind::Folder => f.write_str(self.warehouse.trim_start_matches("file://")),
-            Kind::Bucket => write!(f, "{} at {}", self.warehouse, self.s3.endpoint),
-            Kind::Rest { settings: RestSettings { uri, prefix, .. }, .. } => {
+            CatalogKind::Folder => f.write_str(self.warehouse.trim_start_matches("file://")),
+            CatalogKind::Bucket => write!(f, "{} at {}", self.warehouse, self.s3.endpoint),
+            CatalogKind::Rest { settings: RestSettings { uri, prefix, .. }, .. } => {
                 match [prefix, &self.warehouse].into_iter().find(|name| !name.is_empty()) {
                     Some(name) => write!(f, "{name} at {uri}"),
                     None => f.write_str(uri),
@@ -321,10 +322,16 @@ pub(super) fn identifier(config: &Config, key: &str) -> Result<Option<String>, P
     Ok(config.given(key).map(str::to_owned))
 }
 
-fn rest(config: &Config, uri: String, s3: &S3Settings, allowed: &Allowed) -> Result<Kind, Problem> {
+fn rest(
+    config: &Config,
+    uri: String,
+    s3: &S3Settings,
+    allowed: &Allowed,
+) -> Result<CatalogKind, Problem> {
     let location = config.given(LOCATION).map(|it| it.trim_end_matches('/'));
     location.map(warehouse_location).transpose().map_err(|why| Problem::new(LOCATION, why))?;
     // A catalog that cannot vend credentials may refuse the whole request.
+    // `auto` does not parse as a boolean, and then means: only if the sink has no credentials of its own.
     let uses_vended = config.text(VENDED).parse().unwrap_or(s3.credentials.is_none());
     let mut headers = headers(config)?;
     if uses_vended {
@@ -334,7 +341,7 @@ fn rest(config: &Config, uri: String, s3: &S3Settings, allowed: &Allowed) -> Res
     let login = Box::new(login(config, &uri, allowed)?);
     let prefix = config.text(PREFIX).trim_matches('/').to_owned();
     let settings = RestSettings { uri, prefix, location: location.map(str::to_owned), uses_vended };
-    Ok(Kind::Rest { settings, login, headers })
+    Ok(CatalogKind::Rest { settings, login, headers })
 }
 
 fn headers(config: &Config) -> Result<HeaderMap, Problem> {
@@ -345,7 +352,7 @@ fn headers(config: &Config) -> Result<HeaderMap, Problem> {
 }
 
 fn header_list(config: &Config, key: &str) -> Result<HeaderMap, Problem> {
-    const OWN: [&str; 6] = [
+    const RESERVED_HEADERS: [&str; 6] = [
         "authorization",
         "host",
         "content-type",
@@ -355,15 +362,21 @@ fn header_list(config: &Config, key: &str) -> Result<HeaderMap, Problem> {
     ];
     let parse = |entry: &str| {
         let (name, value) = entry.split_once('=').filter(|_| entry.is_ascii())?;
-        let name =
-            name.trim().parse::<HeaderName>().ok().filter(|it| !OWN.contains(&it.as_str()))?;
+        let name = name
+            .trim()
+            .parse::<HeaderName>()
+            .ok()
+            .filter(|it| !RESERVED_HEADERS.contains(&it.as_str()))?;
         Some((name, value.trim().parse::<HeaderValue>().ok()?))
     };
     let entries = Some(config.list(key)).filter(|entries| entries.len() <= 50);
     entries.and_then(|entries| entries.into_iter().map(parse).collect()).ok_or_else(|| {
         Problem::new(
             key,
-            format!("must have up to 50 entries NAME=VALUE, and none of {}", OWN.join(", ")),
+            format!(
+                "must have up to 50 entries NAME=VALUE, and none of {}",
+                RESERVED_HEADERS.join(", ")
+            ),
         )
     })
 }
@@ -396,7 +409,7 @@ fn login(config: &Config, catalog: &str, allowed: &Allowed) -> Result<Login, Pro
         .map_or(Login::Anonymous, |service| Login::SigV4 { service }))
 }
 
-fn tls_config(config: &Config, kind: &Kind) -> Result<ClientConfig, Problem> {
+fn tls_config(config: &Config, kind: &CatalogKind) -> Result<ClientConfig, Problem> {
     if let Some(text) = config.given(TLS_CA) {
         // The problem names the key, so its message must not.
         let authorities = Some(Pem { setting: "", place: PemPlace::Text(text.into()) });
@@ -404,8 +417,8 @@ fn tls_config(config: &Config, kind: &Kind) -> Result<ClientConfig, Problem> {
         return config.map_err(|why| Problem::new(TLS_CA, why.trim()));
     }
     let roots = match kind {
-        Kind::Folder => rustls::RootCertStore::empty(),
-        Kind::Bucket | Kind::Rest { .. } => tls::system_roots(),
+        CatalogKind::Folder => rustls::RootCertStore::empty(),
+        CatalogKind::Bucket | CatalogKind::Rest { .. } => tls::system_roots(),
     };
     tls::client_config(Verification::Full(roots), None)
         .map_err(|error| Problem::new(TLS_CA, format!("cannot be used: {error}")))

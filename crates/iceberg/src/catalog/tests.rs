@@ -48,7 +48,11 @@ impl Lake {
         };
         match self
             .catalog
-            .commit(base, &base.metadata.unchanged(), &[Update::AddSnapshot(snapshot)])
+            .commit(
+                base,
+                &base.metadata.requirements_of_version(),
+                &[Update::AddSnapshot(snapshot)],
+            )
             .unwrap()
         {
             Commit::Committed(_) => true,

@@ -109,16 +109,16 @@ impl TargetUrl {
         self.folders.iter().cloned().chain(token.map(Path::to_owned))
     }
 
-    /// Returns the URL that stands for a sink's settings, and the settings that it covers.
+    /// Returns the URL that represents a sink's settings, and the settings that it covers.
     pub(crate) fn of_settings(
         settings: &BTreeMap<String, String>,
     ) -> Option<(String, Vec<&'static str>)> {
-        let (place, parameters) = match settings.get(CATALOG_URI) {
+        let (location_key, parameters) = match settings.get(CATALOG_URI) {
             Some(_) => (CATALOG_URI, [REST_PARAMETERS, S3_PARAMETERS].concat()),
             None => (WAREHOUSE, S3_PARAMETERS.to_vec()),
         };
-        let mut url = format!("iceberg:{}", settings.get(place)?);
-        let mut keys = vec![place];
+        let mut url = format!("iceberg:{}", settings.get(location_key)?);
+        let mut keys = vec![location_key];
         for (name, key) in parameters {
             let Some(value) = settings.get(key) else { continue };
             let separator = if keys.len() == 1 { '?' } else { '&' };
@@ -126,6 +126,7 @@ impl TargetUrl {
             keys.push(key);
         }
 
+        // The URL must parse back to the same settings, and must not contain a reference to a secret.
         let parsed = Self::parse(&url).ok()?.settings;
         let is_exact = parsed.len() == keys.len()
             && parsed.iter().all(|(key, value)| settings.get(key) == Some(value));
@@ -213,6 +214,7 @@ fn absolute(path: &str) -> Result<PathBuf, String> {
     let mut folder = PathBuf::new();
     for component in path.components() {
         if component == Component::ParentDir {
+            // Resolve links first, so that `..` leads to the real parent.
             folder = folder.canonicalize().unwrap_or(folder);
             folder.pop();
         } else {

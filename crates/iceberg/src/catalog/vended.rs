@@ -13,8 +13,10 @@ pub(super) struct StorageCredential {
     config: Value,
 }
 
-/// Gives each of a table's folders the credential with the longest prefix, or else that in the first
-/// of `configs`. The others are the catalog's general settings.
+/// Registers temporary credentials (a lease) for each of a table's folders. The credential with the longest matching
+/// prefix is used, or else the one in `configs[0]`.
+///
+/// `configs` has the table's configuration, then the catalog's overrides and its defaults.
 pub(super) fn lease_all(
     storage: &Storage,
     table: &TableMetadata,
@@ -23,8 +25,8 @@ pub(super) fn lease_all(
     renewal: &Renewal,
 ) {
     // Two tables can get different keys under one prefix, so their own folders take precedence.
-    let own = [table.location.clone(), table.folder("data"), table.folder("metadata")];
-    for folder in credentials.iter().map(|credential| &credential.prefix).chain(&own) {
+    let table_folders = [table.location.clone(), table.folder("data"), table.folder("metadata")];
+    for folder in credentials.iter().map(|credential| &credential.prefix).chain(&table_folders) {
         let path = format!("{folder}/");
         let matching = credentials.iter().filter(|credential| path.starts_with(&credential.prefix));
         let chosen = matching.max_by_key(|it| it.prefix.len()).map_or(configs[0], |it| &it.config);

@@ -39,7 +39,8 @@ pub(crate) struct Arrangement {
 }
 
 impl Arrangement {
-    /// Ignores a sort order that it cannot follow, which the specification allows.
+    /// Resolves the table's default spec and order against `schema`. A sort order that cannot be followed is ignored,
+    /// which the specification allows.
     pub(crate) fn new(metadata: &TableMetadata, schema: &Schema) -> Result<Self> {
         let position = |id| schema.fields.iter().position(|field| field.id == id);
         let spec = metadata.spec(metadata.default_spec_id, schema)?;
@@ -80,11 +81,11 @@ impl Arrangement {
 
     pub(crate) fn compare(&self, left: &[Value], right: &[Value]) -> Ordering {
         let compare = |key: &SortColumn| {
-            let null = if key.has_nulls_first { Ordering::Less } else { Ordering::Greater };
+            let null_order = if key.has_nulls_first { Ordering::Less } else { Ordering::Greater };
             match (&left[key.column], &right[key.column]) {
                 (Value::Null, Value::Null) => Ordering::Equal,
-                (Value::Null, _) => null,
-                (_, Value::Null) => null.reverse(),
+                (Value::Null, _) => null_order,
+                (_, Value::Null) => null_order.reverse(),
                 (left, right) if key.is_descending => right.compare(left),
                 (left, right) => left.compare(right),
             }
@@ -94,6 +95,7 @@ impl Arrangement {
 }
 
 impl PartitionColumn {
+    /// Applies the partition transform to a column's value.
     fn apply(&self, value: &Value) -> PartitionValue {
         let days = |time: i64| if self.is_date { time } else { time.div_euclid(24 * HOUR_MICROS) };
         PartitionValue::Integer(match (self.transform, value) {

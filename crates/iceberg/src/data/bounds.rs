@@ -62,6 +62,7 @@ pub(super) fn encode(value: &Value, kind: &Type) -> Vec<u8> {
         (Value::Float(number), Type::Float) => (*number as f32).to_le_bytes().into(),
         (Value::Float(number), _) => number.to_le_bytes().into(),
         (Value::Decimal(number), _) => {
+            // A decimal uses the fewest big-endian bytes of two's complement that keep one sign bit.
             let sign_bits = number.leading_zeros().max(number.leading_ones()) as usize;
             number.to_be_bytes()[(sign_bits - 1) / 8..].into()
         }
@@ -70,6 +71,7 @@ pub(super) fn encode(value: &Value, kind: &Type) -> Vec<u8> {
     }
 }
 
+/// Shortens a lower bound to a prefix, which never exceeds it. A string is cut between characters.
 fn round_down(mut bound: Vec<u8>, kind: &Type) -> Vec<u8> {
     bound.truncate(MAX_BOUND_BYTES);
     if let (Type::String, Err(error)) = (kind, str::from_utf8(&bound)) {
@@ -85,6 +87,7 @@ fn round_up(bound: Vec<u8>, kind: &Type) -> Option<Vec<u8>> {
         return Some(bound);
     }
 
+    // Increment the prefix's last character or byte that can be incremented, and drop what follows it.
     let mut prefix = round_down(bound, kind);
     match kind {
         Type::String => {

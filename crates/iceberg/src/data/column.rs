@@ -62,6 +62,7 @@ pub(super) fn unsupported(field: &Field) -> Error {
 
 /// Returns the fewest bytes that hold every signed number with this many digits.
 fn decimal_bytes(precision: u32) -> usize {
+    // The magnitude needs `ilog2 + 1` bits, and the sign one more.
     (10_u128.pow(precision).ilog2() as usize + 2).div_ceil(8)
 }
 
@@ -127,6 +128,7 @@ impl ColumnBuffer {
         Ok(())
     }
 
+    /// Appends to `bytes`, and returns the length as the value's word.
     fn store(&mut self, bytes: &[u8]) -> i64 {
         self.bytes.extend_from_slice(bytes);
         self.longest = self.longest.max(bytes.len());
@@ -159,7 +161,7 @@ impl ColumnBuffer {
         convert: impl FnMut(i64) -> T::T,
     ) -> Result<()> {
         let mut values = self.words.iter().copied().map(convert);
-        // A page ends only between two batches.
+        // Parquet ends a page only between two batches, so long values need small batches.
         let rows = (TEXT_PAGE_BYTES / 2 / self.longest.max(1)).clamp(1, BATCH_ROWS);
         for levels in self.levels.chunks(rows) {
             let present = levels.iter().filter(|level| **level == 1).count();

@@ -1,4 +1,4 @@
-//! Position delete files.
+//! Writes and reads position delete files, which list deleted rows by their data file and row number.
 
 use std::collections::BTreeMap;
 

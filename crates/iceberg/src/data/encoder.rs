@@ -44,7 +44,7 @@ impl RowGroupEncoder {
         self.pending.as_ref().map_or(0, |pending| pending.bytes)
     }
 
-    /// Returns true if the file has this size. Waits for a pending group only if that can decide it.
+    /// Returns true if the file has this size. Waits for a pending group only if it could change the answer.
     pub(super) fn has_reached(&mut self, bytes: u64) -> Result<bool> {
         if self.written_bytes + self.pending_bytes() as u64 >= bytes {
             self.wait()?;
@@ -54,7 +54,7 @@ impl RowGroupEncoder {
 
     pub(super) fn write(&mut self, group: RowGroup) -> Result<()> {
         let file = write_group(self.take_file()?, group)?;
-        self.keep(file);
+        self.put_back(file);
         Ok(())
     }
 
@@ -76,24 +76,24 @@ impl RowGroupEncoder {
 
     fn take_file(&mut self) -> Result<ParquetFile> {
         self.wait()?;
-        self.file.take().ok_or_else(lost_group)
+        self.file.take().ok_or_else(lost_group_error)
     }
 
     fn wait(&mut self) -> Result<()> {
         if let Some(pending) = self.pending.take() {
-            let file = pending.thread.join().map_err(|_| lost_group())??;
-            self.keep(file);
+            let file = pending.thread.join().map_err(|_| lost_group_error())??;
+            self.put_back(file);
         }
         Ok(())
     }
 
-    fn keep(&mut self, file: ParquetFile) {
+    fn put_back(&mut self, file: ParquetFile) {
         self.written_bytes = file.bytes_written() as u64;
         self.file = Some(file);
     }
 }
 
-fn lost_group() -> Error {
+fn lost_group_error() -> Error {
     Error::Unavailable("a row group of a data file was not written".to_owned())
 }
 

@@ -18,12 +18,13 @@ use crate::storage::{Reader, Storage};
 /// The amount that is decoded at once, estimated from the row group's average row.
 const BATCH_BYTES: i64 = 128 << 10;
 const BATCH_VALUES: usize = 16 << 10;
-/// A read is sparse if the file has this many bytes for each wanted row, and for each of the requests
-/// that find the pages.
+/// A sparse read fetches only the pages of the wanted rows. It is used if the file has this many bytes for each
+/// request, which is one for each wanted row plus [`SPARSE_OVERHEAD`].
 const SPARSE_BYTES: u64 = 64 << 10;
+/// The number of requests that find the pages.
 const SPARSE_OVERHEAD: u64 = 4;
 
-struct Column {
+struct ProjectedColumn {
     field: Field,
     /// The column's number in the file, or None if the field was added later.
     number: Option<usize>,
@@ -34,9 +35,10 @@ struct Column {
 pub(crate) struct RowReader {
     path: String,
     parquet: SerializedFileReader<Reader>,
-    columns: Vec<Column>,
+    columns: Vec<ProjectedColumn>,
     rows: u32,
     next_group: usize,
+    /// The position after the last row of the open row group.
     group_end: usize,
     batch_rows: usize,
     /// Whether only the pages of the requested rows are fetched.
@@ -65,13 +67,13 @@ impl RowReader {
             // Another engine's file may lack the index.
             catch_damage(|| Ok(SerializedFileReader::new_with_options(file.exact(), options)?)).ok()
         };
-        let are_few = wanted.saturating_add(SPARSE_OVERHEAD) < file.size() / SPARSE_BYTES;
-        let indexed = are_few.then(with_page_index).flatten();
+        let wants_few_rows = wanted.saturating_add(SPARSE_OVERHEAD) < file.size() / SPARSE_BYTES;
+        let indexed = wants_few_rows.then(with_page_index).flatten();
         let is_sparse = indexed.is_some();
         let parquet = match indexed {
             Some(parquet) => parquet,
             None => catch_damage(|| Ok(SerializedFileReader::new(file)?))
-                .map_err(|error| name_file(path, error))?,
+                .map_err(|error| with_path(path, error))?,
         };
         let metadata = parquet.metadata().file_metadata();
         let stored = metadata.schema_descr().columns();
@@ -87,7 +89,7 @@ impl RowReader {
                 return Err(unsupported(field));
             }
             let number = stored.iter().position(|column| column.get_basic_info().id() == field.id);
-            columns.push(Column { field: field.clone(), number, reader: None });
+            columns.push(ProjectedColumn { field: field.clone(), number, reader: None });
         }
 
         Ok(Self {
@@ -113,7 +115,7 @@ impl RowReader {
         let position = position as usize;
         if position >= self.batch.end {
             catch_damage(|| self.read_batch(position))
-                .map_err(|error| name_file(&self.path, error))?;
+                .map_err(|error| with_path(&self.path, error))?;
         }
         let width = self.columns.len();
         Ok(&self.values[(position - self.batch.start) * width..][..width])
@@ -130,6 +132,7 @@ impl RowReader {
         self.values.resize(self.batch.len() * width, Value::Null);
         for (index, column) in self.columns.iter_mut().enumerate() {
             if let Some(reader) = &mut column.reader {
+                // The values are stored row by row, so one column's cells are `width` apart.
                 let cells = self.values[index..].iter_mut().step_by(width);
                 ColumnBatch { field: &column.field, skip, cells }.read(reader)?;
             }
@@ -143,8 +146,8 @@ impl RowReader {
             let groups = self.parquet.metadata().row_groups();
             let group = groups.get(self.next_group).ok_or_else(missing_rows)?;
             let rows = u32::try_from(group.num_rows()).map_err(|_| missing_rows())?;
-            let fitting = BATCH_BYTES * i64::from(rows) / group.total_byte_size().max(1);
-            self.batch_rows = (fitting as usize)
+            let rows_per_batch = BATCH_BYTES * i64::from(rows) / group.total_byte_size().max(1);
+            self.batch_rows = (rows_per_batch as usize)
                 .min(BATCH_VALUES / self.columns.len().max(1))
                 .clamp(1, if self.is_sparse { 1 } else { BATCH_ROWS });
             self.batch = self.group_end..self.group_end;
@@ -224,7 +227,7 @@ impl<'a, Cells: ExactSizeIterator<Item = &'a mut Value>> ColumnBatch<'a, Cells> 
         let invalid = || Error::Invalid(format!("column {} has an invalid value", self.field.name));
         let mut values = values.into_iter();
         for (row, cell) in self.cells.enumerate() {
-            // A required column has no levels.
+            // Definition level 0 means NULL. A required column has no levels.
             if levels.get(row) != Some(&0) {
                 *cell = values.next().and_then(&convert).ok_or_else(invalid)?;
             }
@@ -241,7 +244,8 @@ fn decimal(bytes: &[u8]) -> Option<Value> {
     Some(Value::Decimal(i128::from_be_bytes(extended)))
 }
 
-/// The Parquet library panics on some damaged files. A reader is not used again after an error.
+/// Turns a panic into an error, because the Parquet library panics on some damaged files. A reader is not used again
+/// after an error.
 fn catch_damage<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(read))
         .unwrap_or_else(|_| Err(Error::Invalid("it is damaged".into())))
@@ -251,7 +255,7 @@ fn missing_rows() -> Error {
     Error::Invalid("it has fewer rows than its metadata states".into())
 }
 
-fn name_file(path: &str, error: Error) -> Error {
+fn with_path(path: &str, error: Error) -> Error {
     match error {
         Error::Invalid(cause) => Error::Invalid(format!("cannot read {path}: {cause}")),
         other => other,

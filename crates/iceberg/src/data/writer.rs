@@ -21,10 +21,10 @@ use crate::storage::{Storage, Writer};
 pub(crate) const ROW_GROUP_BYTES: usize = 16 << 20;
 /// Small pages make it cheap to read one old row.
 const PAGE_BYTES: usize = 128 << 10;
-/// The same for strings and bytes, which a source can omit from an update.
+/// The page size for strings and bytes, which a source can omit from an update.
 pub(super) const TEXT_PAGE_BYTES: usize = 32 << 10;
 
-struct Column {
+struct ColumnState {
     field: Field,
     buffer: ColumnBuffer,
     bounds: Bounds,
@@ -34,8 +34,9 @@ struct Column {
 pub(crate) struct DataWriter {
     path: String,
     encoder: RowGroupEncoder,
-    columns: Vec<Column>,
+    columns: Vec<ColumnState>,
     buffered_bytes: usize,
+    /// Whether full row groups are written on another thread.
     is_overlapped: bool,
 }
 
@@ -55,7 +56,7 @@ impl DataWriter {
                 properties = properties
                     .set_column_data_page_size_limit(field.name.as_str().into(), TEXT_PAGE_BYTES);
             }
-            columns.push(Column {
+            columns.push(ColumnState {
                 field: field.clone(),
                 buffer: ColumnBuffer::default(),
                 bounds: Bounds::default(),
@@ -85,6 +86,7 @@ impl DataWriter {
 
     pub(crate) fn write(&mut self, row: &[Value]) -> Result<()> {
         self.buffered_bytes = 0;
+        // The size is summed again over all buffers.
         for (column, value) in self.columns.iter_mut().zip(row) {
             column.buffer.push(&column.field, value)?;
             column.bounds.add(value);
@@ -104,7 +106,8 @@ impl DataWriter {
 
     fn take_row_group(&mut self) -> RowGroup {
         self.buffered_bytes = 0;
-        let take = |column: &mut Column| (column.field.clone(), std::mem::take(&mut column.buffer));
+        let take =
+            |column: &mut ColumnState| (column.field.clone(), std::mem::take(&mut column.buffer));
         self.columns.iter_mut().map(take).collect()
     }
 

@@ -21,6 +21,7 @@ const RECORDS_PER_BLOCK: usize = 256;
 /// The limit for the decompressed content of a file.
 const MAX_CONTENT_BYTES: usize = 256 << 20;
 
+/// Returns the Avro schema of a required field. `id` is the field id from Iceberg's specification.
 pub(super) fn required(id: i32, name: &str, kind: impl Into<Json>) -> Json {
     json!({"name": name, "type": kind.into(), "field-id": id})
 }
@@ -47,6 +48,7 @@ pub(super) fn write<T>(
     let text = schema.to_string();
     let schema = AvroSchema::parse(&text)?;
     let block_schema = AvroSchema::parse(BLOCK_SCHEMA)?;
+
     let standard = [("avro.schema", text), ("avro.codec", "deflate".to_owned())];
     let entries = standard.iter().chain(header);
     let entries =
@@ -54,6 +56,7 @@ pub(super) fn write<T>(
     let header = AvroSchema::parse(HEADER_SCHEMA)?.encode(&Value::map(entries))?;
     let marker = Uuid::new_v4().into_bytes();
     let mut file = [MAGIC, &header, &marker].concat();
+
     for items in items.chunks(RECORDS_PER_BLOCK) {
         let mut data = DeflateEncoder::new(Vec::new(), Compression::fast());
         for item in items {
@@ -94,6 +97,7 @@ pub(super) fn read<T>(file: &[u8], convert: impl Fn(Record<'_>) -> Result<T>) ->
     let block_schema = AvroSchema::parse(BLOCK_SCHEMA)?;
     let codec = header_text(&header, "avro.codec").unwrap_or("null");
     let marker = rest.split_off(..MARKER_BYTES).ok_or_else(|| invalid("it is truncated"))?;
+
     let mut items = Vec::new();
     let mut budget = MAX_CONTENT_BYTES;
     while !rest.is_empty() {
@@ -135,6 +139,7 @@ fn decompress(codec: &str, data: &[u8], limit: usize) -> Result<Vec<u8>> {
         _ => return Err(invalid(format!("the codec {codec:?} is not supported"))),
     };
     let mut content = Vec::new();
+    // Read one byte more than the limit, to detect an excess.
     reader.take(limit as u64 + 1).read_to_end(&mut content).map_err(invalid)?;
     if content.len() > limit { Err(too_large()) } else { Ok(content) }
 }

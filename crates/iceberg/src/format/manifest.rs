@@ -99,6 +99,7 @@ pub(crate) fn encode_manifest(
         ("partition-spec-id", spec.id.to_string()),
     ];
     let bytes = avro::write(&avro_schema(spec), &header, entries, |entry| to_value(entry, spec))?;
+
     let summaries = spec.kinds.iter().enumerate().map(|(at, kind)| {
         FieldSummary::of(
             entries.iter().filter_map(|it| it.data_file.partition.values.get(at)),
@@ -116,6 +117,7 @@ pub(crate) fn encode_manifest(
         partitions: Some(summaries.collect()),
         ..ManifestFile::default()
     };
+
     for entry in entries {
         let (files, rows) = match entry.status {
             Status::Existing => (&mut file.existing_files_count, &mut file.existing_rows_count),
@@ -142,6 +144,7 @@ pub(crate) fn decode_manifest(bytes: &[u8], manifest: &ManifestFile) -> Result<V
     entries.map_err(|error| error.context(&manifest.manifest_path))
 }
 
+/// Returns the schema of a manifest entry. The numbers are the field ids from Iceberg's specification.
 fn avro_schema(spec: &PartitionSpec) -> serde_json::Value {
     let map = |key_id: i32, value_id: i32, kind: &str| {
         let fields = [required(key_id, "key", "int"), required(value_id, "value", kind)];
@@ -176,6 +179,7 @@ fn avro_schema(spec: &PartitionSpec) -> serde_json::Value {
     record("manifest_entry", &entry)
 }
 
+/// Lists an entry's values in the order of the fields in [`avro_schema`].
 fn to_value(entry: &ManifestEntry, spec: &PartitionSpec) -> Value {
     let file = &entry.data_file;
     let partition = spec.encode(&file.partition);

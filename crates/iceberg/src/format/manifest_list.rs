@@ -52,6 +52,7 @@ pub(crate) fn decode_manifest_list(bytes: &[u8]) -> Result<Vec<ManifestFile>> {
     avro::read(bytes, from_record)
 }
 
+/// Returns the schema of a manifest list's entry. The numbers are the field ids from Iceberg's specification.
 fn avro_schema() -> serde_json::Value {
     let partition_summary = [
         required(509, "contains_null", "boolean"),
@@ -78,6 +79,7 @@ fn avro_schema() -> serde_json::Value {
     record("manifest_file", &fields)
 }
 
+/// Lists an entry's values in the order of the fields in [`avro_schema`].
 fn to_value(file: &ManifestFile) -> Value {
     let summary = |field: &FieldSummary| {
         let contains_nan = Value::Boolean(false);

@@ -105,7 +105,7 @@ pub(crate) enum PartitionValue {
     Text(String),
 }
 
-/// The partition of a file. A delete file applies only within its own.
+/// The partition of a file. A delete file applies only to data files of the same partition.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Partition {
     pub(crate) spec_id: i32,
@@ -119,6 +119,7 @@ impl TableMetadata {
             let spec = self.partition_specs.iter().find(|spec| spec["spec-id"] == id)?;
             let fields = Vec::<PartitionField>::deserialize(&spec["fields"]).ok()?;
             let kind = |field: &PartitionField| {
+                // The source column of an old spec may have been dropped, so earlier schemas are searched too.
                 let mut schemas = [schema].into_iter().chain(self.schemas.iter().rev());
                 field.transform.result(&schemas.find_map(|it| it.field(field.source_id))?.kind)
             };

@@ -29,12 +29,12 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    fn counts(&self, name: &str) -> bool {
+    fn has_nonzero_count(&self, name: &str) -> bool {
         self.summary.get(name).is_some_and(|count| count != "0")
     }
 
     pub(crate) fn removes_data_files(&self) -> bool {
-        self.counts("deleted-data-files")
+        self.has_nonzero_count("deleted-data-files")
     }
 
     /// Returns false for a compaction, and for a commit that reports its totals but no change.
@@ -48,7 +48,7 @@ impl Snapshot {
             "removed-delete-files",
         ];
         self.summary.get("operation").is_none_or(|operation| operation != "replace")
-            && (changes.iter().any(|name| self.counts(name))
+            && (changes.iter().any(|name| self.has_nonzero_count(name))
                 || !self.summary.contains_key("total-records"))
     }
 

@@ -1,4 +1,4 @@
-//! Sort orders, and the design that a new table gets.
+//! Sort orders, and the design of a new table: its partitioning and its sort order.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ pub(crate) struct SortField {
 }
 
 impl SortField {
-    /// Orders NULL below every value, as Spark does.
+    /// Creates a sort field in which NULL is less than every value, as in Spark.
     pub(crate) fn new(source_id: i32, is_descending: bool) -> Self {
         Self {
             source_id,
@@ -41,7 +41,7 @@ impl SortField {
     }
 }
 
-/// The id 0 is reserved for the order without fields.
+/// A table's sort order. The id 0 is reserved for the order without fields.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct SortOrder {
@@ -62,6 +62,7 @@ impl Design {
     }
 
     pub(crate) fn order(&self) -> SortOrder {
+        // The id is 0 for an unsorted table, and otherwise 1.
         SortOrder { order_id: (!self.sort.is_empty()).into(), fields: self.sort.clone() }
     }
 }

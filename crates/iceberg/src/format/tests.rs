@@ -31,7 +31,7 @@ fn expiry_spares_tags_and_leaves_no_gap_in_the_log() {
     let remove = |id| [Update::RemoveSnapshots(vec![id])];
     assert!(!table.accepts(&[], &remove(table.refs["first"].snapshot_id)));
     let second = remove(table.snapshots[1].snapshot_id);
-    assert!(table.accepts(&table.unchanged(), &second));
+    assert!(table.accepts(&table.requirements_of_version(), &second));
     assert_eq!(table.clone().updated("v", &second).snapshot_log, table.snapshot_log[2..]);
 }
 
@@ -43,7 +43,7 @@ fn a_dropped_column_keeps_its_id_and_an_earlier_schema_is_reused() {
     let updates = [Update::SetSchema(wider), Update::SetSchema(table.schema().clone())];
     let changed = table.clone().updated("v", &updates);
     assert_eq!((changed.current_schema_id, changed.last_column_id), (0, 50));
-    assert!(!changed.accepts(&table.unchanged(), &[]));
+    assert!(!changed.accepts(&table.requirements_of_version(), &[]));
 }
 
 #[test]

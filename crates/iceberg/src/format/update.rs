@@ -85,6 +85,7 @@ impl Update {
                 if base.sort_orders().contains(order) {
                     return vec![select(order.order_id)];
                 }
+                // -1 selects the order that this commit added.
                 vec![json!({"action": "add-sort-order", "sort-order": order}), select(-1)]
             }
             Self::SetProperties(values) => {
@@ -96,7 +97,7 @@ impl Update {
 
 impl TableMetadata {
     /// Returns the requirements that hold until another writer changes the rows or the schema.
-    pub(crate) fn unchanged(&self) -> Vec<Requirement> {
+    pub(crate) fn requirements_of_version(&self) -> Vec<Requirement> {
         vec![
             Requirement::TableUuid(self.table_uuid.clone()),
             Requirement::MainSnapshot(self.current_snapshot_id),
@@ -107,7 +108,7 @@ impl TableMetadata {
 
     /// Returns whether a commit can be applied to this version without a conflict.
     pub(crate) fn accepts(&self, requirements: &[Requirement], updates: &[Update]) -> bool {
-        let facts = self.unchanged();
+        let satisfied = self.requirements_of_version();
         let applies = |update: &Update| match update {
             // A commit to another branch also takes a sequence number.
             Update::AddSnapshot(snapshot) => snapshot.sequence_number > self.last_sequence_number,
@@ -120,7 +121,7 @@ impl TableMetadata {
             }
             _ => true,
         };
-        requirements.iter().all(|requirement| facts.contains(requirement))
+        requirements.iter().all(|requirement| satisfied.contains(requirement))
             && updates.iter().all(applies)
     }
 

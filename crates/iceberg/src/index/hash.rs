@@ -6,7 +6,8 @@ use crate::data::Value;
 use crate::error::{Error, Result};
 use crate::format::{Field, Schema, Type};
 
-/// The folded hash of text beyond printable ASCII, which a collation may find equal to any other.
+/// The hash of a row whose text cannot be folded, because it has characters outside printable ASCII. A collation may
+/// find such text equal to any other. To *fold* text is to ignore its case and trailing spaces.
 pub(crate) const UNFOLDABLE: u128 = 0;
 
 /// The columns that identify a row: the key, or all columns of a table without one.
@@ -86,6 +87,7 @@ impl Identity {
 }
 
 fn hash<'a>(buffer: &mut Vec<u8>, values: impl Iterator<Item = &'a Value>) -> u128 {
+    // Each value becomes the byte 0 if it is missing, or the byte 1 followed by 16 bytes of content.
     buffer.clear();
     for value in values {
         let content = match value {

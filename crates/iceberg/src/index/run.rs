@@ -25,7 +25,7 @@ const ENTRIES_PER_FILTER_WORD: usize = 6;
 /// Limits a filter to 16 MiB. The filter of a larger run lets more lookups through to the disk.
 const MAX_FILTER_WORDS: usize = 2 << 20;
 
-type Encoded = [u8; ENTRY_BYTES];
+type EncodedEntry = [u8; ENTRY_BYTES];
 
 /// The hash of a row, with its location or a count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,14 +35,15 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    fn encode(self) -> Encoded {
+    fn encode(self) -> EncodedEntry {
         let mut bytes = [0; ENTRY_BYTES];
         bytes[..HASH_BYTES].copy_from_slice(&self.hash.to_le_bytes());
         bytes[HASH_BYTES..].copy_from_slice(&self.value.to_le_bytes());
         bytes
     }
 
-    fn decode(bytes: &Encoded) -> Self {
+    fn decode(bytes: &EncodedEntry) -> Self {
+        // The hash is everything before the value's eight bytes.
         let [hash @ .., _, _, _, _, _, _, _, _] = *bytes;
         let mut value = [0; ENTRY_BYTES - HASH_BYTES];
         value.copy_from_slice(&bytes[HASH_BYTES..]);
@@ -57,24 +58,27 @@ pub(crate) struct StoredRun {
     checksum: u32,
 }
 
-fn add_to_checksum(checksum: u32, entry: &Encoded) -> u32 {
+fn add_to_checksum(checksum: u32, entry: &EncodedEntry) -> u32 {
     XxHash3_128::oneshot_with_seed(checksum.into(), entry) as u32
 }
 
+/// Returns the high 64 bits of a hash, which sort as the hash does.
 fn prefix(hash: u128) -> u64 {
     (hash >> 64) as u64
 }
 
 /// A Bloom filter with all bits of a hash in one word. Sorted hashes visit the words in order.
-struct Filter {
+struct BloomFilter {
     words: Vec<u64>,
 }
 
-impl Filter {
+impl BloomFilter {
+    /// Scales the hash's prefix to an index into `words`.
     fn word(&self, hash: u128) -> usize {
         ((u128::from(prefix(hash)) * self.words.len() as u128) >> 64) as usize
     }
 
+    /// Returns a mask of up to five bits. Each bit's position is a 6-bit group from the hash's low half.
     fn bits(hash: u128) -> u64 {
         (0..5).fold(0, |bits, part| bits | 1 << (hash as u64 >> (6 * part) & 63))
     }
@@ -94,7 +98,7 @@ pub(super) struct RunWriter {
     file: BufWriter<SpooledTempFile>,
     count: usize,
     block_starts: Vec<u64>,
-    filter: Filter,
+    filter: BloomFilter,
 }
 
 impl RunWriter {
@@ -105,7 +109,7 @@ impl RunWriter {
             file: BufWriter::with_capacity(buffer, tempfile::spooled_tempfile_in(buffer, folder)),
             count: 0,
             block_starts: Vec::new(),
-            filter: Filter { words: vec![0; words] },
+            filter: BloomFilter { words: vec![0; words] },
         }
     }
 
@@ -118,10 +122,10 @@ impl RunWriter {
         self.file.write_all(&entry.encode()).map_err(local_failure)
     }
 
-    pub(super) fn finish(self) -> Result<Run> {
+    pub(super) fn finish(self) -> Result<SortedRun> {
         let Self { file, count, block_starts, filter } = self;
         let file = file.into_inner().map_err(IntoInnerError::into_error).map_err(local_failure)?;
-        Ok(Run { data: file.into_inner(), count, block_starts, filter, stored: None })
+        Ok(SortedRun { data: file.into_inner(), count, block_starts, filter, stored: None })
     }
 }
 
@@ -130,17 +134,17 @@ fn local_failure(error: std::io::Error) -> Error {
 }
 
 /// The entries, and what a lookup needs to read only one block of them.
-pub(crate) struct Run {
+pub(crate) struct SortedRun {
     data: SpooledData,
     pub(super) count: usize,
     /// The prefix of each block's first hash.
     block_starts: Vec<u64>,
-    filter: Filter,
+    filter: BloomFilter,
     stored: Option<StoredRun>,
 }
 
-impl Run {
-    fn read(&self, start: usize, limit: usize, entries: &mut Vec<Encoded>) -> Result<()> {
+impl SortedRun {
+    fn read(&self, start: usize, limit: usize, entries: &mut Vec<EncodedEntry>) -> Result<()> {
         entries.resize(limit.min(self.count - start), [0; ENTRY_BYTES]);
         let bytes = entries.as_flattened_mut();
         let offset = start * ENTRY_BYTES;
@@ -155,6 +159,7 @@ impl Run {
         Ok(())
     }
 
+    /// Calls `found` with the index and each value of every one of the sorted `hashes`.
     pub(super) fn find(&self, hashes: &[u128], found: &mut impl FnMut(usize, u64)) -> Result<()> {
         let mut entries = Vec::new();
         let mut loaded = None;
@@ -168,6 +173,7 @@ impl Run {
             let blocks = (next.saturating_sub(1)..self.block_starts.len())
                 .take_while(|block| self.block_starts[*block] <= prefix(hash));
             for block in blocks {
+                // Consecutive hashes often share a block, which is then read only once.
                 if loaded.replace(block) != Some(block) {
                     self.read(block * BLOCK_ENTRIES, BLOCK_ENTRIES, &mut entries)?;
                 }
@@ -221,6 +227,7 @@ impl Run {
 
     pub(crate) fn download(storage: &Storage, stored: &StoredRun, folder: &Path) -> Result<Self> {
         let reader = storage.open(&stored.path)?;
+        // `Some` keeps every value unchanged.
         let run =
             Self::copy_from(stored, reader.size(), |range| reader.read_range(range), folder, Some)?;
         Ok(Self { stored: Some(stored.clone()), ..run })
@@ -241,6 +248,7 @@ impl Run {
         Self::copy_from(stored, file.metadata()?.len(), read, folder, translate)
     }
 
+    /// Builds a run from a stored copy of `size` bytes, and verifies its checksum.
     fn copy_from(
         stored: &StoredRun,
         size: u64,
@@ -268,9 +276,9 @@ impl Run {
 
 /// Reads a whole run in order.
 pub(super) struct Cursor<'a> {
-    run: &'a Run,
+    run: &'a SortedRun,
     position: usize,
-    entries: Vec<Encoded>,
+    entries: Vec<EncodedEntry>,
 }
 
 impl Cursor<'_> {

@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::path::{Path, PathBuf};
 
-use super::run::{Cursor, Entry, Run, RunWriter};
+use super::run::{Cursor, Entry, RunWriter, SortedRun};
 use crate::error::Result;
 use crate::maintenance::tier_start;
 
@@ -25,7 +25,7 @@ pub(crate) struct Runs {
     folder: PathBuf,
     buffer: Vec<Entry>,
     /// Oldest first.
-    pub(crate) runs: Vec<Run>,
+    pub(crate) runs: Vec<SortedRun>,
 }
 
 impl Runs {
@@ -63,13 +63,14 @@ impl Runs {
         Ok(())
     }
 
-    fn merge(&self, tier: &[Run], merge: Merge<'_>) -> Result<Run> {
+    fn merge(&self, tier: &[SortedRun], merge: Merge<'_>) -> Result<SortedRun> {
         let mut writer = RunWriter::new(&self.folder, tier.iter().map(|run| run.count).sum());
-        let mut entries = Sorted::new(tier)?;
+        let mut entries = MergedEntries::new(tier)?;
         while let Some(mut entry) = entries.next_entry()? {
             let keep = match merge {
                 Merge::Retain(test) => test(entry.value),
                 Merge::Sum => {
+                    // `sum` consumes the other entries with this hash. A total of zero is dropped.
                     entry.value = entry.value.wrapping_add(entries.sum(entry.hash)?);
                     entry.value != 0
                 }
@@ -86,38 +87,40 @@ impl Runs {
         self.runs.iter().try_for_each(|run| run.find(hashes, &mut found))
     }
 
-    pub(crate) fn sorted(&self) -> Result<Sorted<'_>> {
-        Sorted::new(&self.runs)
+    pub(crate) fn sorted(&self) -> Result<MergedEntries<'_>> {
+        MergedEntries::new(&self.runs)
     }
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Head {
+struct NextEntry {
     entry: Entry,
     cursor: usize,
 }
 
 /// Reads several runs in the order of their hashes.
-pub(crate) struct Sorted<'a> {
+pub(crate) struct MergedEntries<'a> {
     cursors: Vec<Cursor<'a>>,
-    heads: BinaryHeap<Reverse<Head>>,
+    heads: BinaryHeap<Reverse<NextEntry>>,
 }
 
-impl<'a> Sorted<'a> {
-    fn new(runs: &'a [Run]) -> Result<Self> {
-        let mut cursors: Vec<_> = runs.iter().map(Run::cursor).collect();
+impl<'a> MergedEntries<'a> {
+    fn new(runs: &'a [SortedRun]) -> Result<Self> {
+        let mut cursors: Vec<_> = runs.iter().map(SortedRun::cursor).collect();
         let mut heads = BinaryHeap::new();
         for (index, cursor) in cursors.iter_mut().enumerate() {
-            heads.extend(cursor.next_entry()?.map(|entry| Reverse(Head { entry, cursor: index })));
+            heads.extend(
+                cursor.next_entry()?.map(|entry| Reverse(NextEntry { entry, cursor: index })),
+            );
         }
         Ok(Self { cursors, heads })
     }
 
     pub(crate) fn next_entry(&mut self) -> Result<Option<Entry>> {
         let Some(mut first) = self.heads.peek_mut() else { return Ok(None) };
-        let Reverse(Head { entry, cursor }) = *first;
+        let Reverse(NextEntry { entry, cursor }) = *first;
         if let Some(next) = self.cursors[cursor].next_entry()? {
-            *first = Reverse(Head { entry: next, cursor });
+            *first = Reverse(NextEntry { entry: next, cursor });
         } else {
             PeekMut::pop(first);
         }

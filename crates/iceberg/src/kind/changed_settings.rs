@@ -54,18 +54,21 @@ pub(super) fn check(
 
 /// Returns true if a first copy of `table` could differ between two values of a setting.
 fn affects(key: &str, old: &str, new: &str, table: &str) -> bool {
-    let is_own = |column: &str| column.strip_prefix(table).is_some_and(|it| it.starts_with('.'));
+    let is_table_column =
+        |column: &str| column.strip_prefix(table).is_some_and(|it| it.starts_with('.'));
     let [old_items, new_items] = [old, new].map(|list| BTreeSet::from_iter(patterns(list)));
     let [old_text, new_text] = [old, new].map(|it| String::from_iter(it.split_whitespace()));
 
     match (key, KeySubject::of(key)) {
         (PROPERTIES, _) => old_items != new_items,
-        (STRING_COLUMNS, _) => old_items.symmetric_difference(&new_items).any(|it| is_own(it)),
-        // With the default, no stored value was converted.
+        (STRING_COLUMNS, _) => {
+            old_items.symmetric_difference(&new_items).any(|it| is_table_column(it))
+        }
+        // Only an old value other than the default can have converted a stored value.
         (UNFIT_VALUES, _) => old.eq_ignore_ascii_case("null"),
         (TRUNCATE_TIMES, _) => old.eq_ignore_ascii_case("true"),
         (_, Some(KeySubject::Design(own))) => own == table && old_text != new_text,
-        (_, Some(KeySubject::Column(column))) => is_own(column) && old_text != new_text,
+        (_, Some(KeySubject::Column(column))) => is_table_column(column) && old_text != new_text,
         _ => false,
     }
 }

@@ -21,11 +21,14 @@ const REPLACED_CLUSTER: &str = "iceberg.replaced.cluster";
 
 pub(super) const PUBLISH_GENERATED: &str = "publish.generated.columns";
 
-/// Conditions on `pg_attribute`.
+/// The `pg_attribute` condition for a generated column that can be published: a stored one, from PostgreSQL 18 on.
 pub(super) const PUBLISHABLE: &str =
     "attgenerated = 's' AND current_setting('server_version_num')::int >= 180000";
+/// The condition for `money`, and for a `numeric` with no precision or one above Iceberg's limit of 38. The precision
+/// is the high 16 bits of `atttypmod - 4`.
 const UNBOUNDED: &str = "atttypid = 'money'::regtype OR atttypid = 'numeric'::regtype AND (atttypmod < 0 OR (atttypmod - 4) >> 16 > 38)";
-/// The sink cannot tell these domains from text, so the default decimal type does not apply to them.
+/// The condition for a domain over `numeric` or `money`. The sink cannot tell these domains from text, so the default
+/// decimal type does not apply to them.
 const DECIMAL_DOMAIN: &str = "atttypid IN (SELECT oid FROM pg_type WHERE typtype = 'd' AND typoutput IN ('numeric_out'::regproc, 'cash_out'::regproc))";
 
 /// Returns the table and the name of each column of a PostgreSQL source that meets a condition.
@@ -80,14 +83,14 @@ pub(super) async fn warn_of_columns(
         return Ok(());
     }
 
-    let strings = given.get(STRING_COLUMNS).map(plain).unwrap_or_default();
+    let string_columns = given.get(STRING_COLUMNS).map(plain).unwrap_or_default();
     let has_default = given.contains_key(DEFAULT_DECIMAL);
-    let unchosen = format!("{DECIMAL_DOMAIN} OR NOT {has_default} AND ({UNBOUNDED})");
-    let mut numbers = selected(columns_where(source, &unchosen).await?);
+    let without_decimal_type = format!("{DECIMAL_DOMAIN} OR NOT {has_default} AND ({UNBOUNDED})");
+    let mut numbers = selected(columns_where(source, &without_decimal_type).await?);
     numbers.retain(|name| {
         !given.contains_key(&column_key(name))
             && !generated.contains(name)
-            && strings.split(',').all(|it| it.trim() != name)
+            && string_columns.split(',').all(|it| it.trim() != name)
     });
     if let Some(first) = numbers.first() {
         let warning = format!(
@@ -109,7 +112,8 @@ pub(super) fn refuse_collisions(lake: &LakeReader, tables: &[Listed]) -> Result<
         let copy = lake.copy_name(&source);
         if let Some(other) = sources.insert(copy.clone(), source.clone()) {
             let what = format!("{other} and {source} would both become the Iceberg table {copy}");
-            // The table that has the copy keeps it, and otherwise one whose name is unchanged.
+            // Suggest a new name for one of the two. A table that already has the copy keeps the name. Otherwise, one
+            // whose own name equals the copy's keeps it.
             let known = lake.state()?.tables;
             let rank = |name: &String| {
                 (known.contains_key(name), name.ends_with(&format!(".{}", copy.table)))

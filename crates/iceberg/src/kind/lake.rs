@@ -159,10 +159,11 @@ impl Inventory for LakeReader {
 
     fn defects(&self) -> Result<BTreeMap<String, Defect>, CommandError> {
         let mut defects = BTreeMap::new();
-        let kept = block_in_place(|| self.0.tables_with_kept_rows()).map_err(unreadable)?;
+        let with_kept_rows =
+            block_in_place(|| self.0.tables_with_kept_rows()).map_err(unreadable)?;
         for (source, recorded) in self.state()?.tables {
             let defect = match self.table(&source)? {
-                Some(_) if kept.contains(&source) => Some(Defect::KeptRows),
+                Some(_) if with_kept_rows.contains(&source) => Some(Defect::KeptRows),
                 Some(_) => recorded.map(Defect::Recorded),
                 None => Some(Defect::Missing),
             };

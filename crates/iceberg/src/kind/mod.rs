@@ -107,6 +107,7 @@ impl TargetKind for IcebergKind {
     }
 
     fn place(&self, shown: &Settings) -> Place {
+        // Without a catalog, the warehouse is the location itself, and is not shown a second time.
         let mut warehouse = literal_setting(shown, WAREHOUSE);
         let mut place = match setting(shown, CATALOG_URI) {
             "" => Place::new("Iceberg", warehouse.take()),
@@ -128,6 +129,7 @@ impl TargetKind for IcebergKind {
             "" => SOURCE_SCHEMA,
             given => given,
         };
+        // Any other placeholder is a reference that only the server can resolve.
         let is_known = !namespace.replace(SOURCE_SCHEMA, "").contains("${");
         let namespace = namespace.replace(SOURCE_SCHEMA, &parts.join("_"));
         let lowers = setting(naming.shown, NAME_MAPPING).eq_ignore_ascii_case("lower");

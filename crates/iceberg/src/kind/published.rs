@@ -1,4 +1,4 @@
-//! Extends "caught up" to the tables whose changes readers do not see yet (rule U7).
+//! Makes "caught up" wait for *held* tables, whose changes the sink has applied but readers do not see yet (rule U7).
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,8 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Most tables are published just after the sink has caught up, so the first pauses are short.
 const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-pub(super) struct Published<'a> {
+/// Waits until no table is held, and then runs the check in `refill`.
+pub(super) struct PublicationCheck<'a> {
     pub(super) refill: Refill<'a>,
     pub(super) lake: Option<&'a LakeReader>,
     pub(super) sink_config: &'a Value,
@@ -30,7 +31,8 @@ pub(super) struct Published<'a> {
     pub(super) waited: Duration,
 }
 
-impl Published<'_> {
+impl PublicationCheck<'_> {
+    /// Returns the name of one held table. It uses the sink's status if this process cannot read the tables.
     async fn held_table(
         &self,
         api: &dyn Server,
@@ -51,7 +53,7 @@ impl Published<'_> {
 }
 
 #[async_trait(?Send)]
-impl TargetCheck for Published<'_> {
+impl TargetCheck for PublicationCheck<'_> {
     async fn check(
         &mut self,
         api: &dyn Server,
@@ -60,7 +62,7 @@ impl TargetCheck for Published<'_> {
         offset: Option<u64>,
     ) -> Result<TargetState, CommandError> {
         /// The time after which the caller waits for a new barrier, because a snapshot may have begun.
-        const TURN: Duration = Duration::from_secs(10);
+        const BARRIER_INTERVAL: Duration = Duration::from_secs(10);
         let began = Instant::now();
         while let Some(table) = self.held_table(api, names).await? {
             if self.waited >= TIMEOUT {
@@ -72,8 +74,8 @@ impl TargetCheck for Published<'_> {
                 );
                 return Err(incomplete(&what, safe(remedy)));
             }
-            if began.elapsed() >= TURN {
-                self.waited += TURN;
+            if began.elapsed() >= BARRIER_INTERVAL {
+                self.waited += BARRIER_INTERVAL;
                 return Ok(TargetState::Unsettled);
             }
 

@@ -46,7 +46,7 @@ fn duckdb(url: &TargetUrl, table: &TableName) -> String {
     statements.join(" ")
 }
 
-/// JSON's strings and objects are also valid in Python.
+/// Returns the line for PyIceberg. It uses JSON's strings and objects, which are also valid in Python.
 fn python(url: &TargetUrl, table: &TableName) -> String {
     let location = url.table_location(&table.schema, &table.table);
     let mut names = vec![("s3.endpoint", S3_ENDPOINT), ("s3.region", REGION)];
@@ -69,13 +69,13 @@ fn python(url: &TargetUrl, table: &TableName) -> String {
 
     let opened = match location {
         Some(location) => {
-            let more = if properties.is_empty() {
+            let properties_argument = if properties.is_empty() {
                 String::new()
             } else {
                 format!(", {}", Value::from(properties))
             };
             format!(
-                "from pyiceberg.table import StaticTable; StaticTable.from_metadata({}{more})",
+                "from pyiceberg.table import StaticTable; StaticTable.from_metadata({}{properties_argument})",
                 json!(location)
             )
         }

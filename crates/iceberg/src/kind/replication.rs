@@ -34,7 +34,7 @@ use super::checks::{
     refuse_other_cluster, warn_of_columns,
 };
 use super::lake::{LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, WAREHOUSE};
-use super::published::Published;
+use super::published::PublicationCheck;
 use super::table_settings::TableSettings;
 use super::verifier::LakeVerifier;
 use super::{CLASS, changed_settings, readers};
@@ -46,7 +46,7 @@ const VIA_ROOT: &str = "publish.via.partition.root";
 /// The settings, besides a role, with which the server may reach a target that this command cannot.
 const SERVER_ACCESS_KEYS: [&str; 3] = [HEADERS, SECRET_HEADERS, "iceberg.tls.ca"];
 
-/// The settings of a new pipeline that would change the behaviour of a stored sink.
+/// The defaults that only a new pipeline gets, because they would change the behaviour of a stored sink.
 const NEW_DEFAULTS: [(&str, &str); 2] = [(ERASURE_AGE, "604800000"), (FAILURE_SCOPE, "table")];
 
 const S3_LOGIN_KEYS: [&str; 3] =
@@ -85,12 +85,12 @@ async fn rename_settings(
     Ok(Map::from_iter(is_known.then(|| (FOLLOW_IDS_KEY.to_owned(), "true".into()))))
 }
 
-/// Gives a setting that was removed from a pipeline file its value in a new pipeline. The connector's
+/// Resets a setting that was removed from a pipeline file to the default of a new pipeline. The connector's
 /// own default would turn erasure off.
 fn restore_defaults(stored: &Value, draft: &mut Draft) {
-    let Some(kept) = &draft.stored_sink else { return };
-    for (key, value) in new_defaults(kept.get(SIGV4_SERVICE)) {
-        if kept[key].is_null() && !stored[key].is_null() {
+    let Some(remaining) = &draft.stored_sink else { return };
+    for (key, value) in new_defaults(remaining.get(SIGV4_SERVICE)) {
+        if remaining[key].is_null() && !stored[key].is_null() {
             draft.options.sink_settings.entry(key).or_insert_with(|| value.into());
         }
     }
@@ -119,6 +119,7 @@ fn warn_of_split_tables(operator: &dyn Operator, draft: &Draft) {
     }
 }
 
+/// Returns the defaults of a new pipeline. Amazon's catalogs also need names in lower case.
 fn new_defaults(service: Option<&Value>) -> Vec<(&'static str, &'static str)> {
     let is_amazon = service.is_some_and(|it| it == "glue" || it == "s3tables");
     NEW_DEFAULTS.into_iter().chain(is_amazon.then_some((NAME_MAPPING, "lower"))).collect()
@@ -241,13 +242,13 @@ impl Target for IcebergTarget {
         refuse_collisions(lake, draft.tables.as_deref().unwrap_or_default())?;
         self.refuse_other_names(api.operator(), draft)?;
 
-        let mut joining = draft.tables.clone().unwrap_or_default();
+        let mut new_tables = draft.tables.clone().unwrap_or_default();
         if draft.stored_sink.is_none() {
-            return refuse_foreign_tables(lake, &draft.sink, &joining);
+            return refuse_foreign_tables(lake, &draft.sink, &new_tables);
         }
         let copied = copied_tables(api, draft).await?;
-        joining.retain(|it| it.ancestors.is_empty() && !copied.contains(&qualified(&it.name)));
-        refuse_foreign_tables(lake, &draft.sink, &joining)
+        new_tables.retain(|it| it.ancestors.is_empty() && !copied.contains(&qualified(&it.name)));
+        refuse_foreign_tables(lake, &draft.sink, &new_tables)
             .or_else(|it| refuse_or_warn(api.operator(), it))
     }
 
@@ -271,7 +272,7 @@ impl Target for IcebergTarget {
 
     fn copies<'a>(&'a mut self, draft: &'a Draft) -> Box<dyn TargetCheck + 'a> {
         let inventory = self.lake.as_ref().map(|lake| lake as &dyn Inventory);
-        Box::new(Published {
+        Box::new(PublicationCheck {
             refill: Refill::new(inventory, &draft.source_config, &draft.sink_config),
             lake: self.lake.as_ref(),
             sink_config: &draft.sink_config,
@@ -312,12 +313,17 @@ impl IcebergTarget {
         let Some(catalog) = catalog else { return Ok(()) };
         catalog.warn_of_unmatched(api.operator());
         // An existing table follows a renamed column, although its setting has the old name.
-        let is_created =
+        let will_be_created =
             |it: &&String| !copied.contains(*it) || draft.tables_to_rebuild.contains(it);
-        choices.tables.keys().filter(is_created).try_for_each(|table| catalog.check_design(table))
+        choices
+            .tables
+            .keys()
+            .filter(will_be_created)
+            .try_for_each(|table| catalog.check_design(table))
     }
 
-    /// Rejects another name for a table that has a copy. One whose name was taken has none.
+    /// Rejects a new name for a table that already has a copy. A table whose name was taken by another has no copy,
+    /// and may be renamed.
     fn refuse_other_names(
         &self,
         operator: &dyn Operator,
@@ -350,6 +356,8 @@ impl IcebergTarget {
         for prefix in ["iceberg.s3.", "iceberg.catalog."] {
             let mut login = self.target.url.environment();
             login.retain(|secret| secret.key.starts_with(prefix));
+            // Keep a login that the operator has set, or that refers to a secret, unless it is this command's
+            // own reference to the environment.
             let is_chosen = login.iter().any(|secret| {
                 let value = config.get(secret.key).and_then(Value::as_str).unwrap_or_default();
                 given.contains_key(secret.key)
@@ -380,7 +388,7 @@ impl IcebergTarget {
         })
     }
 
-    /// Checks that this process may write to each folder, or else create it.
+    /// Checks that this process may write to each folder, or to its nearest existing ancestor.
     fn check_folders(&self) -> Result<(), CommandError> {
         self.target.url.folders.iter().try_for_each(|folder| {
             let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(folder);
@@ -431,6 +439,8 @@ impl IcebergTarget {
                     .is_none_or(|own| value != own && !draft.is_foreground)
             })
         });
+        // The server may also succeed where this command fails if it has a role, headers or a certificate
+        // authority, or if the target is a folder of another process.
         let is_server_only = has_own_login
             || SERVER_ACCESS_KEYS.iter().chain(&ROLE_KEYS).any(|key| !sink[key].is_null())
             || !draft.is_foreground && self.target.url.urls.is_empty();

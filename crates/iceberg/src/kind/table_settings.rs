@@ -21,7 +21,7 @@ pub(super) struct TableSettings<'a> {
 }
 
 /// Returns the name of a column in the sink's settings.
-fn entry_of(table: &str, column: &CatalogColumn) -> String {
+fn qualified_column(table: &str, column: &CatalogColumn) -> String {
     format!("{table}.{}", name_part(&column.name))
 }
 
@@ -37,9 +37,9 @@ impl TableSettings<'_> {
         let mut columns = Vec::new();
         let mut numbers = Vec::new();
         for (name, table) in tables {
-            columns.extend(table.columns.iter().map(|it| entry_of(name, it)));
-            let own = table.columns.iter().filter(|it| self.may_choose_decimal(it));
-            numbers.extend(own.map(|it| entry_of(name, it)));
+            columns.extend(table.columns.iter().map(|it| qualified_column(name, it)));
+            let unbounded = table.columns.iter().filter(|it| self.may_choose_decimal(it));
+            numbers.extend(unbounded.map(|it| qualified_column(name, it)));
         }
 
         let warn = |subject: &str, kind: &str, hint: String| {
@@ -83,7 +83,8 @@ impl TableSettings<'_> {
     pub(super) fn uses_default_decimal(&self, table: &str) -> bool {
         let mut columns = self.received.tables.get(table).into_iter().flat_map(|it| &it.columns);
         columns.any(|it| {
-            self.is_unbounded(it) && !self.choices.decimals.contains_key(&entry_of(table, it))
+            self.is_unbounded(it)
+                && !self.choices.decimals.contains_key(&qualified_column(table, it))
         })
     }
 
@@ -98,15 +99,16 @@ impl TableSettings<'_> {
         let key = table_key(table, setting);
         let refused = |problem: String, remedy: String| {
             let what = safe(format!("{key} {problem}"));
-            let error = CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what);
+            let error =
+                CommandError::requirements_of_version(Exit::Refused, "CONFIG_INVALID", what);
             Err(error.about_keys([key.as_str()]).remedy(safe(remedy)))
         };
 
         let lowers = is_set(self.sink, NAME_MAPPING, "lower");
         let is_named =
             |it: &&CatalogColumn| it.name == name || lowers && it.name.to_lowercase() == name;
-        let added = HISTORY_COLUMNS.iter().find(|(own, _)| *own == name);
-        let kind = match (received.columns.iter().find(is_named), added) {
+        let history_column = HISTORY_COLUMNS.iter().find(|(own, _)| *own == name);
+        let kind = match (received.columns.iter().find(is_named), history_column) {
             (Some(column), _) => self.field_type(table, column),
             (None, Some((_, kind))) if is_history(self.sink) => iceberg_type(*kind, false),
             (None, _) => {
@@ -135,20 +137,21 @@ impl TableSettings<'_> {
         ColumnType::parse(self.received.dialect, &column.declared).kind
     }
 
+    /// Returns true for a number that no Iceberg decimal covers, so that it becomes a string by default.
     fn is_unbounded(&self, column: &CatalogColumn) -> bool {
         let source = self.source_type(column);
         let is_number = matches!(source, SqlType::Decimal(_)) || column.declared == "money";
         is_number && iceberg_type(source, column.is_key) == Type::String
     }
 
-    /// An unknown type can be a domain over a number.
+    /// Returns true if a setting can give the column a decimal type. An unknown type can be a domain over a number.
     fn may_choose_decimal(&self, column: &CatalogColumn) -> bool {
         self.is_unbounded(column) || self.source_type(column) == SqlType::Other
     }
 
     /// Returns the type that a column gets in a new table.
     fn field_type(&self, table: &str, column: &CatalogColumn) -> Type {
-        let entry = entry_of(table, column);
+        let entry = qualified_column(table, column);
         match (self.choices.decimals.get(&entry), &self.choices.default_decimal) {
             _ if self.string_columns().contains(&entry) => Type::String,
             (Some(chosen), _) if self.may_choose_decimal(column) => chosen.clone(),

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+/// The fewest files that are merged at once. A *tier* is a group of files of similar size.
 const MIN_TIER_LENGTH: usize = 4;
 /// A merge's result is at least this many times its first input, which limits repeated copying.
 const TIER_GROWTH: u64 = 3;
@@ -87,6 +88,7 @@ pub(crate) fn plan_compaction(
         Activity::Idle => IDLE_DELETED_PERCENT,
     };
     files.sort_by_key(|file| Reverse(file.deleted_percent()));
+    // A sparse file has so many deleted rows that it is rewritten whatever its size.
     let (sparse, mut small): (Vec<_>, Vec<_>) =
         files.into_iter().partition(|file| file.deleted_percent() >= threshold);
     small.retain(|file| file.bytes < target_bytes / 2 && has_room(file));
@@ -101,6 +103,7 @@ pub(crate) fn plan_compaction(
 
     let mut budget = target_bytes.saturating_mul(FILES_PER_PASS);
     let mut chosen = Vec::new();
+    // Spend the budget on the tier's smallest files first, then on the files with the most deleted rows.
     for file in tier.iter().rev().chain(&sparse) {
         if budget > 0 || file.deleted_percent() >= URGENT_DELETED_PERCENT {
             budget = budget.saturating_sub(file.bytes);

@@ -101,7 +101,7 @@ impl<P: Ord + Clone> Consolidation<P> {
             now.duration_since(partition.unchanged_since) >= quiet_time
         };
         let mut quiet: Vec<_> = self.partitions.values().filter(is_quiet).collect();
-        // A partition that exceeds the budget is waited for, so smaller ones cannot starve it.
+        // Go oldest first, and stop at a partition that exceeds the budget, so that smaller ones cannot starve it.
         quiet.sort_by_key(|partition| partition.unchanged_since);
 
         let mut budget = pause.as_secs().saturating_mul(BYTES_PER_SECOND).min(target_bytes);

@@ -26,7 +26,7 @@ impl Default for Retention {
 }
 
 /// The retention of one branch. `min_count` overrides the other two.
-struct Limits {
+struct BranchLimits {
     max_age: Duration,
     max_count: usize,
     min_count: usize,
@@ -41,19 +41,20 @@ fn setting(metadata: &TableMetadata, reference: &SnapshotRef, name: &str) -> Opt
 }
 
 impl Retention {
-    fn limits(self, metadata: &TableMetadata, name: &str, branch: &SnapshotRef) -> Limits {
+    fn limits(self, metadata: &TableMetadata, name: &str, branch: &SnapshotRef) -> BranchLimits {
         let age = setting(metadata, branch, MAX_AGE).map(Duration::from_millis);
         let min_count = setting(metadata, branch, MIN_COUNT).unwrap_or(1) as usize;
         if name != MAIN_BRANCH {
-            return Limits {
+            return BranchLimits {
                 max_age: age.unwrap_or(Duration::MAX),
                 max_count: usize::MAX,
                 min_count,
             };
         }
 
+        // On the main branch the operator's limits win. The default count does not apply if the table sets the age.
         let follows_table = age.is_some() && self.max_age.is_none();
-        Limits {
+        BranchLimits {
             max_age: self.max_age.or(age).unwrap_or(self.default_age),
             max_count: self.max_count.unwrap_or(if follows_table {
                 usize::MAX
@@ -77,7 +78,7 @@ fn age(since_ms: i64, now_ms: i64) -> Duration {
 pub(crate) fn ancestry(metadata: &TableMetadata, id: i64) -> impl Iterator<Item = &Snapshot> {
     let mut unvisited: HashMap<_, _> =
         metadata.snapshots.iter().map(|it| (it.snapshot_id, it)).collect();
-    // The removal ends a cycle in damaged metadata.
+    // Each snapshot is removed when it is visited, so a cycle in damaged metadata ends.
     std::iter::successors(unvisited.remove(&id), move |child| {
         unvisited.remove(&child.parent_snapshot_id?)
     })
@@ -96,28 +97,33 @@ pub(crate) fn expired_refs(metadata: &TableMetadata, now_ms: i64) -> Vec<(String
 
 /// Returns the ids of the snapshots to expire.
 pub(crate) fn plan_expiry(metadata: &TableMetadata, retention: Retention, now_ms: i64) -> Vec<i64> {
-    // A margin of a tenth expires snapshots in batches, because each batch lists the table's files.
-    let later = |it: Limits| Limits { max_age: it.max_age.saturating_add(it.max_age / 10), ..it };
-    if beyond(metadata, retention, now_ms, later).is_empty() {
+    // Snapshots expire in batches, because each expiry lists the table's files. An expiry starts when the count is
+    // exceeded, or the age by a tenth. It then applies the exact age, and goes a tenth below the count.
+    let with_age_margin = |it: BranchLimits| BranchLimits {
+        max_age: it.max_age.saturating_add(it.max_age / 10),
+        ..it
+    };
+    if snapshots_beyond_limits(metadata, retention, now_ms, with_age_margin).is_empty() {
         return Vec::new();
     }
-    beyond(metadata, retention, now_ms, |it| Limits {
+    snapshots_beyond_limits(metadata, retention, now_ms, |it| BranchLimits {
         max_count: it.max_count - it.max_count / 10,
         ..it
     })
 }
 
-fn beyond(
+/// Returns the snapshots that no tag or branch retains, after `adjust` has changed each branch's limits.
+fn snapshots_beyond_limits(
     metadata: &TableMetadata,
     retention: Retention,
     now_ms: i64,
-    adjust: fn(Limits) -> Limits,
+    adjust: fn(BranchLimits) -> BranchLimits,
 ) -> Vec<i64> {
-    let mut kept: HashSet<_> = metadata.refs.values().map(|head| head.snapshot_id).collect();
+    let mut retained: HashSet<_> = metadata.refs.values().map(|head| head.snapshot_id).collect();
     let mut on_branch = HashSet::new();
     let mut main_age = Duration::MAX;
     for (name, branch) in metadata.refs.iter().filter(|(_, it)| it.kind == "branch") {
-        let Limits { max_age, max_count, min_count } =
+        let BranchLimits { max_age, max_count, min_count } =
             adjust(retention.limits(metadata, name, branch));
         if name == MAIN_BRANCH {
             main_age = max_age;
@@ -127,14 +133,15 @@ fn beyond(
         for (rank, snapshot) in ancestry(metadata, branch.snapshot_id).enumerate() {
             on_branch.insert(snapshot.snapshot_id);
             if rank < min_count || rank < max_count && age(replaced_ms, now_ms) < max_age {
-                kept.insert(snapshot.snapshot_id);
+                retained.insert(snapshot.snapshot_id);
             }
             replaced_ms = snapshot.timestamp_ms;
         }
     }
 
+    // A snapshot on no branch expires at the main branch's age.
     let is_expired = |it: &&Snapshot| {
-        !kept.contains(&it.snapshot_id)
+        !retained.contains(&it.snapshot_id)
             && (on_branch.contains(&it.snapshot_id) || age(it.timestamp_ms, now_ms) >= main_age)
     };
     metadata.snapshots.iter().filter(is_expired).map(|snapshot| snapshot.snapshot_id).collect()

@@ -63,6 +63,7 @@ impl FileNames {
         format!("{}/hw-{}-{}{EXPIRED_SUFFIX}", self.metadata_folder, self.epoch, self.new_id())
     }
 
+    /// Returns a UUID whose first half is the table's id, and whose second half is random.
     fn new_id(&self) -> Uuid {
         let (high, low) = Uuid::new_v4().as_u64_pair();
         Uuid::from_u64_pair(self.table, high ^ low)
@@ -80,7 +81,8 @@ impl FileNames {
             .map(|(_, epoch)| epoch)
     }
 
-    /// Another engine's manifest yields a random table.
+    /// Parses the table's id and the epoch from a file's name. Another engine's manifest has a name of the same form,
+    /// and yields a random id.
     pub(super) fn table_and_epoch(name: &str) -> Option<(u64, u64)> {
         let (epoch, id) = if let Some(rest) = name.strip_prefix("hw-") {
             let (epoch, rest) = rest.split_once('-')?;

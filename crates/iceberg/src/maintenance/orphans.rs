@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::format::{ManifestFile, Status, TableMetadata, decode_manifest, decode_manifest_list};
 use crate::storage::{Listed, Location, Storage};
 
-/// Ignores the folder, which engines spell in different ways.
+/// Hashes a file's name without its folder, which engines spell in different ways.
 fn name_hash(path: &str) -> u64 {
     XxHash3_128::oneshot(base_name(path).as_bytes()) as u64
 }
@@ -22,6 +22,7 @@ fn name_hash(path: &str) -> u64 {
 /// A cache of the files that each retained manifest list and manifest names, by name hash.
 #[derive(Default)]
 pub(crate) struct References {
+    /// The manifests of each manifest list, and the data and delete files of each manifest.
     children: HashMap<u64, Vec<u64>>,
     /// The paths of the cached files that a listing would not find: those of other writers, and
     /// those in an earlier `write.data.path`.
@@ -78,6 +79,7 @@ impl References {
             self.recorded.extend(replaced.iter().map(|path| name_hash(path)));
         }
 
+        // Drop the cached files that no snapshot reaches any more.
         self.retain(&self.reachable_from(lists));
         self.examined = snapshots;
         Ok(())
@@ -106,12 +108,12 @@ impl References {
         self.has_left_files = false;
 
         // These come last, so that a folder which is no longer accessible blocks no listed file.
-        let mut recorded = Vec::new();
+        let mut from_lists = Vec::new();
         let mut orphans = Vec::new();
-        let mut others = Vec::new();
+        let mut not_deletable = Vec::new();
         for file in listed.into_iter().filter(|file| !reachable.contains(&name_hash(&file.name))) {
             if names.epoch_of(&file.name).is_none_or(|epoch| epoch > names.epoch) {
-                others.push(file);
+                not_deletable.push(file);
                 continue;
             }
             if !file.name.ends_with(EXPIRED_SUFFIX) {
@@ -119,7 +121,8 @@ impl References {
                 continue;
             }
 
-            // No expiry has followed a list that a crash truncated.
+            // This file is a list from `record_replaced`. If a crash truncated it, no expiry has followed, so it
+            // counts as empty. The list itself is deleted once none of its files is needed.
             let paths: Vec<String> =
                 serde_json::from_slice(&storage.read(&file.location)?).unwrap_or_default();
             let mut is_needed = false;
@@ -129,7 +132,7 @@ impl References {
                     is_needed = true;
                 } else if !names.is_foreign(&path) || Location::is_below(&path, &metadata.location)
                 {
-                    recorded.push(path);
+                    from_lists.push(path);
                 } else if !matches!(storage.open(&path), Err(Error::NotFound(_))) {
                     // An imported file may also belong to another table.
                     tracing::warn!(path, "an expired file outside its table's location is kept");
@@ -139,14 +142,14 @@ impl References {
             }
 
             if !is_needed {
-                recorded.push(file.location);
+                from_lists.push(file.location);
             }
         }
 
-        let removed: HashSet<_> = recorded.iter().map(|path| name_hash(path)).collect();
-        others.retain(|file| !removed.contains(&name_hash(&file.name)));
-        self.stray = oldest_stray(others, names);
-        Ok([orphans, recorded].concat())
+        let removed: HashSet<_> = from_lists.iter().map(|path| name_hash(path)).collect();
+        not_deletable.retain(|file| !removed.contains(&name_hash(&file.name)));
+        self.stray = oldest_stray(not_deletable, names);
+        Ok([orphans, from_lists].concat())
     }
 
     fn reachable_from(&self, mut unvisited: Vec<u64>) -> HashSet<u64> {
@@ -174,6 +177,7 @@ impl References {
         name_hash(path)
     }
 
+    /// Adds a manifest list and its manifests to the cache, and returns the list's hash.
     fn read_list(&mut self, storage: &Storage, names: &FileNames, path: &str) -> Result<u64> {
         let folders = [&names.data_folder, &names.metadata_folder];
         if self.folders.each_ref() != folders {

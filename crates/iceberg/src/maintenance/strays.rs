@@ -12,10 +12,11 @@ use crate::storage::Listed;
 /// Returns the oldest of the `unreferenced` files that can have values of the table.
 pub(super) fn oldest_stray(mut unreferenced: Vec<Listed>, names: &FileNames) -> Option<Listed> {
     unreferenced.retain(|file| names.is_foreign(&file.name));
-    // Another table of a sink can share the folder. Its manifests alone look like any engine's.
+    // Leave out the files of other sink tables in the same folder. Their manifests look like any engine's, so their
+    // table ids are taken from the `hw-` files.
     let table_of = |file: &Listed| Some(FileNames::table_and_epoch(base_name(&file.name))?.0);
-    let of_sinks = unreferenced.iter().filter(|file| base_name(&file.name).starts_with("hw-"));
-    let siblings: HashSet<_> = of_sinks.filter_map(table_of).collect();
+    let sink_files = unreferenced.iter().filter(|file| base_name(&file.name).starts_with("hw-"));
+    let siblings: HashSet<_> = sink_files.filter_map(table_of).collect();
     unreferenced.retain(|file| table_of(file).is_none_or(|table| !siblings.contains(&table)));
     let has_values = |file: &Listed| match file.name.rsplit('.').next() {
         Some("parquet" | "orc") => true,

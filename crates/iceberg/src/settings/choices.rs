@@ -120,6 +120,7 @@ impl Choices {
         Ok(())
     }
 
+    /// Returns a table's settings for modification, and appends `text` to the text of its creation settings.
     fn table(&mut self, name: &str, text: &str) -> Result<&mut TableChoice, &'static str> {
         if name_parts(name).len() < 2 {
             return Err("must name the table as SCHEMA.TABLE");
@@ -204,6 +205,7 @@ fn partition_field(text: &str) -> Option<(String, Transform)> {
     let function = function.trim().to_ascii_lowercase();
     match items(arguments).collect::<Vec<_>>()[..] {
         [name] => column(name).zip(function.try_into().ok()),
+        // `bucket(16, id)` becomes Iceberg's notation `bucket[16]`.
         [count, name] => column(name).zip(format!("{function}[{count}]").try_into().ok()),
         _ => None,
     }

@@ -201,7 +201,7 @@ impl TableWriter {
     /// A request without an answer can still arrive. So the same request is repeated until the table
     /// moves, and its requirements let at most one copy apply.
     fn send(&mut self, updates: &[Update]) -> Result<LoadedTable> {
-        let requirements = self.table.metadata.unchanged();
+        let requirements = self.table.metadata.requirements_of_version();
         let mut failure = self.changed_outside("had repeated commit conflicts");
         for _ in 0..MAX_SENDS {
             match self.catalog.commit(&self.table, &requirements, updates)? {
@@ -210,7 +210,7 @@ impl TableWriter {
                 Commit::Unknown(error) => failure = error,
             }
             let current = self.load()?;
-            if current.metadata.unchanged() != requirements
+            if current.metadata.requirements_of_version() != requirements
                 || current.metadata.last_sequence_number != self.table.metadata.last_sequence_number
             {
                 return Ok(current);

@@ -275,7 +275,11 @@ impl TableWriter {
             return Ok(());
         }
         self.record_replaced_files()?;
-        match self.catalog.commit(&self.table, &self.metadata().unchanged(), &updates)? {
+        match self.catalog.commit(
+            &self.table,
+            &self.metadata().requirements_of_version(),
+            &updates,
+        )? {
             Commit::Committed(current) => self.follow(*current),
             Commit::Conflict | Commit::Unknown(_) => self.refresh(),
         }

@@ -14,7 +14,7 @@ use twox_hash::XxHash3_128;
 use super::contents::Contents;
 use super::files::{Location, TrackedFile};
 use crate::error::{Error, Result};
-use crate::index::{Run, Runs, StoredRun};
+use crate::index::{Runs, SortedRun, StoredRun};
 
 const LIST_FILE: &str = "index-1.json";
 /// The time after which the copy of an unchanged table is removed, because its sink may be gone.
@@ -113,7 +113,7 @@ impl Contents {
         };
         let mut index = Runs::new(&self.options.scratch);
         for run in &saved.runs {
-            index.runs.push(Run::load(run, folder, translate)?);
+            index.runs.push(SortedRun::load(run, folder, translate)?);
         }
         Ok((index, uncovered))
     }

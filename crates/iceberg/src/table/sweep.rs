@@ -5,7 +5,7 @@
 use super::contents::Contents;
 use super::files::Location;
 use crate::error::{Error, Result};
-use crate::index::{Entry, Merge, Run, Runs, StoredRun};
+use crate::index::{Entry, Merge, Runs, SortedRun, StoredRun};
 
 /// The result of ending a source snapshot.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -46,7 +46,7 @@ impl Sweep {
     pub(super) fn load(contents: &Contents, stored: &[StoredRun]) -> Result<Option<Self>> {
         let mut sweep = Self::new(contents);
         for run in stored {
-            match Run::download(&contents.storage, run, &contents.options.scratch) {
+            match SortedRun::download(&contents.storage, run, &contents.options.scratch) {
                 Ok(run) => sweep.confirmed.runs.push(run),
                 Err(error @ (Error::NotFound(_) | Error::Invalid(_))) => {
                     tracing::warn!(%error, "the keys of a running snapshot are lost");

@@ -27,7 +27,7 @@ pub(crate) fn withdraw_fields(
     let mut updates = vec![Update::SetSchema(schema)];
     updates.extend(order);
     updates.extend((!properties.is_empty()).then_some(Update::SetProperties(properties)));
-    match catalog.commit(table, &metadata.unchanged(), &updates)? {
+    match catalog.commit(table, &metadata.requirements_of_version(), &updates)? {
         Commit::Committed(new)
             if new.metadata.current_snapshot_id == metadata.current_snapshot_id =>
         {

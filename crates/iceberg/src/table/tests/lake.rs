@@ -223,8 +223,11 @@ impl Lake {
         self.storage()
             .write(&snapshot.manifest_list, encode_manifest_list(&snapshot, &list).unwrap())
             .unwrap();
-        let outcome =
-            self.catalog.commit(&table, &metadata.unchanged(), &[Update::AddSnapshot(snapshot)]);
+        let outcome = self.catalog.commit(
+            &table,
+            &metadata.requirements_of_version(),
+            &[Update::AddSnapshot(snapshot)],
+        );
         assert!(matches!(outcome, Ok(Commit::Committed(_))));
     }
 
