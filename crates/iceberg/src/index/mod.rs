@@ -8,5 +8,5 @@ mod run;
 mod runs;
 
 pub(crate) use hash::{Identity, UNFOLDABLE};
-pub(crate) use run::{Entry, SortedRun, StoredRun};
+pub(crate) use run::{IndexEntry, SortedRun, StoredRun};
 pub(crate) use runs::{Merge, Runs};

@@ -29,12 +29,12 @@ type EncodedEntry = [u8; ENTRY_BYTES];
 
 /// The hash of a row, with its location or a count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Entry {
+pub(crate) struct IndexEntry {
     pub(crate) hash: u128,
     pub(crate) value: u64,
 }
 
-impl Entry {
+impl IndexEntry {
     fn encode(self) -> EncodedEntry {
         let mut bytes = [0; ENTRY_BYTES];
         bytes[..HASH_BYTES].copy_from_slice(&self.hash.to_le_bytes());
@@ -113,7 +113,7 @@ impl RunWriter {
         }
     }
 
-    pub(super) fn push(&mut self, entry: Entry) -> Result<()> {
+    pub(super) fn push(&mut self, entry: IndexEntry) -> Result<()> {
         if self.count.is_multiple_of(BLOCK_ENTRIES) {
             self.block_starts.push(prefix(entry.hash));
         }
@@ -177,8 +177,8 @@ impl SortedRun {
                 if loaded.replace(block) != Some(block) {
                     self.read(block * BLOCK_ENTRIES, BLOCK_ENTRIES, &mut entries)?;
                 }
-                let first = entries.partition_point(|entry| Entry::decode(entry).hash < hash);
-                let rest = entries[first..].iter().map(Entry::decode);
+                let first = entries.partition_point(|entry| IndexEntry::decode(entry).hash < hash);
+                let rest = entries[first..].iter().map(IndexEntry::decode);
                 for entry in rest.take_while(|entry| entry.hash == hash) {
                     found(index, entry.value);
                 }
@@ -263,8 +263,8 @@ impl SortedRun {
             let bytes = read(start..size.min(start + step as u64))?;
             let (entries, _) = bytes.as_chunks();
             checksum = entries.iter().fold(checksum, add_to_checksum);
-            for Entry { hash, value } in entries.iter().map(Entry::decode) {
-                translate(value).map_or(Ok(()), |value| writer.push(Entry { hash, value }))?;
+            for IndexEntry { hash, value } in entries.iter().map(IndexEntry::decode) {
+                translate(value).map_or(Ok(()), |value| writer.push(IndexEntry { hash, value }))?;
             }
         }
         if checksum != stored.checksum {
@@ -282,7 +282,7 @@ pub(super) struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
-    pub(super) fn next_entry(&mut self) -> Result<Option<Entry>> {
+    pub(super) fn next_entry(&mut self) -> Result<Option<IndexEntry>> {
         if self.position == self.run.count {
             return Ok(None);
         }
@@ -291,6 +291,6 @@ impl Cursor<'_> {
             self.run.read(self.position, SCAN_ENTRIES, &mut self.entries)?;
         }
         self.position += 1;
-        Ok(Some(Entry::decode(&self.entries[index])))
+        Ok(Some(IndexEntry::decode(&self.entries[index])))
     }
 }

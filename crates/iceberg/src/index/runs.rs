@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::path::{Path, PathBuf};
 
-use super::run::{Cursor, Entry, RunWriter, SortedRun};
+use super::run::{Cursor, IndexEntry, RunWriter, SortedRun};
 use crate::error::Result;
 use crate::maintenance::tier_start;
 
@@ -23,7 +23,7 @@ pub(crate) enum Merge<'a> {
 /// Maps each hash to any number of values. An entry can be read after the next flush.
 pub(crate) struct Runs {
     folder: PathBuf,
-    buffer: Vec<Entry>,
+    buffer: Vec<IndexEntry>,
     /// Oldest first.
     pub(crate) runs: Vec<SortedRun>,
 }
@@ -37,7 +37,7 @@ impl Runs {
         size_of_val(self.buffer.as_slice())
     }
 
-    pub(crate) fn push(&mut self, entry: Entry, merge: Merge<'_>) -> Result<()> {
+    pub(crate) fn push(&mut self, entry: IndexEntry, merge: Merge<'_>) -> Result<()> {
         self.buffer.push(entry);
         if self.buffer.len() >= MAX_BUFFERED_ENTRIES {
             self.flush(merge)?;
@@ -94,7 +94,7 @@ impl Runs {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct NextEntry {
-    entry: Entry,
+    entry: IndexEntry,
     cursor: usize,
 }
 
@@ -116,7 +116,7 @@ impl<'a> MergedEntries<'a> {
         Ok(Self { cursors, heads })
     }
 
-    pub(crate) fn next_entry(&mut self) -> Result<Option<Entry>> {
+    pub(crate) fn next_entry(&mut self) -> Result<Option<IndexEntry>> {
         let Some(mut first) = self.heads.peek_mut() else { return Ok(None) };
         let Reverse(NextEntry { entry, cursor }) = *first;
         if let Some(next) = self.cursors[cursor].next_entry()? {

@@ -92,9 +92,9 @@ pub(crate) fn definition() -> ConfigDef {
     ConfigDef::new([&catalog::keys(), KEYS, choices::KEYS, selection::KEYS, shape::KEYS].concat())
 }
 
-/// The changes to values that the operator has allowed. The default allows none.
+/// The lossy conversions that the operator has allowed. The default allows none.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Rules {
+pub(crate) struct ConversionRules {
     pub(crate) truncates_times: bool,
     pub(crate) nulls_unfit: bool,
 }
@@ -112,7 +112,7 @@ pub(crate) struct Settings {
     pub(crate) interval: Duration,
     pub(crate) string_columns: Vec<String>,
     pub(crate) selection: Selection,
-    pub(crate) rules: Rules,
+    pub(crate) rules: ConversionRules,
     pub(crate) memory_bytes: usize,
     pub(crate) placeholder: String,
     pub(crate) table_options: TableOptions,
@@ -169,7 +169,7 @@ impl Settings {
             interval,
             string_columns: string_columns.into_iter().map(str::to_owned).collect(),
             selection: Selection::read(config)?,
-            rules: Rules {
+            rules: ConversionRules {
                 truncates_times: config.flag(TRUNCATE_TIMES),
                 nulls_unfit: config.text(UNFIT_VALUES) == "null",
             },
@@ -201,13 +201,13 @@ impl Settings {
         let mut parts = name_parts(self.selection.copy_name(source).as_deref().unwrap_or(source));
         let name = parts.pop().unwrap_or_default();
         let chosen = self.choices.tables.get(source).and_then(|choice| choice.name.as_ref());
-        self.mapped(
+        self.mapped_name(
             &self.namespace.replace(SOURCE_SCHEMA, &parts.join("_")),
             chosen.unwrap_or(&name),
         )
     }
 
-    fn mapped(&self, namespace: &str, name: &str) -> TableName {
+    fn mapped_name(&self, namespace: &str, name: &str) -> TableName {
         match self.lowers_names {
             true => TableName::new(plain_name(namespace), plain_name(name)),
             false => TableName::new(namespace, name),
@@ -220,6 +220,6 @@ impl Settings {
         let plain = self.connector.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
         let hash = XxHash3_128::oneshot(self.connector.as_bytes()) as u32;
         let name = format!("{:.64}_{hash:08x}", plain.to_ascii_lowercase());
-        self.mapped(&self.state_namespace, &name)
+        self.mapped_name(&self.state_namespace, &name)
     }
 }

@@ -28,8 +28,8 @@ use highwater_destination::internal::offer_id;
 use serde::Deserialize;
 use tokio::runtime::Handle;
 
-use self::cascade::{ParentRow, Waiting};
-use self::inquiry::Inquiry;
+use self::cascade::{ParentRow, PendingCascades};
+use self::inquiry::SourceRequests;
 use self::rename::FormerCopy;
 use super::checkpoint::Defect;
 use super::errors::{Result, bad_record};
@@ -39,6 +39,7 @@ use super::mirror::Mirror;
 use crate::error::REJECTED;
 use crate::table::{SnapshotEnd, SweepScope};
 
+/// Routes each record to its table, and tracks the source's schema changes along the way.
 pub(super) struct Applier {
     pub(super) lake: Lake,
     context: Arc<dyn SinkContext>,
@@ -46,11 +47,12 @@ pub(super) struct Applier {
     descriptions: Descriptions,
     /// The layout of each table's last row.
     layouts: BTreeMap<String, Arc<Layout>>,
-    waiting: Option<Waiting>,
-    inquiry: Inquiry,
-    /// The rows of the tables whose names others have taken in the current migration, by table id.
+    /// Parent rows whose foreign key actions have not run yet.
+    waiting: Option<PendingCascades>,
+    inquiry: SourceRequests,
+    /// The rows of each table that lost its name to another table in the current migration, by table id.
     displaced: BTreeMap<String, FormerCopy>,
-    /// The root of each table whose last schema change attached it, by the table's id.
+    /// The root table of each newly attached partition, by the partition's id.
     attached: BTreeMap<String, String>,
     reporter: Reporter,
 }
@@ -95,7 +97,7 @@ impl Applier {
             descriptions: Descriptions::default(),
             layouts: BTreeMap::new(),
             waiting: None,
-            inquiry: Inquiry::default(),
+            inquiry: SourceRequests::default(),
             displaced: BTreeMap::new(),
             attached: BTreeMap::new(),
             reporter,
@@ -128,9 +130,9 @@ impl Applier {
 
         let code = event.envelope.code.as_deref();
         match (event.operation, change) {
-            // The snapshot that follows has the effect of those changes.
+            // The snapshot that follows includes the effect of the replaced changes.
             (Operation::Gap, _) if code == Some(CHANGES_REPLACED) => {
-                change.map_or(Ok(()), |change| self.doubt(change))
+                change.map_or(Ok(()), |change| self.hold_until_checked(change))
             }
             (Operation::Gap, Some(change))
                 if code == Some(defaults::CODE) && !self.lake.settings.is_history =>
@@ -175,22 +177,24 @@ impl Applier {
         Ok(())
     }
 
-    /// Keeps a table's changes from readers until the source has checked the effect of this one.
-    fn doubt(&mut self, change: Change<'_>) -> Result<()> {
+    /// Hides the table's changes from readers until the source has checked the effect of `change`.
+    fn hold_until_checked(&mut self, change: Change<'_>) -> Result<()> {
         if let Some(mirror) = self.admit(change, None)? {
-            mirror.doubt(change.record.offset);
+            mirror.hold_until_checked(change.record.offset);
         }
         Ok(())
     }
 
+    /// Records that the table's existing rows may have wrong or missing values, and holds the table.
     fn note_unfilled(&mut self, change: Change<'_>) -> Result<()> {
         let entry = self.lake.state.ledger.tables.get_mut(change.table);
         if let Some(entry) = entry.filter(|_| !self.lake.settings.is_history) {
             entry.note(Defect::Unfilled, change.record.offset);
         }
-        self.doubt(change)
+        self.hold_until_checked(change)
     }
 
+    /// Records a skipped record as a defect of its table, or of all tables if `table` is unknown.
     fn note_skipped(&mut self, record: &LogRecord, table: Option<&str>) {
         let ledger = &mut self.lake.state.ledger;
         match table {
@@ -249,7 +253,7 @@ impl Applier {
         }
         if let Some(root) = layout.description.identity.parents.last() {
             self.layouts.remove(&root.table);
-            self.lake.split(root)?;
+            self.lake.mark_split(root)?;
         }
         self.layouts.insert(change.table.to_owned(), Arc::clone(&layout));
         Ok(layout)
@@ -269,7 +273,8 @@ impl Applier {
             self.layouts.remove(&former);
         }
 
-        // After the remedy for a retyped partition column, earlier records recreate the old table.
+        // If the operator dropped the copy because a partition column was retyped, replayed records
+        // recreate it with the old type. That copy has to be dropped again.
         if let Some(mirror) =
             self.lake.mirrors.get(change.table).filter(|mirror| mirror.is_disposable)
             && mirror.check_partitions(&mirror.plan(layout).schema).is_err()
@@ -279,7 +284,7 @@ impl Applier {
         }
 
         if let Err(error) = self.lake.open(change.table, Some(layout)) {
-            // Those records can also lack a newly chosen partition column. The snapshot replaces them.
+            // Replayed records can also lack a newly chosen partition column. The next snapshot replaces them.
             let entry = self.lake.state.ledger.entry(change.table);
             let awaits_snapshot = entry.defects.contains_key(&Defect::Lost)
                 && self.lake.settings.choices.tables.contains_key(change.table)
@@ -293,7 +298,7 @@ impl Applier {
 
         if self.lake.mirrors.get(change.table).is_some_and(|it| it.checkpoint.doubt == Some(-1)) {
             // Only a barrier after the table's first record covers its first snapshot.
-            self.doubt(change)?;
+            self.hold_until_checked(change)?;
         }
 
         let entry = self.lake.state.ledger.entry(change.table);
@@ -306,7 +311,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Returns the record's table if it is open and lacks the record. Alters it to match `layout`.
+    /// Returns the record's table, unless it is not open or has already committed the record.
+    /// Alters the table to match `layout`.
     fn admit(
         &mut self,
         change: Change<'_>,
@@ -320,7 +326,7 @@ impl Applier {
             return Ok(None);
         }
         if let Some(layout) = layout
-            && mirror.follow(layout, change.event.hw.generation, change.record.offset)?
+            && mirror.follow_layout(layout, change.event.hw.generation, change.record.offset)?
         {
             // A snapshot that has delivered no row yet still supplies all values.
             let offset = mirror.empty_snapshot.map_or(change.record.offset, |begin| begin - 1);
@@ -417,7 +423,7 @@ impl Applier {
             return Ok(());
         };
 
-        mirror.settle(entry, offset)?;
+        mirror.flush_changes(entry, offset)?;
         mirror.is_disposable = false;
         let begin = entry.snapshot_from;
         mirror.empty_snapshot = None;

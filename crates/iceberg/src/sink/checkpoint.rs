@@ -87,6 +87,7 @@ impl Defect {
 /// The last offset at which each defect arose.
 pub(super) type Defects = BTreeMap<Defect, i64>;
 
+/// The position and state of one copy, committed atomically with its rows.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
     pub(super) connector: String,
@@ -117,13 +118,15 @@ pub(super) struct Checkpoint {
     /// Whether the first copy is unfinished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_copying: bool,
-    /// The offset of the last change after which the source may still decide to read the table.
+    /// The offset of the latest change that may still make the source snapshot the table again.
+    /// The table is held until a barrier or a snapshot clears this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) doubt: Option<i64>,
     /// The source table's stamp when it was last read. Empty if that has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) stamp: Option<String>,
-    /// Whether the doubt comes from a new stamp, which can be newer than any snapshot read so far.
+    /// Whether only a barrier can clear `doubt`. That is the case after a changed stamp, which can be
+    /// newer than any snapshot read so far.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) needs_barrier: bool,
     /// Whether no barrier had covered the table's first stamp yet, so the next task requests one.
@@ -132,10 +135,10 @@ pub(super) struct Checkpoint {
     /// The source's time at the start of the last snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) read_time_us: Option<i64>,
-    /// The writer's incidents that have become defects.
+    /// The writer's incidents that have already been recorded as defects.
     #[serde(default, skip_serializing_if = "Incidents::is_empty")]
     pub(super) incidents: Incidents,
-    /// The table name in the settings that shaped the table at its creation, and their text.
+    /// The per-table settings that applied at creation: the table name in their keys, and their text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) choice: Option<(String, String)>,
     /// The files of the table that a rebuild has replaced with this one, until they are deleted.

@@ -28,9 +28,9 @@ pub(crate) struct LakeDestination {
     partition: TopicPartition,
     connector: String,
     commit_interval: Duration,
-    checked: Instant,
+    last_check_at: Instant,
     /// The duration of the latest check.
-    check_cost: Duration,
+    last_check_duration: Duration,
     /// Whether a source waits for the commit of its direct copy.
     has_loaded: bool,
 }
@@ -52,8 +52,8 @@ impl LakeDestination {
             partition,
             connector: settings.connector.clone(),
             commit_interval: settings.interval,
-            checked: Instant::now(),
-            check_cost: Duration::ZERO,
+            last_check_at: Instant::now(),
+            last_check_duration: Duration::ZERO,
             has_loaded: false,
         })
     }
@@ -145,7 +145,7 @@ impl Destination for LakeDestination {
 
         if let Some(next_offset) = round.checkpoints()[&self.partition].next_offset
             && !round.is_open()
-            && self.run(move |writer| writer.has_news(next_offset)).await?
+            && self.run(move |writer| writer.needs_commit(next_offset)).await?
         {
             let has_records = !round.changed().is_empty();
             round.note_change();
@@ -158,8 +158,8 @@ impl Destination for LakeDestination {
             }
         }
 
-        let pause = CHECK_INTERVAL.max(self.check_cost * CHECK_PAUSE_FACTOR);
-        if self.checked.elapsed() < self.commit_interval.max(pause) {
+        let pause = CHECK_INTERVAL.max(self.last_check_duration * CHECK_PAUSE_FACTOR);
+        if self.last_check_at.elapsed() < self.commit_interval.max(pause) {
             return Ok(());
         }
 
@@ -169,8 +169,8 @@ impl Destination for LakeDestination {
             round.note_change();
         }
 
-        self.checked = Instant::now();
-        self.check_cost = began.elapsed();
+        self.last_check_at = Instant::now();
+        self.last_check_duration = began.elapsed();
         if round.changed().is_empty() { self.maintain().await } else { Ok(()) }
     }
 }

@@ -87,7 +87,7 @@ pub(super) struct MappedColumn {
     pub(super) name: String,
     id: Option<String>,
     pub(super) field: i32,
-    /// The column's first id, if the source has replaced it for lack of proof.
+    /// The column's first id, if the source assigned a new one because it could not prove its identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     former_id: Option<String>,
     /// The entry of `iceberg.string.columns` that matched the column, possibly under another name.
@@ -125,6 +125,7 @@ impl Plan {
     }
 }
 
+/// Computes a [`Plan`] from a table's current fields and a new version of its source table.
 pub(super) struct Planner<'a> {
     pub(super) layout: &'a Layout,
     /// The table's present fields. Empty for a new table.
@@ -216,8 +217,8 @@ impl<'a> Planner<'a> {
         self.layout.description.identity.dropped_columns.contains(id)
     }
 
-    /// Finds a column by its id. A source that cannot prove the id reads the table again, and until
-    /// then the column of the same name is the best match.
+    /// Finds a column's previous mapping by id. A source that cannot prove the id reads the table again,
+    /// and until then the column of the same name is the best match.
     fn predecessor(&self, column: &Column) -> Option<&MappedColumn> {
         let known = || self.mapping.columns.iter();
         let named = || known().find(|old| old.name == column.name);
@@ -235,7 +236,7 @@ impl<'a> Planner<'a> {
     fn add_column(&self, plan: &mut Plan, column: &Column) {
         let old = self.predecessor(column);
         let present = old.and_then(|old| self.fields.iter().find(|field| field.id == old.field));
-        let entries =
+        let setting_names =
             |earlier| [string_entry(self.layout, &column.name)].into_iter().chain(earlier);
         let source = ColumnType::of(self.layout.dialect, column).kind;
         let mut kind = iceberg_type(source, column.key);
@@ -244,26 +245,31 @@ impl<'a> Planner<'a> {
         let was_unbounded = old.is_some_and(|old| old.is_unbounded);
         // A description does not show that a domain is a decimal, but the operator may know.
         let may_be_number = is_number || source == SqlType::Other;
-        let decimal_entry = entries(old.and_then(|old| old.decimal_entry.clone()))
+        let decimal_entry = setting_names(old.and_then(|old| old.decimal_entry.clone()))
             .find(|entry| may_be_number && self.choices.decimals.contains_key(entry));
         let is_unbounded = is_number || decimal_entry.is_some();
-        let string_entry = entries(old.and_then(|old| old.string_entry.clone()))
+        let string_entry = setting_names(old.and_then(|old| old.string_entry.clone()))
             .find(|entry| self.string_columns.contains(entry));
         if string_entry.is_some() {
             kind = Type::String;
         } else if is_unbounded {
             let chosen = decimal_entry.as_ref().and_then(|entry| self.choices.decimals.get(entry));
             // The default never changes the type that such a column already has.
-            let kept =
+            let existing_type =
                 present.map(|field| &field.kind).filter(|it| was_unbounded || **it == Type::String);
-            kind =
-                chosen.or(kept).or(self.choices.default_decimal.as_ref()).cloned().unwrap_or(kind);
+            kind = chosen
+                .or(existing_type)
+                .or(self.choices.default_decimal.as_ref())
+                .cloned()
+                .unwrap_or(kind);
         }
 
         // A chosen scale has added zeros that the source's text lacks.
         let may_convert = !(self.is_history || was_unbounded && kind == Type::String);
         let is_key = column.key && !self.is_history;
         let may_require = is_key && !column.nullable && !matches!(kind, Type::Float | Type::Double);
+
+        // Prefer keeping the field, then converting its values. Otherwise the column gets a new, empty field.
         let mut field = match present {
             Some(field) if field.kind.widens_to(&kind) => Field { kind, ..field.clone() },
             Some(field) if kind != Type::Float && kind.widens_to(&field.kind) => field.clone(),
@@ -273,9 +279,9 @@ impl<'a> Planner<'a> {
                 plan.replace(field, kind)
             }
             _ => {
-                let returns = self.is_same_table()
+                let is_returning = self.is_same_table()
                     && column.id.as_ref().is_some_and(|id| self.mapping.withheld.contains(id));
-                plan.loses_values |= !self.is_history && (old.is_some() || returns || is_key);
+                plan.loses_values |= !self.is_history && (old.is_some() || is_returning || is_key);
                 plan.loses_key |= is_key;
                 plan.mapping.last_field += 1;
                 Field::new(plan.mapping.last_field, &column.name, kind, self.fields.is_empty())

@@ -19,17 +19,18 @@ use self::recovery::Stop;
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
 use super::errors::{Result, TAKEN, other_cluster, stop};
 use super::layout::Layout;
-use super::ledger::Entry;
+use super::ledger::LedgerEntry;
 use super::mirror::Mirror;
-use super::state::State;
+use super::state::StateTable;
 use super::status::Counts;
 use crate::catalog::{Catalog, LoadedTable};
 use crate::settings::{NAMESPACE, SOURCE_SCHEMA, Settings, table_key};
 use crate::table::{ProgressHook, TableOptions, TableWriter, remove_unused_indexes};
 
+/// All Iceberg tables of one connector, and their shared ledger.
 pub(super) struct Lake {
     pub(super) settings: Arc<Settings>,
-    pub(super) state: State,
+    pub(super) state: StateTable,
     /// The open tables, by their qualified names in the source.
     pub(super) mirrors: BTreeMap<String, Mirror>,
     pub(super) counts: Counts,
@@ -54,7 +55,7 @@ pub(super) struct Lake {
 impl Lake {
     pub(super) fn connect(settings: Arc<Settings>) -> Result<Self> {
         let catalog = settings.target.connect()?;
-        let state = State::open(&catalog, &settings)?;
+        let state = StateTable::open(&catalog, &settings)?;
         Ok(Self {
             settings,
             set_aside: BTreeSet::new(),
@@ -137,11 +138,13 @@ impl Lake {
             }
         }
 
+        // Compare the table with its ledger entry, to detect that it was dropped or replaced.
         let last_offset = ledger.next_offset.unwrap_or(0) - 1;
         let entry = ledger.entry(source);
         // A copy in a namespace that is used again can have any number of commits.
         let copy_id = table.as_ref().map(|table| table.metadata.table_uuid.clone());
-        let is_other = entry.commits > 0 && entry.copy_id.is_some() && entry.copy_id != copy_id;
+        let is_different_table =
+            entry.commits > 0 && entry.copy_id.is_some() && entry.copy_id != copy_id;
         // A catalog can report a missing permission as a missing table.
         let has_returned = entry.commits == 0
             && entry.copy_id == copy_id
@@ -152,7 +155,7 @@ impl Lake {
         }
 
         entry.copy_id = copy_id.or(entry.copy_id.take());
-        if is_other || checkpoint.commits < entry.commits {
+        if is_different_table || checkpoint.commits < entry.commits {
             tracing::warn!(
                 table = source,
                 "the Iceberg table was dropped or replaced; a copy under an earlier name is neither updated nor erased"
@@ -172,7 +175,7 @@ impl Lake {
         let progress = self.progress.clone();
         let options = TableOptions { progress, ..self.settings.table_options.clone() };
         let writer = TableWriter::open(Arc::clone(&self.catalog), table, options)?;
-        // A draft that was lost has taken its fields with it, and is reported as such.
+        // A lost draft also loses its new fields, but that is reported as a lost draft.
         let lacks_field =
             checkpoint.mapping.columns.iter().any(|it| writer.schema().field(it.field).is_none());
         if lacks_field && !writer.has_draft() {
@@ -183,15 +186,15 @@ impl Lake {
             Mirror::new(writer, checkpoint, Arc::clone(&self.settings), Arc::clone(&self.rebuilds));
         mirror.is_disposable =
             is_new && entry.defects.contains_key(&Defect::Lost) && !self.settings.is_history;
-        // The lost draft of a dropped table had emptied it.
-        let has_lost =
+        // If the lost draft had emptied the copy of a dropped table, empty it again.
+        let has_lost_draft =
             mirror.writer.incidents().lost_drafts > mirror.checkpoint.incidents.lost_drafts;
-        if has_lost && entry.is_removed {
+        if has_lost_draft && entry.is_removed {
             mirror.truncate()?;
             mirror.is_changed = true;
         }
         // A column may have been excluded while the table was stopped.
-        if mirror.writer.has_draft() && !has_lost {
+        if mirror.writer.has_draft() && !has_lost_draft {
             mirror.drop_unmapped()?;
         }
 
@@ -254,18 +257,18 @@ impl Lake {
 
     /// Records that the partitions of `root` have their own tables. Drops a table that was created
     /// for `root` before that was known, because it would stay empty.
-    pub(super) fn split(&mut self, root: &Parent) -> Result<()> {
+    pub(super) fn mark_split(&mut self, root: &Parent) -> Result<()> {
         if let Some(Mirror { checkpoint, .. }) = self.mirrors.get(&root.table) {
             if checkpoint.has_rows || checkpoint.mapping.table_id != root.id {
                 return Ok(());
             }
             self.discard(&root.table)?;
         }
-        *self.state.ledger.entry(&root.table) = Entry {
+        *self.state.ledger.entry(&root.table) = LedgerEntry {
             table_id: root.id.clone(),
             is_removed: true,
             is_split: true,
-            ..Entry::default()
+            ..LedgerEntry::default()
         };
         Ok(())
     }

@@ -24,6 +24,7 @@ impl<'a> Rows<'a> {
     }
 }
 
+/// The columns and key of one version of a source table, without its excluded columns.
 pub(super) struct Layout {
     pub(super) description: TableDescription,
     pub(super) dialect: Option<Dialect>,

@@ -33,8 +33,8 @@ pub(crate) struct Ledger {
     /// Whether reading began after the topic's first record.
     pub(super) began_late: bool,
     /// The tables, by their qualified names in the source.
-    pub(crate) tables: BTreeMap<String, Entry>,
-    /// The task's record of what its selection has left out, by table id.
+    pub(crate) tables: BTreeMap<String, LedgerEntry>,
+    /// The data that the task's selection has left out, by table id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) omissions: BTreeMap<String, String>,
     /// The time since which a stopped table has kept the ledger at its offset.
@@ -88,7 +88,7 @@ impl Ledger {
         self.lane_marks = StoredMarks::of(&applied.marks);
     }
 
-    /// Makes all tables apply the following records, whatever their offsets are.
+    /// Starts a new pass, so that all tables apply the following records regardless of their offsets.
     pub(super) fn begin_pass(&mut self) {
         self.pass = Uuid::new_v4().simple().to_string();
         self.last_direct_copy = self.last_direct_copy.map(|_| -1);
@@ -122,7 +122,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn entry(&mut self, source: &str) -> &mut Entry {
+    pub(super) fn entry(&mut self, source: &str) -> &mut LedgerEntry {
         self.tables.entry(source.to_owned()).or_default()
     }
 
@@ -132,7 +132,7 @@ impl Ledger {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct LedgerEntry {
     /// The id of the source table that last had the name.
     pub(super) table_id: Option<String>,
     /// The UUID of the Iceberg table that received the commits.
@@ -155,8 +155,8 @@ pub(crate) struct Entry {
     pub(crate) pending_since_ms: Option<i64>,
 }
 
-impl Entry {
-    /// Returns the reason why the table needs a snapshot, as the predicate of a sentence.
+impl LedgerEntry {
+    /// Returns the reason why the table needs a snapshot, worded to follow "table NAME".
     pub(crate) fn defect(&self) -> Option<&'static str> {
         let kept = self.kept.as_ref().map(|_| "keeps rows that the source did not deliver");
         let defect = self.defects.keys().next().map(|defect| defect.text());

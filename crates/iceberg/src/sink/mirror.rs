@@ -14,7 +14,7 @@ use super::checkpoint::{Checkpoint, Defect, Stored as _};
 use super::errors::{Result, bad_record, partition_lost, position_lost};
 use super::evolve::{Plan, Planner, string_entry};
 use super::layout::{Cell, Layout, Rows};
-use super::ledger::Entry;
+use super::ledger::LedgerEntry;
 use super::publication::{Publication, Standing};
 use super::status::Counts;
 use super::value::{Unfit, parse};
@@ -32,6 +32,7 @@ pub(super) struct RoundEnd {
     pub(super) source_time_us: Option<i64>,
 }
 
+/// The open Iceberg copy of one source table.
 pub(super) struct Mirror {
     pub(super) writer: TableWriter,
     pub(super) checkpoint: Checkpoint,
@@ -49,7 +50,7 @@ pub(super) struct Mirror {
     pub(super) is_departed: bool,
     /// Whether the table has no stamp, and this task has not asked for one.
     pub(super) needs_stamp: bool,
-    /// The offset at the table's first stamp or at a failed one, until a barrier has covered it.
+    /// The offset at which the first stamp was read, or reading one failed. A barrier clears it.
     pub(super) first_stamped: Option<i64>,
     /// Whether the table may have unchecked changes, as opposed to a snapshot's rows.
     has_streamed: bool,
@@ -89,7 +90,7 @@ impl Mirror {
         }
     }
 
-    /// Returns false if the table has the record already, from a round that was not completed.
+    /// Returns false if the table has already committed the record, in a round that did not complete.
     pub(super) fn admit(&mut self, record: &LogRecord) -> Result<bool> {
         let Checkpoint { next_offset, newest_timestamp, source, .. } = &self.checkpoint;
         let LogRecord { from, offset, timestamp, .. } = record;
@@ -103,8 +104,8 @@ impl Mirror {
         Ok(is_new)
     }
 
-    /// Keeps the change at `offset` from readers until the source has checked its effect.
-    pub(super) fn doubt(&mut self, offset: i64) {
+    /// Hides the change at `offset` from readers until the source has checked its effect.
+    pub(super) fn hold_until_checked(&mut self, offset: i64) {
         if !self.checkpoint.is_history || self.checkpoint.is_copying {
             self.checkpoint.doubt = self.checkpoint.doubt.max(Some(offset));
             self.is_migrating = true;
@@ -112,7 +113,7 @@ impl Mirror {
     }
 
     /// Returns the offset up to which changes may follow a migration that no stamp could show.
-    pub(super) fn unchecked(&self) -> Option<i64> {
+    pub(super) fn unchecked_offset(&self) -> Option<i64> {
         self.first_stamped.filter(|_| self.has_streamed)
     }
 
@@ -136,7 +137,7 @@ impl Mirror {
         })
     }
 
-    /// Returns true if [`Self::follow`] would remove rows before a snapshot has replaced them.
+    /// Returns true if [`Self::follow_layout`] would remove rows before a snapshot has replaced them.
     pub(super) fn loses_rows_to(&self, layout: &Arc<Layout>) -> bool {
         let is_followed = self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout));
         if is_followed || !self.checkpoint.has_rows {
@@ -149,7 +150,7 @@ impl Mirror {
     }
 
     /// Changes the schema to match `layout`. Returns true if the existing rows need a snapshot.
-    pub(super) fn follow(
+    pub(super) fn follow_layout(
         &mut self,
         layout: &Arc<Layout>,
         generation: Generation,
@@ -170,7 +171,7 @@ impl Mirror {
         // A record does not say whether a new column has given the existing rows a value.
         let has_new_field = plan.mapping.last_field > mapping.last_field;
         if is_unfilled || *has_rows && (has_new_field || plan.key != self.writer.key()) {
-            self.doubt(offset);
+            self.hold_until_checked(offset);
         }
         if plan.loses_key {
             self.truncate()?;
@@ -192,7 +193,8 @@ impl Mirror {
             self.drop_unmapped()?;
         }
 
-        // A hold must not keep the column readable, even if it has to end with an incomplete table.
+        // A held table must not keep showing the column. If necessary, end the hold and publish the table
+        // as incomplete.
         let is_held = self.is_migrating && !exposed.is_empty();
         if is_held
             && (exposed.iter().any(|id| self.writer.key().contains(id))
@@ -234,10 +236,10 @@ impl Mirror {
             (Operation::Update, mut before, Some(mut after))
                 if before.is_some() || !layout.key.is_empty() =>
             {
-                let moves = before
+                let is_key_changed = before
                     .as_mut()
                     .is_some_and(|before| join_keys(&layout.key, before, &mut after));
-                let before = before.filter(|_| moves || layout.key.is_empty());
+                let before = before.filter(|_| is_key_changed || layout.key.is_empty());
                 let old = before.map(|before| self.old_row(layout, before)).transpose()?;
                 let row = self.convert(layout, &after, &Value::Unchanged)?;
                 self.writer.update(old, row)?;
@@ -381,8 +383,8 @@ impl Mirror {
         }
     }
 
-    /// Writes the buffered changes, and reports those up to `offset` that did not find their rows.
-    pub(super) fn settle(&mut self, entry: &mut Entry, offset: i64) -> Result<()> {
+    /// Writes the buffered changes. Records a defect at `offset` if any of them did not find its row.
+    pub(super) fn flush_changes(&mut self, entry: &mut LedgerEntry, offset: i64) -> Result<()> {
         self.writer.flush()?;
         let own = self.writer.take_counts();
         if own.rows_incomplete + own.rows_not_found > 0 {
@@ -393,7 +395,7 @@ impl Mirror {
     }
 
     /// Turns the writer's new incidents into defects as of the record at `offset`.
-    pub(super) fn note_incidents(&mut self, entry: &mut Entry, offset: i64) {
+    pub(super) fn note_incidents(&mut self, entry: &mut LedgerEntry, offset: i64) {
         let now = self.writer.incidents();
         let known = std::mem::replace(&mut self.checkpoint.incidents, now);
         let offset = offset.max(self.checkpoint.next_offset - 1);
@@ -407,9 +409,9 @@ impl Mirror {
         }
     }
 
-    fn standing(&self, entry: &Entry, next_offset: i64) -> Standing {
+    fn standing(&self, entry: &LedgerEntry, next_offset: i64) -> Standing {
         let Checkpoint { is_history, is_copying, doubt, .. } = self.checkpoint;
-        let is_read = (is_copying || !is_history)
+        let is_being_read = (is_copying || !is_history)
             && (entry.snapshot_from.is_some() || self.writer.is_in_snapshot());
         let awaits_read = self.may_be_refilled && entry.defects.contains_key(&Defect::Unfilled);
         // The ledger does not know the later records that such a table has.
@@ -418,13 +420,16 @@ impl Mirror {
             has_earlier_version: self.is_migrating && !is_history && !is_copying,
             is_unsettled: doubt.is_some()
                 || is_ahead
-                || !entry.is_removed && (is_read || awaits_read),
-            has_defect: entry.defect().is_some() || self.is_departed || self.unchecked().is_some(),
+                || !entry.is_removed && (is_being_read || awaits_read),
+            has_defect: entry.defect().is_some()
+                || self.is_departed
+                || self.unchecked_offset().is_some(),
         }
     }
 
-    /// Returns true if readers should get another version or mark, even without a new record.
-    pub(super) fn is_outdated(&self, entry: &Entry, next_offset: i64) -> bool {
+    /// Returns true if the table needs a commit even without a new record, to publish its draft or to
+    /// update its completeness property.
+    pub(super) fn is_outdated(&self, entry: &LedgerEntry, next_offset: i64) -> bool {
         let standing = self.standing(entry, next_offset);
         let Some(mark) =
             standing.publication().mark().filter(|_| self.checkpoint.next_offset <= next_offset)
@@ -438,14 +443,14 @@ impl Mirror {
     }
 
     /// Records in the ledger whether readers are waiting for the table.
-    pub(super) fn note_pending(&self, entry: &mut Entry) {
+    pub(super) fn note_pending(&self, entry: &mut LedgerEntry) {
         let is_pending = self.writer.has_draft() || self.checkpoint.is_copying;
         entry.pending_since_ms = is_pending.then(|| entry.pending_since_ms.unwrap_or_else(now_ms));
     }
 
-    pub(super) fn commit(&mut self, entry: &mut Entry, end: RoundEnd) -> Result<()> {
+    pub(super) fn commit(&mut self, entry: &mut LedgerEntry, end: RoundEnd) -> Result<()> {
         let RoundEnd { next_offset, newest_timestamp, source_time_us } = end;
-        // The source may no longer capture a table that gets only a new mark.
+        // If only the completeness property changes, the source may no longer be capturing the table.
         let is_live = self.is_changed || self.writer.has_draft() || self.checkpoint.is_copying;
         let source_time_us = source_time_us.filter(|_| is_live);
         let standing = self.standing(entry, next_offset);

@@ -8,6 +8,16 @@
 //! `apply` decides the effect of a record, `layout` reads its rows, and `value` converts them.
 //! `mirror` writes one table, whose schema `evolve` plans. `lake` holds all of them. `publication`
 //! decides what readers see of a commit. `apply::direct` loads the rows of a direct copy.
+//!
+//! # Terms
+//!
+//! - The *copy* of a source table is the Iceberg table that receives its rows.
+//! - A *defect* is a recorded reason why a copy may differ from its source table.
+//! - A *stamp* is a fingerprint of a source table. It changes with each migration that the source
+//!   connector only notices later.
+//! - A *barrier* is an offset that the source connector reports on request. The records before it contain
+//!   the full effect of every earlier schema change, including any snapshot that the change requires.
+//! - A copy is *held* while its commits go to a draft, so that readers keep seeing the previous version.
 
 mod apply;
 mod checkpoint;

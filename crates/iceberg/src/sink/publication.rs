@@ -9,12 +9,12 @@ use crate::table::{COMPLETE, COMPLETE_UNTIL};
 pub(super) enum Publication {
     /// Readers keep the previous version.
     Hidden,
-    /// Readers get the rows, with a mark that some are missing or wrong.
+    /// Readers get the rows, and a table property warns that some may be missing or wrong.
     Incomplete,
     Complete,
 }
 
-/// The facts about a table at the end of a round.
+/// The facts about a table at the end of a round that determine its [`Publication`].
 #[derive(Clone, Copy, Default)]
 pub(super) struct Standing {
     /// Whether the published version precedes a migration or a second read, and is worth keeping.

@@ -14,15 +14,16 @@ use crate::format::{Design, Field, Properties, Schema, Type, now_ms};
 use crate::settings::Settings;
 use crate::table::TableWriter;
 
-pub(super) struct State {
+pub(super) struct StateTable {
     pub(super) ledger: Ledger,
     /// The ledger as of its last commit.
     stored: Ledger,
+    /// Whether a stopped table keeps the stored ledger from advancing.
     pub(super) is_frozen: bool,
     writer: TableWriter,
 }
 
-impl State {
+impl StateTable {
     /// Loads or creates the table. The first [`Self::commit`] makes this task its owner.
     pub(super) fn open(catalog: &Arc<dyn Catalog>, settings: &Settings) -> Result<Self> {
         let mut options = settings.table_options.clone();
@@ -105,7 +106,7 @@ impl State {
         self.store()
     }
 
-    /// Notes that the tables are past an earlier task's failure.
+    /// Clears the record of the tables that an earlier task stopped, unless one is stopped now.
     pub(super) fn forget_stop(&mut self) {
         if !self.is_frozen {
             for ledger in [&mut self.ledger, &mut self.stored] {
@@ -122,7 +123,8 @@ impl State {
             && self.ledger.last_direct_copy.is_none()
     }
 
-    /// An idle table gets no commits, so this table's marks stand for all selected tables.
+    /// Commits the stored ledger. Idle tables get no commits, so the state table's completeness
+    /// properties describe all selected tables.
     fn store(&mut self) -> Result<()> {
         let mut entries = self.stored.tables.values();
         let is_complete = self.stored.next_offset.is_some()

@@ -41,21 +41,21 @@ impl Counts {
     }
 }
 
-/// Publishes the numbers of a lake that has no uncommitted changes.
+/// Publishes the counters and warnings. The lake must have no uncommitted changes.
 pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
     let departed = reporter.departed_tables();
-    let mut status = Status { facts: counters(lake), ..Status::default() };
+    let mut status = StatusReport { facts: counters(lake), ..StatusReport::default() };
     status.add_stopped(lake);
     status.add_kept_rows(lake, &departed);
     status.add_defects(lake, &departed);
     status.add_hidden(lake, &departed);
-    status.warnings.extend(idle_settings(lake));
+    status.warnings.extend(ineffective_settings(lake));
     status.facts.extend(missing_source(lake).map(|text| ("migrations_unchecked", text)));
     status.warnings.extend(erasure_warning(lake));
     status.warnings.extend(snapshot_warning(lake));
     status.facts.extend(numbers_as_strings(lake).map(|text| ("numbers_as_strings", text)));
     status.facts.push(("columns_renamed", renamed_columns(lake).join(", ")));
-    let Status { mut facts, warnings, incomplete } = status;
+    let StatusReport { mut facts, warnings, incomplete } = status;
     facts.extend([
         ("tables_incomplete", Vec::from_iter(incomplete).join(", ")),
         ("warnings", warnings.join("\n")),
@@ -85,13 +85,13 @@ fn and_others(count: usize, predicate: &str) -> String {
 }
 
 #[derive(Default)]
-struct Status<'a> {
+struct StatusReport<'a> {
     facts: Vec<Fact>,
     warnings: Vec<String>,
     incomplete: BTreeSet<&'a str>,
 }
 
-impl<'a> Status<'a> {
+impl<'a> StatusReport<'a> {
     fn add_stopped(&mut self, lake: &'a Lake) {
         let names: Vec<_> = lake.stopped.keys().map(String::as_str).collect();
         self.facts.push(("tables_stopped", names.join(", ")));
@@ -114,7 +114,7 @@ impl<'a> Status<'a> {
         self.warnings.extend(exposed.take(MAX_LISTED).map(|(name, cause)| {
             format!("table {name} still shows an excluded column: {cause}; to hide it now, drop the Iceberg table")
         }));
-        // A command that waits for the sink ends with these.
+        // A command that waits for the sink fails with this error and remedy.
         if let Some((name, error)) = errors.find(|(_, error)| error.retry == Retry::Never) {
             let what = format!("table {name} is stopped by {}: {}", error.code, error.what);
             self.facts.extend([("table_failure", what), ("table_remedy", error.remedy.clone())]);
@@ -172,7 +172,7 @@ impl<'a> Status<'a> {
         }
 
         self.facts.push(("tables_held", hidden.join(", ")));
-        let unchecked = lake.mirrors.iter().filter(|(_, it)| it.unchecked().is_some());
+        let unchecked = lake.mirrors.iter().filter(|(_, it)| it.unchecked_offset().is_some());
         let unchecked: Vec<_> = unchecked.map(|(name, _)| name.as_str()).collect();
         self.facts.push(("tables_unchecked", unchecked.join(", ")));
         if let [name, others @ ..] = &overdue[..] {
@@ -187,13 +187,13 @@ impl<'a> Status<'a> {
 }
 
 /// Returns a warning for each setting of a table or a column that has had no effect so far (rule U5).
-fn idle_settings(lake: &Lake) -> Vec<String> {
-    // Until then, a setting may name a table that the source has yet to read.
+fn ineffective_settings(lake: &Lake) -> Vec<String> {
+    // Before the first barrier, a setting may name a table that the source has yet to read.
     let mut warnings = if lake.has_passed_barrier { unmatched_settings(lake) } else { Vec::new() };
 
     if can_judge_settings(lake) {
         for (table, choice) in &lake.settings.choices.tables {
-            if let Some(reason) = idle_choice(lake, table, &choice.text) {
+            if let Some(reason) = ineffective_choice_reason(lake, table, &choice.text) {
                 warnings.push(format!("{} {reason}", table_key(table, "*")));
             }
         }
@@ -241,7 +241,7 @@ pub(super) fn unmatched_settings(lake: &Lake) -> Vec<String> {
 }
 
 /// Returns the reason why a known table's settings, which have this `text`, have had no effect.
-fn idle_choice(lake: &Lake, table: &str, text: &str) -> Option<String> {
+fn ineffective_choice_reason(lake: &Lake, table: &str, text: &str) -> Option<String> {
     let entry = lake.state.ledger.tables.get(table)?;
 
     // The settings of a renamed table can have either of its names.

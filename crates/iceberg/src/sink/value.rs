@@ -46,9 +46,9 @@ pub(super) fn parse(kind: &Type, source: Option<Dialect>, text: &str) -> Result<
         Type::Double => text.parse().ok().map(Value::Float),
         Type::Decimal { precision, scale } => {
             let read = |text: &str| unscaled(text, *precision, *scale);
-            read(text).or_else(|| read(&amount(text)?)).map(Value::Decimal)
+            read(text).or_else(|| read(&money_amount(text)?)).map(Value::Decimal)
         }
-        Type::Date => days(text.as_bytes()).map(Value::Integer),
+        Type::Date => parse_days(text.as_bytes()).map(Value::Integer),
         Type::Timestamp | Type::Timestamptz => {
             timestamp(text.as_bytes()).transpose()?.map(Value::Integer)
         }
@@ -97,7 +97,7 @@ pub(crate) fn decimal_text(unscaled: i128, scale: usize) -> String {
 
 /// Returns the number in PostgreSQL's `money`, as the C locale prints it. In other locales the
 /// separators are ambiguous.
-fn amount(text: &str) -> Option<String> {
+fn money_amount(text: &str) -> Option<String> {
     let (sign, number) = text.split_once('$')?;
     let has_cents = number.split_once('.')?.1.len() == 2;
     (has_cents && matches!(sign, "" | "-")).then(|| format!("{sign}{}", number.replace(',', "")))
@@ -123,7 +123,7 @@ fn number(digits: &[u8]) -> Option<i64> {
 }
 
 /// Returns the days since 1970 of a date in the years 1 to 9999. Readers disagree about other years.
-fn days(text: &[u8]) -> Option<i64> {
+fn parse_days(text: &[u8]) -> Option<i64> {
     let [_, _, _, _, b'-', _, _, b'-', _, _] = text else { return None };
     let year = number(&text[..4]).filter(|year| *year > 0)?;
     let day = Date::new(year as i16, number(&text[5..7])? as i8, number(&text[8..])? as i8).ok()?;
@@ -131,7 +131,7 @@ fn days(text: &[u8]) -> Option<i64> {
 }
 
 /// Returns the seconds of `HH`, `HH:MM` or `HH:MM:SS`.
-fn seconds(text: &[u8]) -> Option<i64> {
+fn parse_seconds(text: &[u8]) -> Option<i64> {
     let part = |at: usize| number(&text[at..at + 2]);
     match text {
         [_, _] => Some(part(0)? * 3600),
@@ -151,11 +151,11 @@ fn timestamp(text: &[u8]) -> Option<Result<i64, Unfit>> {
     };
     let offset = match zone {
         [] | [b'Z'] => 0,
-        [b'+', offset @ ..] => seconds(offset)?,
-        [b'-', offset @ ..] => -seconds(offset)?,
+        [b'+', offset @ ..] => parse_seconds(offset)?,
+        [b'-', offset @ ..] => -parse_seconds(offset)?,
         _ => return None,
     };
-    let whole = days(&local[..10])? * 86_400 + seconds(&local[11..])? - offset;
+    let whole = parse_days(&local[..10])? * 86_400 + parse_seconds(&local[11..])? - offset;
     let (kept, excess) = fraction.split_at(fraction.len().min(6));
     let micros = whole * 1_000_000 + number(kept)? * 10_i64.pow(6 - kept.len() as u32);
     let is_exact = excess.iter().all(|digit| *digit == b'0');
@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(timestamp(b"1969-12-31 23:59:59.9999999"), Some(Err(Unfit::TooPrecise(-1))));
         assert_eq!(timestamp(b"1969-12-31 23:59:59.9999990"), Some(Ok(-1)));
         assert_eq!(unscaled("0.000", 2, 2), Some(0));
-        assert_eq!(amount("-$1,234.50").unwrap(), "-1234.50");
+        assert_eq!(money_amount("-$1,234.50").unwrap(), "-1234.50");
     }
 
     proptest! {

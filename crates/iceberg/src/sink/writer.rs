@@ -17,7 +17,7 @@ use super::reader::Item;
 use super::status::publish;
 
 /// The result of writing a batch.
-pub(super) struct Outcome {
+pub(super) struct BatchOutcome {
     /// The entries that were written.
     pub(super) entries: Vec<Entry<Item>>,
     pub(super) written: Written,
@@ -29,7 +29,7 @@ pub(super) struct Writer {
     reporter: Reporter,
     /// Whether this or an earlier writer has read a record in the current pass.
     has_begun: bool,
-    /// Whether the topic has had a trail's record, so that an unreadable one is only a bad record.
+    /// Whether the topic is known to be a trail. If so, an unreadable record is only a bad record.
     is_trail: bool,
     /// Whether a commit has omitted a stopped table.
     is_partial: bool,
@@ -66,7 +66,7 @@ impl Writer {
         }
     }
 
-    pub(super) fn write(&mut self, mut entries: Vec<Entry<Item>>) -> Result<Outcome> {
+    pub(super) fn write(&mut self, mut entries: Vec<Entry<Item>>) -> Result<BatchOutcome> {
         if let Some(first) = entries.first().filter(|_| !self.has_begun) {
             self.applier.lake.state.ledger.begin_at(first.record.offset);
             self.has_begun = true;
@@ -83,7 +83,7 @@ impl Writer {
                 {
                     self.applier.run_cascades()?;
                     entries.truncate(at);
-                    return Ok(Outcome { entries, written, has_snapshot_end });
+                    return Ok(BatchOutcome { entries, written, has_snapshot_end });
                 }
             }
             self.newest_timestamp = self.newest_timestamp.max(record.timestamp);
@@ -92,7 +92,7 @@ impl Writer {
         self.applier.run_cascades()?;
         self.applier.lake.limit_memory()?;
         note_progress(&self.applier.lake.settings.connector);
-        Ok(Outcome { entries, written: Written::All, has_snapshot_end })
+        Ok(BatchOutcome { entries, written: Written::All, has_snapshot_end })
     }
 
     /// Acts on the offer that the last written record announces. Returns true if its source now waits
@@ -116,7 +116,7 @@ impl Writer {
         has_snapshot_end: &mut bool,
     ) -> Result<Written> {
         let LogRecord { from, offset, key, value, headers, .. } = record;
-        let foreign = || {
+        let not_a_trail_record = || {
             not_a_trail(format!(
                 "the record at offset {offset} of {from} is not a trail record in the default format"
             ))
@@ -130,7 +130,7 @@ impl Writer {
         };
         let mut event = match decoded {
             Ok(event) => event,
-            Err(_) if !self.is_trail => return Err(foreign()),
+            Err(_) if !self.is_trail => return Err(not_a_trail_record()),
             Err(error) => {
                 *hw = hw_header(headers);
                 self.applier.reject(record, None, bad_record(error.detail))?;
@@ -142,12 +142,12 @@ impl Writer {
         if is_default_format && event.server().is_none() && servicenow::is_plain_record(record) {
             event.table = event.table.map(|table| qualified_name(servicenow::SCHEMA, &table));
         } else if event.server() != Some(&from.topic) || !is_default_format {
-            return Err(foreign());
+            return Err(not_a_trail_record());
         }
 
         self.is_trail = true;
         if let Err(error) = self.applier.apply(record, &event)
-            && let written @ Written::Until(_) = self.handle(error, record, &event)?
+            && let written @ Written::Until(_) = self.handle_failure(error, record, &event)?
         {
             return Ok(written);
         }
@@ -161,8 +161,8 @@ impl Writer {
         Ok(Written::All)
     }
 
-    /// Skips a record that has failed, or stops its table, or else the task.
-    fn handle(
+    /// Handles a failed record by skipping it, by stopping its table, or else by ending the task.
+    fn handle_failure(
         &mut self,
         mut error: ConnectorError,
         record: &LogRecord,
@@ -205,7 +205,7 @@ impl Writer {
 
         let departed = self.reporter.departed_tables();
         if !self.is_partial {
-            self.applier.lake.release(&departed, applied.next_offset.unwrap_or(0) - 1);
+            self.applier.lake.release_departed(&departed, applied.next_offset.unwrap_or(0) - 1);
         }
 
         self.applier.remove_late_rows()?;
@@ -253,7 +253,7 @@ impl Writer {
 
     /// Returns true if readers should get another version of a table, or the status a warning, even
     /// without a new record.
-    pub(super) fn has_news(&mut self, next_offset: i64) -> Result<bool> {
+    pub(super) fn needs_commit(&mut self, next_offset: i64) -> Result<bool> {
         let has_withheld = self.applier.withholds_warnings();
         self.applier.consult_source(
             next_offset,

@@ -46,7 +46,7 @@ pub(crate) struct Http {
     client: reqwest::Client,
     check_url: UrlCheck,
     timeout: Duration,
-    /// The time until which each server that has throttled a request gets no other.
+    /// For each server that has throttled a request, the time until which no request is sent to it.
     pauses: Arc<Mutex<BTreeMap<String, Instant>>>,
 }
 
@@ -61,7 +61,7 @@ impl Http {
         Ok(Self { client, check_url, timeout, pauses: Arc::default() })
     }
 
-    /// Sends a request, and repeats it only while it is throttled, which has no effect. After
+    /// Sends a request, and retries only while it is throttled, because it then had no effect. After
     /// [`Error::Rejected`], nothing was sent.
     pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>> {
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
@@ -76,10 +76,10 @@ impl Http {
         loop {
             let response = self.send_once(request.clone()).await?;
             sends += 1;
-            let repeats = is_throttled(&response);
-            let own = repeats.then(|| backoff.next_delay());
+            let should_retry = is_throttled(&response);
+            let backoff_delay = should_retry.then(|| backoff.next_delay());
             // The wait also precedes a failure, because a restarted task would not know of it.
-            if let Some(pause) = retry_after(&response, jiff::Timestamp::now()).max(own) {
+            if let Some(pause) = retry_after(&response, jiff::Timestamp::now()).max(backoff_delay) {
                 let end = Instant::now() + pause;
                 self.pauses
                     .lock()
@@ -89,7 +89,7 @@ impl Http {
                 sleep_until(end).await;
             }
 
-            if !repeats || sends == THROTTLED_SENDS || started.elapsed() >= MAX_PAUSE {
+            if !should_retry || sends == THROTTLED_SENDS || started.elapsed() >= MAX_PAUSE {
                 return Ok(response);
             }
         }

@@ -72,7 +72,8 @@ impl LocalFile {
         self.sync_folder()
     }
 
-    /// Uses a hard link, because a rename would overwrite an existing file.
+    /// Creates the file atomically, or returns false if it exists. Uses a hard link, because a rename
+    /// would overwrite an existing file.
     pub(super) fn publish(&self, content: &[u8]) -> io::Result<bool> {
         let staged = self.stage(content)?;
         let linked = fs::hard_link(&staged, &self.path);

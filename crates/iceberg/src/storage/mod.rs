@@ -47,11 +47,11 @@ pub(crate) struct Listed {
     pub(crate) modified: SystemTime,
 }
 
-/// The files that a listing has.
+/// The depth of a listing.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Depth {
     Folder,
-    /// Also those of all subfolders.
+    /// Includes the files of all subfolders.
     Tree,
 }
 
@@ -85,12 +85,16 @@ impl Storage {
     }
 
     /// Runs an operation on a location, and names the location in any error.
-    fn at<T>(&self, location: &str, operation: impl FnOnce(Resolved) -> Result<T>) -> Result<T> {
+    fn with_resolved<T>(
+        &self,
+        location: &str,
+        operation: impl FnOnce(Resolved) -> Result<T>,
+    ) -> Result<T> {
         self.resolve(location).and_then(operation).map_err(|error| error.context(location))
     }
 
     pub(crate) fn read(&self, location: &str) -> Result<Bytes> {
-        self.at(location, |resolved| match resolved {
+        self.with_resolved(location, |resolved| match resolved {
             Resolved::Local(file) => file.read(),
             Resolved::S3(object) => object.read(),
         })
@@ -98,12 +102,12 @@ impl Storage {
 
     /// Opens a file for reads of byte ranges.
     pub(crate) fn open(&self, location: &str) -> Result<Reader> {
-        self.at(location, |resolved| Reader::open(location, resolved))
+        self.with_resolved(location, |resolved| Reader::open(location, resolved))
     }
 
     /// Starts a new file, and creates its folder if necessary.
     pub(crate) fn create(&self, location: &str) -> Result<Writer> {
-        self.at(location, |resolved| Writer::create(location, resolved))
+        self.with_resolved(location, |resolved| Writer::create(location, resolved))
     }
 
     /// Writes a new file durably.
@@ -115,7 +119,7 @@ impl Storage {
 
     /// Creates or replaces a file atomically. The caller must hold the folder's lock.
     pub(crate) fn replace(&self, location: &str, content: Bytes) -> Result<()> {
-        self.at(location, |resolved| match resolved {
+        self.with_resolved(location, |resolved| match resolved {
             Resolved::Local(file) => file.replace(&content).map_err(local::error),
             Resolved::S3(object) => object.put(content),
         })
@@ -124,7 +128,7 @@ impl Storage {
     /// Creates a file atomically, or returns false if another writer has created it. After an
     /// error the file may exist. The caller must hold the folder's lock.
     pub(crate) fn publish(&self, location: &str, content: Bytes) -> Result<bool> {
-        self.at(location, |resolved| match resolved {
+        self.with_resolved(location, |resolved| match resolved {
             Resolved::Local(file) => file.publish(&content).map_err(local::error),
             Resolved::S3(object) => object.publish(content),
         })
@@ -132,7 +136,7 @@ impl Storage {
 
     /// Locks a local file until the result is dropped. S3 has no locks.
     pub(crate) fn lock(&self, location: &str) -> Result<Option<File>> {
-        self.at(location, |resolved| match resolved {
+        self.with_resolved(location, |resolved| match resolved {
             Resolved::Local(file) => file.lock().map(Some).map_err(local::error),
             Resolved::S3(_) => Ok(None),
         })
@@ -140,7 +144,7 @@ impl Storage {
 
     /// Deletes a file if it exists.
     pub(crate) fn delete(&self, location: &str) -> Result<()> {
-        let deleted = self.at(location, |resolved| match resolved {
+        let deleted = self.with_resolved(location, |resolved| match resolved {
             Resolved::Local(file) => file.delete().map_err(local::error),
             Resolved::S3(object) => object.delete(),
         });
@@ -149,7 +153,7 @@ impl Storage {
 
     /// Makes the deletions in the folder of `location` durable.
     pub(crate) fn sync_deletion(&self, location: &str) -> Result<()> {
-        self.at(location, |resolved| match resolved {
+        self.with_resolved(location, |resolved| match resolved {
             Resolved::Local(file) => file.sync_folder().map_err(local::error),
             Resolved::S3(_) => Ok(()),
         })
@@ -162,7 +166,7 @@ impl Storage {
 
     pub(crate) fn list_to(&self, folder: &str, depth: Depth) -> Result<Vec<Listed>> {
         let folder = folder.trim_end_matches('/');
-        let names = self.at(folder, |resolved| match resolved {
+        let names = self.with_resolved(folder, |resolved| match resolved {
             Resolved::Local(folder) => folder.files(depth).map_err(local::error),
             Resolved::S3(prefix) => prefix.files(depth),
         });

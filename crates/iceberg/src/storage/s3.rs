@@ -222,7 +222,7 @@ impl HttpService for Transport {
 
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
         let response = self.http.send(request).await;
-        let is_denied = response.as_ref().is_ok_and(refuses_keys);
+        let is_denied = response.as_ref().is_ok_and(is_credential_rejection);
         match response.and_then(check_status) {
             // The keys may have been revoked, and the task gets new ones when it starts again.
             Err(Error::Rejected(what)) if is_denied && self.peer == Peer::Leased => {
@@ -244,7 +244,7 @@ fn error_code(response: &Response<Bytes>) -> String {
     code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect()
 }
 
-fn refuses_keys(response: &Response<Bytes>) -> bool {
+fn is_credential_rejection(response: &Response<Bytes>) -> bool {
     match response.status().as_u16() {
         400 => matches!(&*error_code(response), "InvalidToken" | "TokenRefreshRequired"),
         status => matches!(status, 401 | 403),

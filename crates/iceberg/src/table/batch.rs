@@ -101,8 +101,9 @@ impl Batch {
     }
 }
 
+/// The place of one version of a row.
 #[derive(Clone, Copy)]
-enum Version {
+enum RowVersion {
     Stored(Location),
     /// An index into `Replay::rows`.
     Buffered(u32),
@@ -110,21 +111,21 @@ enum Version {
 
 /// The rows that have one hash.
 #[derive(Default)]
-struct Slot {
+struct HashSlot {
     /// The number of changes that name the hash.
     changes: usize,
-    /// Without a key, omits equal rows beyond those that the batch can remove.
-    versions: Vec<Version>,
+    /// In a table without a key, only as many stored rows as the batch can remove. `omitted` counts the rest.
+    versions: Vec<RowVersion>,
     omitted: usize,
     /// The rows that a running source snapshot has confirmed before this batch, and in it.
     confirmed_before: i64,
     confirmed_now: i64,
 }
 
-impl Slot {
+impl HashSlot {
     fn add_stored(&mut self, location: Location, is_key: bool) {
         if is_key || self.versions.len() < self.changes {
-            self.versions.push(Version::Stored(location));
+            self.versions.push(RowVersion::Stored(location));
         } else {
             self.omitted += 1;
         }
@@ -146,7 +147,7 @@ struct PartialRow {
 struct Replay {
     /// Sorted and distinct, with one slot for each.
     hashes: Vec<u128>,
-    slots: Vec<Slot>,
+    slots: Vec<HashSlot>,
     in_snapshot: bool,
     /// None for a row that a later change removed.
     rows: Vec<Option<PartialRow>>,
@@ -159,7 +160,7 @@ impl Replay {
         hashes.sort_unstable();
         let slots = hashes
             .chunk_by(u128::eq)
-            .map(|equal| Slot { changes: equal.len(), ..Slot::default() })
+            .map(|equal| HashSlot { changes: equal.len(), ..HashSlot::default() })
             .collect();
         hashes.dedup();
         Self {
@@ -176,14 +177,14 @@ impl Replay {
     }
 
     fn add(&mut self, slot: usize, row: PartialRow) {
-        self.slots[slot].versions.push(Version::Buffered(self.rows.len() as u32));
+        self.slots[slot].versions.push(RowVersion::Buffered(self.rows.len() as u32));
         self.rows.push(Some(row));
     }
 
     fn remove_one(&mut self, slot: usize) -> Option<PartialRow> {
         match self.slots[slot].versions.pop()? {
-            Version::Buffered(index) => self.rows[index as usize].take(),
-            Version::Stored(location) => {
+            RowVersion::Buffered(index) => self.rows[index as usize].take(),
+            RowVersion::Stored(location) => {
                 self.deleted.push(location);
                 Some(PartialRow { row: Row::new(), base: Some(location) })
             }
@@ -241,6 +242,7 @@ pub(super) fn inherit(row: &mut [Value], old: &[Value]) {
     }
 }
 
+/// A row whose unchanged values must still be read from the stored row at `base`.
 struct WaitingRow {
     row: Row,
     base: Location,

@@ -3,7 +3,7 @@
 use super::TableWriter;
 use super::manifests::{Purpose, Staged};
 use super::rebase::{MovedRows, rebase};
-use super::state::{DRAFT_VERSION, PROPERTY, State, VERSION, descends_from, fenced};
+use super::state::{DRAFT_VERSION, PROPERTY, VERSION, WriterState, descends_from, fenced};
 use crate::catalog::{Commit, LoadedTable};
 use crate::error::{Error, Result};
 use crate::format::{Content, Properties, Snapshot, Update, now_ms};
@@ -15,13 +15,13 @@ pub(crate) const COMPLETE: &str = "highwater.complete";
 /// The table property with the source's time up to which the table has every change.
 pub(crate) const COMPLETE_UNTIL: &str = "highwater.complete-until";
 
-/// The limit of attempts. Each one but the first follows a change by another engine.
+/// The maximum number of attempts. Each retry follows a change by another engine.
 const MAX_ATTEMPTS: usize = 20;
-/// The limit of identical requests while the table does not change.
+/// The maximum number of identical requests while the table does not change.
 const MAX_SENDS: usize = 3;
 
 /// The result of one attempt.
-pub(super) enum Outcome {
+pub(super) enum AttemptOutcome {
     Committed,
     /// The table has moved to this version, so the attempt can never apply.
     Overtaken(Box<LoadedTable>),
@@ -30,12 +30,14 @@ pub(super) enum Outcome {
 impl TableWriter {
     /// Commits all changes and `properties` in one snapshot, which fences every other writer.
     pub(crate) fn commit(&mut self, properties: Properties) -> Result<()> {
-        self.commit_changes(&properties, Purpose::Changes).map_err(|error| self.explain(error))
+        self.commit_changes(&properties, Purpose::Changes)
+            .map_err(|error| self.classify_error(error))
     }
 
-    /// Does the same, but readers keep the previous schema and rows until the next [`Self::commit`].
+    /// Commits all changes as a draft. Readers keep the previous schema and rows until the next
+    /// [`Self::commit`].
     pub(crate) fn commit_draft(&mut self, properties: Properties) -> Result<()> {
-        self.commit_changes(&properties, Purpose::Draft).map_err(|error| self.explain(error))
+        self.commit_changes(&properties, Purpose::Draft).map_err(|error| self.classify_error(error))
     }
 
     /// Fences the other writers of a table that has no new changes.
@@ -66,25 +68,25 @@ impl TableWriter {
                 self.contents.rewrite(&ids, &[])?;
             }
             match self.attempt(properties.clone(), purpose)? {
-                Outcome::Committed => {
+                AttemptOutcome::Committed => {
                     self.maintenance.note_commit();
                     return Ok(());
                 }
-                Outcome::Overtaken(current) => self.follow(*current)?,
+                AttemptOutcome::Overtaken(current) => self.follow(*current)?,
             }
         }
-        Err(self.changed_outside(&format!("changed during {MAX_ATTEMPTS} attempts to commit")))
+        Err(self.outside_change_error(&format!("changed during {MAX_ATTEMPTS} attempts to commit")))
     }
 
     pub(super) fn attempt(
         &mut self,
         mut properties: Properties,
         purpose: Purpose,
-    ) -> Result<Outcome> {
+    ) -> Result<AttemptOutcome> {
         let is_draft = purpose == Purpose::Draft;
         let mut updates = if is_draft { Vec::new() } else { self.schema_updates() };
         let mut staged = Staged::write(&self.contents, self.metadata(), purpose)?;
-        // The caller may have chosen its mark before the other writer's commit was found.
+        // The caller may have declared the table complete before the other writer's commit was found.
         if self.incidents.outside_changes > self.state.incidents.outside_changes {
             properties.insert(COMPLETE.to_owned(), "false".to_owned());
             properties.remove(COMPLETE_UNTIL);
@@ -99,8 +101,8 @@ impl TableWriter {
         updates.push(Update::SetProperties(properties));
 
         let current = self.send(&updates)?;
-        if State::read(&current)? != state {
-            return Ok(Outcome::Overtaken(Box::new(current)));
+        if WriterState::read(&current)? != state {
+            return Ok(AttemptOutcome::Overtaken(Box::new(current)));
         }
 
         let snapshot = staged.snapshot.clone();
@@ -116,12 +118,14 @@ impl TableWriter {
         self.contents.save_index();
         let expected = if is_draft { self.metadata().schema() } else { self.schema() };
         if current.metadata.schema().fields != expected.fields {
-            return Err(self.changed_outside("has another schema than the one that was committed"));
+            return Err(
+                self.outside_change_error("has another schema than the one that was committed")
+            );
         }
 
         // After a lost answer, others may already have committed on top.
         self.advance(Some(&snapshot), current)?;
-        Ok(Outcome::Committed)
+        Ok(AttemptOutcome::Committed)
     }
 
     /// Numbers the writer's schema, and returns the updates that make it the table's.
@@ -137,12 +141,12 @@ impl TableWriter {
         [Update::SetSchema(schema.clone())].into_iter().chain(order).collect()
     }
 
-    fn next_state(&mut self, snapshot: &Snapshot, is_draft: bool) -> Result<State> {
+    fn next_state(&mut self, snapshot: &Snapshot, is_draft: bool) -> Result<WriterState> {
         if !is_draft {
             self.date_erasable(now_ms());
         }
 
-        Ok(State {
+        Ok(WriterState {
             version: if is_draft { DRAFT_VERSION } else { VERSION },
             epoch: self.contents.names.epoch,
             snapshot: snapshot.snapshot_id.to_string(),
@@ -167,7 +171,7 @@ impl TableWriter {
     }
 
     /// Returns true unless the commits after a sequence number are known to have kept the rows.
-    fn has_harmful_commits(&self, known: i64) -> bool {
+    fn may_have_changed_rows(&self, known: i64) -> bool {
         let metadata = &self.table.metadata;
         let history =
             metadata.current_snapshot_id.into_iter().flat_map(|id| ancestry(metadata, id));
@@ -189,7 +193,7 @@ impl TableWriter {
     pub(super) fn note_outside_changes(&mut self, known_sequence: i64) {
         let rows = self.contents.files.committed_rows();
         if self.expected_rows.replace(rows).is_some_and(|expected| expected != rows)
-            || self.has_harmful_commits(known_sequence)
+            || self.may_have_changed_rows(known_sequence)
         {
             tracing::warn!(table = %self.table.name, "another writer may have changed the table's rows");
             self.incidents.outside_changes += 1;
@@ -202,7 +206,7 @@ impl TableWriter {
     /// moves, and its requirements let at most one copy apply.
     fn send(&mut self, updates: &[Update]) -> Result<LoadedTable> {
         let requirements = self.table.metadata.requirements_of_version();
-        let mut failure = self.changed_outside("had repeated commit conflicts");
+        let mut failure = self.outside_change_error("had repeated commit conflicts");
         for _ in 0..MAX_SENDS {
             match self.catalog.commit(&self.table, &requirements, updates)? {
                 Commit::Committed(table) => return Ok(*table),
@@ -224,12 +228,12 @@ impl TableWriter {
         let current = self.catalog.load(&self.table.name)?;
         current
             .filter(|current| current.metadata.table_uuid == self.table.metadata.table_uuid)
-            .ok_or_else(|| self.changed_outside("was dropped or replaced"))
+            .ok_or_else(|| self.outside_change_error("was dropped or replaced"))
     }
 
     /// Loads the table. Fails if it was dropped, rolled back, or taken over by another writer.
     pub(crate) fn refresh(&mut self) -> Result<()> {
-        self.follow(self.load()?).map_err(|error| self.explain(error))
+        self.follow(self.load()?).map_err(|error| self.classify_error(error))
     }
 
     /// Bases the uncommitted changes on a version that another engine may have committed.
@@ -241,14 +245,14 @@ impl TableWriter {
 
     pub(super) fn check_successor(&self, current: &LoadedTable) -> Result<()> {
         let base = &self.table.metadata;
-        if State::read(current)? != self.state {
+        if WriterState::read(current)? != self.state {
             return Err(fenced(&current.name));
         }
         if current.metadata.schema() != base.schema()
             || current.metadata.last_column_id != base.last_column_id
             || current.metadata.location != base.location
         {
-            return Err(self.changed_outside("was altered by another engine"));
+            return Err(self.outside_change_error("was altered by another engine"));
         }
         current.metadata.check_writable()?;
         self.state.check_history(current, &self.contents.options)
@@ -259,7 +263,7 @@ impl TableWriter {
         let has_moved = current.metadata.current_snapshot().map(id) != base.map(id);
         if has_moved {
             if base.is_some_and(|base| !descends_from(&current.metadata, base.sequence_number)) {
-                return Err(self.changed_outside("was rolled back"));
+                return Err(self.outside_change_error("was rolled back"));
             }
             rebase(&mut self.contents, &current.metadata, self.moved_rows)?;
         }
@@ -270,7 +274,7 @@ impl TableWriter {
         self.contents.follow_settings(&self.table.metadata)
     }
 
-    fn changed_outside(&self, event: &str) -> Error {
+    fn outside_change_error(&self, event: &str) -> Error {
         Error::Unavailable(format!("table {} {event}", self.table.name))
     }
 }

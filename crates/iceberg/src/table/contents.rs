@@ -6,7 +6,7 @@ use super::partial::PartialIndex;
 use crate::data::{Arrangement, DataWriter, Row, Value, row_bytes};
 use crate::error::Result;
 use crate::format::{DataFile, Partition, Schema, TableMetadata};
-use crate::index::{Entry, Identity, Merge, Runs};
+use crate::index::{Identity, IndexEntry, Merge, Runs};
 use crate::maintenance::{FileNames, max_file_rows};
 use crate::storage::Storage;
 
@@ -88,7 +88,7 @@ impl Contents {
     pub(super) fn buffered_bytes(&self) -> usize {
         /// An allowance for the buffers of an open file. It also limits the number of open files.
         const OPEN_FILE_BYTES: usize = 1 << 20;
-        /// The limit of what an upload to S3 holds back.
+        /// The maximum number of bytes that an upload to S3 buffers.
         const UPLOAD_BYTES: usize = 8 << 20;
         let Some(Output { writer, .. }) = self.output.as_deref() else { return 0 };
         let unsent = (writer.written_bytes() as usize).clamp(OPEN_FILE_BYTES, UPLOAD_BYTES);
@@ -97,7 +97,7 @@ impl Contents {
         unsent + writer.buffered_bytes() + indexes.map(Runs::buffered_bytes).sum::<usize>()
     }
 
-    /// Adds a row. It may not be found before [`Self::write_arranged`].
+    /// Adds a row. Lookups may miss it until [`Self::write_arranged`] has run.
     pub(super) fn append(&mut self, row: &[Value]) -> Result<()> {
         const PARTITION_BYTES: usize = 128;
         let partition = self.arrangement.partition_of(row);
@@ -154,13 +154,13 @@ impl Contents {
         let merge = Merge::Retain(&|packed| self.files.is_live(packed));
         let value = output.next.pack();
         if let Some(index) = &mut self.index {
-            index.push(Entry { hash: self.identity.hash_row(row), value }, merge)?;
+            index.push(IndexEntry { hash: self.identity.hash_row(row), value }, merge)?;
         }
 
         for PartialIndex { identity, runs } in
             self.partial_index.iter_mut().chain(&mut self.reference_indexes)
         {
-            runs.push(Entry { hash: identity.hash_row(row), value }, merge)?;
+            runs.push(IndexEntry { hash: identity.hash_row(row), value }, merge)?;
         }
 
         self.options.progress.note_row(output.next.row);
@@ -248,7 +248,7 @@ impl Contents {
             for (count, row) in (0..).zip(file.live_rows()) {
                 self.options.progress.note_row(count);
                 let hash = identity.hash_values(reader.read(row)?);
-                index.push(Entry { hash, value: Location { file: id, row }.pack() }, merge)?;
+                index.push(IndexEntry { hash, value: Location { file: id, row }.pack() }, merge)?;
             }
         }
         index.flush(merge)

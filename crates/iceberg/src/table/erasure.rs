@@ -37,11 +37,13 @@ impl Contents {
         let committed =
             self.files.manifests.iter().flat_map(|it| &it.entries).map(|it| &it.data_file);
         let added = self.files.data.values().filter_map(|file| file.added.as_ref());
-        let wide: HashSet<_> =
+        let with_dropped_columns: HashSet<_> =
             committed.chain(added).filter(has_dropped).map(|it| &it.file_path).collect();
         let kept = self.files.data.iter().filter(|(_, file)| !file.is_empty());
-        kept.filter(move |(_, it)| !it.deleted.is_empty() || wide.contains(&it.path))
-            .map(|(id, _)| *id)
+        kept.filter(move |(_, it)| {
+            !it.deleted.is_empty() || with_dropped_columns.contains(&it.path)
+        })
+        .map(|(id, _)| *id)
     }
 }
 
@@ -58,14 +60,15 @@ impl TableWriter {
         self.erasable_since_ms = first.map(|_| since.unwrap_or(default_ms));
     }
 
-    /// An erasure begins after three quarters of the age, which leaves time for its passes.
+    /// Returns true after three quarters of the maximum age, which leaves time for the erasure's passes.
     pub(super) fn is_erasure_due(&self) -> bool {
         self.contents.options.erasure_age.zip(self.erasable_since_ms).is_some_and(|(age, since)| {
             now_ms().saturating_sub(since) >= (age * 3 / 4).as_millis() as i64
         })
     }
 
-    /// Returns true if the entries of removed files have a column's values. Any commit drops them.
+    /// Returns true if the manifest entries of removed files still expose column values as partition
+    /// values. Any commit drops these entries.
     pub(super) fn shows_removed_partitions(&self) -> bool {
         let has_values = |id| {
             let spec = self.metadata().spec(id, self.schema()).unwrap_or_default();

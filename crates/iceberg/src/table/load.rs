@@ -22,7 +22,7 @@ impl TableWriter {
     pub(crate) fn load_row(&mut self, row: &[Value]) -> Result<()> {
         self.check_width(row)?;
         self.has_changes = true;
-        self.contents.append(row).map_err(|error| self.explain(error))?;
+        self.contents.append(row).map_err(|error| self.classify_error(error))?;
         self.limit_new_files()
     }
 
@@ -35,7 +35,7 @@ impl TableWriter {
         }
 
         let checked = self.contents.with_index(|index, files| has_distinct_hashes(index, files));
-        checked.map_err(|error| self.explain(error))
+        checked.map_err(|error| self.classify_error(error))
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant, SystemTime};
 
 use super::TableWriter;
-use super::commit::Outcome;
+use super::commit::AttemptOutcome;
 use super::contents::Contents;
 use super::files::Files;
 use super::manifests::Purpose;
@@ -33,11 +33,11 @@ pub(super) struct Maintenance {
     /// The snapshots that existed at the last check for orphans.
     known_snapshots: Option<Vec<i64>>,
     /// Whether the files were checked for an interrupted erasure.
-    is_searched: bool,
+    has_checked_erasure: bool,
     pub(super) references: References,
     cleanup_failed: Option<Instant>,
     /// The time of the last search of all subfolders.
-    searched: Option<SystemTime>,
+    last_search: Option<SystemTime>,
     /// Whether that search is still valid. A folder outside the table can be a whole warehouse,
     /// which is too large to list at every expiry.
     skips_outside_subfolders: bool,
@@ -53,16 +53,16 @@ impl Maintenance {
     /// Returns another writer's file that was unreferenced and older than `age` at the last search.
     pub(super) fn stray_file(&self, age: Duration) -> Option<&str> {
         let file = self.references.stray.as_ref()?;
-        (self.searched?.duration_since(file.modified).ok()? >= age).then_some(&file.location)
+        (self.last_search?.duration_since(file.modified).ok()? >= age).then_some(&file.location)
     }
 
-    /// Only a search of all subfolders can show that an earlier stray file is gone.
+    /// Records a search for orphans. Only a search of all subfolders can show that a stray file is gone.
     fn note_search(&mut self, earlier_stray: Option<Listed>) {
         if std::mem::replace(&mut self.skips_outside_subfolders, true) {
             let strays = earlier_stray.into_iter().chain(self.references.stray.take());
             self.references.stray = strays.min_by_key(|file| file.modified);
         } else {
-            self.searched = Some(SystemTime::now());
+            self.last_search = Some(SystemTime::now());
         }
     }
 
@@ -103,34 +103,34 @@ impl TableWriter {
         } else {
             Activity::Busy
         };
-        self.compact(activity).map_err(|error| self.explain(error))?;
-        self.expire_snapshots().map_err(|error| self.explain(error))?;
+        self.compact(activity).map_err(|error| self.classify_error(error))?;
+        self.expire_snapshots().map_err(|error| self.classify_error(error))?;
         self.record_known_files()?;
         self.remove_orphans()
     }
 
-    /// Makes a search due, and sooner while other writers' files remain, which may be committed or
-    /// deleted by now.
+    /// Schedules the next full search for orphans. It comes sooner while other writers' files remain,
+    /// because they may have been committed or deleted since.
     fn renew_search(&mut self) -> Result<()> {
-        let Maintenance { references, searched, has_unlisted_folder, .. } = &self.maintenance;
+        let Maintenance { references, last_search, has_unlisted_folder, .. } = &self.maintenance;
         let Contents { options, names, .. } = &self.contents;
-        let Some((age, searched)) = options.erasure_age.zip(*searched) else { return Ok(()) };
+        let Some((age, last_search)) = options.erasure_age.zip(*last_search) else { return Ok(()) };
         let is_older = |time: SystemTime, age: Duration| time.elapsed().is_ok_and(|own| own >= age);
-        let warns = references.has_left_files
+        let has_warning = references.has_left_files
             || *has_unlisted_folder
             || references.stray.as_ref().is_some_and(|file| is_older(file.modified, age));
-        let pause = if !warns {
+        let pause = if !has_warning {
             age.max(LONG_SEARCH_PAUSE)
         } else if self.is_outside(&names.data_folder) || self.is_outside(&names.metadata_folder) {
             age.clamp(IDLE_AFTER, LONG_SEARCH_PAUSE)
         } else {
             age.clamp(IDLE_AFTER, CLEANUP_PAUSE)
         };
-        if self.state.has_deleted && is_older(searched, pause) {
+        if self.state.has_deleted && is_older(last_search, pause) {
             self.refresh()?;
-            self.maintenance.searched = Some(SystemTime::now());
+            self.maintenance.last_search = Some(SystemTime::now());
             self.maintenance.known_snapshots = None;
-            self.maintenance.is_searched = false;
+            self.maintenance.has_checked_erasure = false;
             self.maintenance.skips_outside_subfolders = false;
         }
         Ok(())
@@ -185,9 +185,9 @@ impl TableWriter {
 
         self.contents.rewrite(&ids, &[])?;
         match self.attempt(Properties::new(), Purpose::Compaction)? {
-            Outcome::Committed => self.counts.files_compacted += ids.len() as u64,
+            AttemptOutcome::Committed => self.counts.files_compacted += ids.len() as u64,
             // The other engine has probably done the same work, so this result is discarded.
-            Outcome::Overtaken(current) => {
+            AttemptOutcome::Overtaken(current) => {
                 self.check_successor(&current)?;
                 self.contents.files = Files::load(&self.contents.storage, &current.metadata)?;
                 self.contents.index = None;
@@ -218,7 +218,7 @@ impl TableWriter {
         consolidation.plan(options.target_file_bytes, options.quiet_time, now)
     }
 
-    /// Reads Iceberg's standard property for tables whose files must never be deleted.
+    /// Returns false if Iceberg's standard table property forbids deleting files.
     pub(super) fn may_delete(&self) -> bool {
         self.metadata().allows_deletion()
     }
@@ -236,7 +236,7 @@ impl TableWriter {
             snapshot.summary.get("removed-files-size").is_none_or(|size| size == "0")
         });
         let covered: HashSet<_> = successors.filter_map(|it| it.parent_snapshot_id).collect();
-        self.expiry().iter().any(|update| match update {
+        self.due_expiry_updates().iter().any(|update| match update {
             Update::RemoveSnapshots(ids) => ids.iter().any(|id| !covered.contains(id)),
             _ => true,
         })
@@ -245,17 +245,17 @@ impl TableWriter {
     /// Checks once whether the previous writer ended between an expiry and its deletions.
     fn has_unerased_files(&mut self) -> Result<bool> {
         let erases = self.contents.options.erasure_age.is_some() && self.may_delete();
-        if !erases || !self.state.has_deleted || self.maintenance.is_searched {
+        if !erases || !self.state.has_deleted || self.maintenance.has_checked_erasure {
             return Ok(false);
         }
-        self.maintenance.is_searched = true;
+        self.maintenance.has_checked_erasure = true;
         // The clean-up reports a failed listing, and repeats it.
         let Ok(listed) = self.list_files() else { return Ok(true) };
         Ok(!self.find_orphans(listed)?.is_empty())
     }
 
     /// Returns the expiry that is due. The snapshots of an expired tag follow in the next one.
-    fn expiry(&self) -> Vec<Update> {
+    fn due_expiry_updates(&self) -> Vec<Update> {
         let refs =
             expired_refs(self.metadata(), now_ms()).into_iter().filter(|_| self.may_delete());
         let snapshots = Some(self.snapshots_to_expire()).filter(|ids| !ids.is_empty());
@@ -265,12 +265,12 @@ impl TableWriter {
     }
 
     fn expire_snapshots(&mut self) -> Result<()> {
-        if self.expiry().is_empty() {
+        if self.due_expiry_updates().is_empty() {
             return Ok(());
         }
         // A tag may have been added since the last commit.
         self.refresh()?;
-        let updates = self.expiry();
+        let updates = self.due_expiry_updates();
         if updates.is_empty() {
             return Ok(());
         }
@@ -297,7 +297,7 @@ impl TableWriter {
                 if !listed.contains(path)
                     && let Err(error @ Error::NotFound(_)) = self.contents.storage.open(path)
                 {
-                    return Err(self.explain(error));
+                    return Err(self.classify_error(error));
                 }
             }
         }
@@ -342,7 +342,7 @@ impl TableWriter {
         Ok([self.list(&names.data_folder)?, self.list(&names.metadata_folder)?].concat())
     }
 
-    /// Other engines have a subfolder for each partition. Only an erasure needs their files.
+    /// Lists a folder. Only an erasure also needs the subfolders, which other engines create for partitions.
     fn list(&mut self, folder: &str) -> Result<Vec<Listed>> {
         let Contents { storage, options, .. } = &self.contents;
         let is_skipped = self.maintenance.skips_outside_subfolders && self.is_outside(folder);
@@ -370,7 +370,7 @@ impl TableWriter {
         }
 
         self.check_files_exist(&listed)?;
-        self.maintenance.searched.get_or_insert_with(SystemTime::now);
+        self.maintenance.last_search.get_or_insert_with(SystemTime::now);
         let earlier_stray = self.maintenance.references.stray.clone();
         let Contents { storage, names, files, .. } = &self.contents;
         let keys = self.state.confirmed_keys.iter().flatten().map(|run| &run.path);
@@ -383,7 +383,7 @@ impl TableWriter {
             listed,
             in_use,
         ) {
-            // Another engine has expired a snapshot. The next attempt follows when that shows.
+            // Another engine has expired a snapshot. Retry once the loaded metadata reflects that.
             Err(error @ Error::NotFound(_)) => {
                 tracing::warn!(table = %self.table.name, %error, "orphan removal was postponed");
                 Ok(Vec::new())

@@ -18,7 +18,7 @@ pub(super) struct PartialIndex {
 
 impl Contents {
     /// Finds the rows that have the known values of `partial`. Returns one only if all are equal.
-    pub(super) fn complete(&mut self, partial: &[Value]) -> Result<Option<Row>> {
+    pub(super) fn complete_row(&mut self, partial: &[Value]) -> Result<Option<Row>> {
         let mut known = self.identity.known_in(partial);
         let wanted = known.hash_row(partial);
         let mut found: Option<Row> = None;

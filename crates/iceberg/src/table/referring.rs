@@ -18,7 +18,7 @@ const MAX_FOUND_BYTES: usize = 16 << 20;
 /// The result of a search.
 #[derive(Default)]
 pub(crate) struct Referring {
-    /// Each row, after the index of the probe that it equals. Unread columns are unchanged.
+    /// The index of the matching probe, and the row. Columns that were not read are `Value::Unchanged`.
     pub(crate) rows: Vec<(usize, Row)>,
     /// Whether the search ended at its memory limit.
     pub(crate) has_more: bool,
@@ -36,7 +36,7 @@ impl TableWriter {
         also: &[i32],
     ) -> Result<Referring> {
         self.apply_batch()?;
-        self.contents.find_referring(by, probes, also).map_err(|error| self.explain(error))
+        self.contents.find_referring(by, probes, also).map_err(|error| self.classify_error(error))
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct Conversion {
 }
 
 /// The live rows of a file that is being replaced.
-struct Input<'a> {
+struct RewriteInput<'a> {
     reader: RowReader,
     positions: roaring::bitmap::IntoIter,
     /// The conversions, with the positions of their columns.
@@ -29,7 +29,7 @@ struct Input<'a> {
     converted: Row,
 }
 
-impl Input<'_> {
+impl RewriteInput<'_> {
     fn next_row(&mut self) -> Result<Option<&[Value]>> {
         let Some(position) = self.positions.next() else { return Ok(None) };
         let row = self.reader.read(position)?;
@@ -142,14 +142,14 @@ impl Contents {
             heads.extend(input.next_row()?.map(<[Value]>::to_vec).map(|row| (row, input)));
         }
 
-        while let Some(least) =
+        while let Some(smallest) =
             (0..heads.len()).min_by(|a, b| self.arrangement.compare(&heads[*a].0, &heads[*b].0))
         {
-            let (row, input) = &mut heads[least];
+            let (row, input) = &mut heads[smallest];
             self.write(row, partition)?;
             match input.next_row()? {
                 Some(next) => next.clone_into(row),
-                None => drop(heads.remove(least)),
+                None => drop(heads.remove(smallest)),
             }
         }
         self.finish_file()
@@ -160,7 +160,7 @@ impl Contents {
         &mut self,
         id: u32,
         conversions: &'a [Conversion],
-    ) -> Result<Option<Input<'a>>> {
+    ) -> Result<Option<RewriteInput<'a>>> {
         let Some(file) = self.files.data.get_mut(&id).filter(|file| !file.is_empty()) else {
             return Ok(None);
         };
@@ -174,6 +174,6 @@ impl Contents {
         let reader = file.open(&self.storage, &fields)?;
         let positions = file.live_rows().into_iter();
         file.delete_all();
-        Ok(Some(Input { reader, positions, conversions, converted: Row::new() }))
+        Ok(Some(RewriteInput { reader, positions, conversions, converted: Row::new() }))
     }
 }

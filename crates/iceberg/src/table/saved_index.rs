@@ -21,7 +21,7 @@ const LIST_FILE: &str = "index-1.json";
 const MAX_UNUSED: Duration = Duration::from_hours(7 * 24);
 
 #[derive(Serialize, Deserialize)]
-struct Saved {
+struct SavedIndex {
     /// The ids of the hashed fields.
     fields: Vec<i32>,
     /// The id that the runs use for each file, by the file's fingerprint.
@@ -68,7 +68,7 @@ impl Contents {
     fn write_index(&mut self, folder: &Path) -> Result<()> {
         let Some(index) = &mut self.index else { return Ok(()) };
         fs::create_dir_all(folder)?;
-        let saved = Saved {
+        let saved = SavedIndex {
             runs: index.runs.iter_mut().map(|run| run.save(folder)).collect::<Result<_>>()?,
             fields: self.hashed_fields(),
             files: self.files.data.iter().map(|(id, file)| (fingerprint(file), *id)).collect(),
@@ -93,7 +93,7 @@ impl Contents {
     }
 
     fn read_index(&self, folder: &Path) -> Result<(Runs, Vec<u32>)> {
-        let saved: Saved = serde_json::from_slice(&fs::read(folder.join(LIST_FILE))?)?;
+        let saved: SavedIndex = serde_json::from_slice(&fs::read(folder.join(LIST_FILE))?)?;
         let mut new_ids = HashMap::new();
         let mut uncovered = Vec::new();
         for (id, file) in &self.files.data {

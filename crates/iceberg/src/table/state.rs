@@ -33,7 +33,7 @@ impl Incidents {
 
 /// The state that commits with the rows. Unlike a snapshot's summary, it survives expiry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct State {
+pub(super) struct WriterState {
     pub(super) version: u32,
     /// Raised by each writer's first commit.
     pub(super) epoch: u64,
@@ -44,6 +44,7 @@ pub(super) struct State {
     pub(super) key: Vec<i32>,
     /// Present while a source snapshot runs.
     pub(super) confirmed_keys: Option<Vec<StoredRun>>,
+    /// Whether the confirmed keys of the running snapshot were lost, so that its end deletes nothing.
     pub(super) keys_lost: bool,
     /// The number of live rows, which reveals other writers' changes after their snapshots expire.
     pub(super) rows: Option<u64>,
@@ -60,7 +61,7 @@ pub(super) struct State {
     pub(super) incidents: Incidents,
 }
 
-impl State {
+impl WriterState {
     pub(super) fn read(table: &LoadedTable) -> Result<Self> {
         let Some(text) = table.metadata.properties.get(PROPERTY) else {
             return Ok(Self {

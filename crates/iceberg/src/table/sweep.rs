@@ -5,7 +5,7 @@
 use super::contents::Contents;
 use super::files::Location;
 use crate::error::{Error, Result};
-use crate::index::{Entry, Merge, Runs, SortedRun, StoredRun};
+use crate::index::{IndexEntry, Merge, Runs, SortedRun, StoredRun};
 
 /// The result of ending a source snapshot.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -71,7 +71,7 @@ impl Sweep {
         if count == 0 {
             return Ok(());
         }
-        self.confirmed.push(Entry { hash, value: count.cast_unsigned() }, Merge::Sum)
+        self.confirmed.push(IndexEntry { hash, value: count.cast_unsigned() }, Merge::Sum)
     }
 
     pub(super) fn flush(&mut self) -> Result<()> {

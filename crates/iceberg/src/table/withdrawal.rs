@@ -1,7 +1,7 @@
 //! Drops fields from the published version of a table whose rows must not change, or cannot.
 
 use super::TableWriter;
-use super::state::State;
+use super::state::WriterState;
 use crate::catalog::{Catalog, Commit, LoadedTable};
 use crate::error::{Error, Result};
 use crate::format::{Properties, Update};
@@ -17,7 +17,8 @@ pub(crate) fn withdraw_fields(
     let metadata = &table.metadata;
     let mut schema = metadata.schema().clone();
     let partition = metadata.spec(metadata.default_spec_id, &schema)?.fields;
-    let mut needed = partition.iter().map(|field| field.source_id).chain(State::read(table)?.key);
+    let mut needed =
+        partition.iter().map(|field| field.source_id).chain(WriterState::read(table)?.key);
     if needed.any(|id| fields.contains(&id)) {
         return Ok(None);
     }

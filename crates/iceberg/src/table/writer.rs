@@ -8,7 +8,7 @@ use super::erasure::Erasure;
 use super::files::{Files, TrackedFile};
 use super::maintain::Maintenance;
 use super::rebase::MovedRows;
-use super::state::State;
+use super::state::WriterState;
 use super::sweep::{AbsentRows, SnapshotEnd, Sweep, SweepScope};
 use super::{Conversion, Counts, Incidents, TableOptions};
 use crate::catalog::{Catalog, LoadedTable};
@@ -28,7 +28,7 @@ pub(crate) struct TableWriter {
     pub(super) catalog: Arc<dyn Catalog>,
     /// The version on which the next commit is based, and its state.
     pub(super) table: LoadedTable,
-    pub(super) state: State,
+    pub(super) state: WriterState,
     pub(super) contents: Contents,
     pub(super) key: Vec<i32>,
     batch: Batch,
@@ -55,7 +55,7 @@ impl TableWriter {
         options: TableOptions,
     ) -> Result<Self> {
         table.metadata.check_writable()?;
-        let state = State::read(&table)?;
+        let state = WriterState::read(&table)?;
         state.check_history(&table, &options)?;
         let metadata = &table.metadata;
         let names = FileNames::new(metadata, state.epoch.saturating_add(1));
@@ -86,7 +86,7 @@ impl TableWriter {
             erasure: None,
             settled_files: 0,
         };
-        writer.load_contents().map_err(|error| writer.explain(error))?;
+        writer.load_contents().map_err(|error| writer.classify_error(error))?;
         Ok(writer)
     }
 
@@ -95,11 +95,11 @@ impl TableWriter {
         self.note_outside_changes(self.state.sequence);
         // Deleted values from before the setting have an unknown age, so they are due at once.
         self.date_erasable(0);
-        let is_whole =
+        let is_draft_intact =
             self.state.draft.clone().map_or(Ok(true), |path| self.resume_draft(&path))?;
-        self.incidents.lost_drafts += u64::from(!is_whole);
+        self.incidents.lost_drafts += u64::from(!is_draft_intact);
         if let Some(stored) = &self.state.confirmed_keys {
-            self.sweep = if is_whole { Sweep::load(&self.contents, stored)? } else { None };
+            self.sweep = if is_draft_intact { Sweep::load(&self.contents, stored)? } else { None };
             self.keys_lost |= self.sweep.is_none();
         }
         self.settled_files = self.contents.files.data.len();
@@ -189,9 +189,9 @@ impl TableWriter {
     /// will keep the row even then, because it has a new key.
     pub(crate) fn amend(&mut self, old: Row, new: Row) -> Result<bool> {
         let identity = &mut self.contents.identity;
-        let moves = identity.is_key && identity.hash_row(&old) != identity.hash_row(&new);
-        self.push_change(Some(old), Some(new), moves)?;
-        Ok(!moves || !self.is_in_snapshot())
+        let is_key_changed = identity.is_key && identity.hash_row(&old) != identity.hash_row(&new);
+        self.push_change(Some(old), Some(new), is_key_changed)?;
+        Ok(!is_key_changed || !self.is_in_snapshot())
     }
 
     fn push(&mut self, old: Option<Row>, new: Option<Row>) -> Result<()> {
@@ -211,7 +211,8 @@ impl TableWriter {
             && let Some(partial) = old.take_if(|old| old.contains(&Value::Unchanged))
         {
             self.apply_batch()?;
-            old = self.contents.complete(&partial).map_err(|error| self.explain(error))?;
+            old =
+                self.contents.complete_row(&partial).map_err(|error| self.classify_error(error))?;
             if old.is_none() {
                 self.counts.rows_not_found += 1;
                 return Ok(());
@@ -257,14 +258,14 @@ impl TableWriter {
     pub(super) fn apply_batch(&mut self) -> Result<()> {
         std::mem::take(&mut self.batch)
             .apply(&mut self.contents, self.sweep.as_mut(), &mut self.counts)
-            .map_err(|error| self.explain(error))?;
+            .map_err(|error| self.classify_error(error))?;
         self.limit_new_files()
     }
 
     /// Merges the uncommitted files if there are too many.
     pub(super) fn limit_new_files(&mut self) -> Result<()> {
         if self.contents.files.data.len() >= self.settled_files + MERGED_AFTER_FILES {
-            self.contents.merge_new_files().map_err(|error| self.explain(error))?;
+            self.contents.merge_new_files().map_err(|error| self.classify_error(error))?;
             self.settled_files = self.contents.files.data.len();
         }
         Ok(())
@@ -273,7 +274,7 @@ impl TableWriter {
     /// Moves all buffered rows to files.
     pub(crate) fn flush(&mut self) -> Result<()> {
         self.apply_batch()?;
-        self.contents.close_output().map_err(|error| self.explain(error))
+        self.contents.close_output().map_err(|error| self.classify_error(error))
     }
 
     pub(crate) fn truncate(&mut self) -> Result<()> {
@@ -310,7 +311,7 @@ impl TableWriter {
     pub(crate) fn absent_rows(&mut self) -> Result<AbsentRows> {
         self.apply_batch()?;
         let Some(sweep) = &self.sweep else { return Ok(AbsentRows::default()) };
-        sweep.absent_rows(&mut self.contents).map_err(|error| self.explain(error))
+        sweep.absent_rows(&mut self.contents).map_err(|error| self.classify_error(error))
     }
 
     /// Deletes the rows of `scope` that were not written since `begin_snapshot`.
@@ -321,8 +322,9 @@ impl TableWriter {
         }
         self.apply_batch()?;
         if let Some(sweep) = self.sweep.take() {
-            let deleted =
-                sweep.finish(&mut self.contents, scope).map_err(|error| self.explain(error))?;
+            let deleted = sweep
+                .finish(&mut self.contents, scope)
+                .map_err(|error| self.classify_error(error))?;
             self.counts.rows_deleted_by_snapshots += deleted;
             self.has_changes = true;
         }
@@ -376,20 +378,21 @@ impl TableWriter {
         self.moved_rows = MovedRows::All;
         self.contents
             .rewrite(&self.contents.files.ids(), conversions)
-            .map_err(|error| self.explain(error))
+            .map_err(|error| self.classify_error(error))
     }
 
-    pub(super) fn explain(&self, error: Error) -> Error {
+    /// Reclassifies a missing file as a temporary failure if a new writer can recover from it.
+    pub(super) fn classify_error(&self, error: Error) -> Error {
         match error {
-            // The next writer gives the draft up if it depends on the file.
+            // The next writer discards the draft if it depends on the file.
             Error::NotFound(what) if self.has_draft() => Error::Unavailable(what),
-            other => explain(&*self.catalog, &self.table, other),
+            other => classify_error(&*self.catalog, &self.table, other),
         }
     }
 }
 
 /// Makes a missing file a temporary failure if somebody else may have expired it.
-fn explain(catalog: &dyn Catalog, table: &LoadedTable, error: Error) -> Error {
+fn classify_error(catalog: &dyn Catalog, table: &LoadedTable, error: Error) -> Error {
     if !matches!(error, Error::NotFound(_)) {
         return error;
     }

@@ -18,27 +18,27 @@ use crate::sink::value::{iceberg_type, parse};
 /// InnoDB rejects a statement whose actions are nested more deeply.
 const MAX_DEPTH: usize = 16;
 /// The number of parent rows whose children are searched at once.
-const SEARCHED_AT_ONCE: usize = 512;
+const SEARCH_BATCH_ROWS: usize = 512;
 
-/// A deleted or updated row. Its unknown values are unchanged.
+/// A deleted or updated row of a referenced table. Unknown values are `Value::Unchanged`.
 pub(super) struct ParentRow {
     offset: i64,
     old: Row,
     new: Option<Row>,
 }
 
-/// The position and the type of the referenced columns in a table's rows, by their ids.
-type Columns<'a> = HashMap<&'a str, (usize, Type)>;
+/// The position and type of each referenced column in a table's rows, by column id.
+type ReferencedColumns<'a> = HashMap<&'a str, (usize, Type)>;
 
 /// Changes of one table whose actions have not run yet. Consecutive deletes share their searches.
-pub(super) struct Waiting {
+pub(super) struct PendingCascades {
     layout: Arc<Layout>,
     rows: Vec<ParentRow>,
 }
 
 /// The effect of one foreign key on its child table.
 #[derive(Default)]
-struct Effect {
+struct CascadeEffect {
     rows: Vec<ParentRow>,
     /// Whether another search finds further rows.
     has_more: bool,
@@ -48,15 +48,16 @@ struct Effect {
     lacks_rows: bool,
 }
 
-fn referenced<'a>(keys: &'a [Cascade], table_id: &str) -> Vec<&'a str> {
+/// Returns the ids of the table's columns that any of `keys` references.
+fn referenced_column_ids<'a>(keys: &'a [Cascade], table_id: &str) -> Vec<&'a str> {
     let own = keys.iter().filter(|key| key.parent_id == table_id);
     own.flat_map(|key| &key.parent_columns).map(|column| column.id.as_str()).collect()
 }
 
-fn columns_of_layout(layout: &Layout) -> Columns<'_> {
+fn columns_of_layout(layout: &Layout) -> ReferencedColumns<'_> {
     let identity = &layout.description.identity;
     let columns = &layout.description.columns;
-    let ids = referenced(&identity.cascades, identity.id.as_deref().unwrap_or_default());
+    let ids = referenced_column_ids(&identity.cascades, identity.id.as_deref().unwrap_or_default());
     let found = ids.into_iter().filter_map(|id| {
         let at = columns.iter().position(|column| column.id.as_deref() == Some(id))?;
         Some((id, (at, iceberg_type(ColumnType::of(layout.dialect, &columns[at]).kind, false))))
@@ -84,15 +85,16 @@ impl ParentRow {
         Some(Self { offset, old: convert(before), new: rows.after.as_ref().map(convert) })
     }
 
-    fn action(&self, key: &Cascade, columns: &Columns<'_>) -> KeyAction {
+    /// Returns the action that this change triggers for `key`.
+    fn action(&self, key: &Cascade, columns: &ReferencedColumns<'_>) -> KeyAction {
         let Some(new) = &self.new else { return key.on_delete };
-        let is_kept = !key.parent_columns.is_empty()
+        let is_key_unchanged = !key.parent_columns.is_empty()
             && key.parent_columns.iter().all(|column| {
                 columns.get(column.id.as_str()).is_some_and(|(at, _)| {
                     new[*at] == self.old[*at] && new[*at] != Value::Unchanged
                 })
             });
-        if is_kept { KeyAction::None } else { key.on_update }
+        if is_key_unchanged { KeyAction::None } else { key.on_update }
     }
 }
 
@@ -104,7 +106,7 @@ impl Mirror {
     }
 
     /// Returns the position of each column of `key` in the parent's rows and in this table's.
-    fn link(&self, key: &Cascade, parent: &Columns<'_>) -> Option<Vec<(usize, usize)>> {
+    fn link(&self, key: &Cascade, parent: &ReferencedColumns<'_>) -> Option<Vec<(usize, usize)>> {
         let pairs = key.parent_columns.iter().zip(&key.columns).map(|(theirs, own)| {
             let (from, their_kind) = parent.get(theirs.id.as_str())?;
             let (to, kind) = self.column_with_id(&own.id)?;
@@ -115,44 +117,51 @@ impl Mirror {
             .filter(|pairs| !pairs.is_empty() && !self.checkpoint.is_history)
     }
 
-    /// Runs the action of `key` for some parent rows. The result has the values of the columns `wanted`.
+    /// Runs the action of `key` for some parent rows. The returned rows include the `wanted` columns.
     fn run_action(
         &mut self,
         key: &Cascade,
-        columns: &Columns<'_>,
+        columns: &ReferencedColumns<'_>,
         parents: &[&ParentRow],
-        wanted: &Columns<'_>,
-    ) -> Result<Effect> {
+        wanted: &ReferencedColumns<'_>,
+    ) -> Result<CascadeEffect> {
+        // This table has already committed the effects of the records before its checkpoint.
         let mut new = parents.to_vec();
         new.retain(|parent| parent.offset >= self.checkpoint.next_offset);
-        let mut effect = Effect {
+        let mut effect = CascadeEffect {
             lacks_rows: new.len() < parents.len() || self.checkpoint.is_copying,
-            ..Effect::default()
+            ..CascadeEffect::default()
         };
         let Some(link) = self.link(key, columns) else {
-            return Ok(Effect { is_inexact: true, ..effect });
+            return Ok(CascadeEffect { is_inexact: true, ..effect });
         };
 
-        let has = |row: &Row, value: Value| link.iter().any(|(from, _)| row[*from] == value);
+        let has_key_value =
+            |row: &Row, value: Value| link.iter().any(|(from, _)| row[*from] == value);
         new.retain(|parent| {
-            let is_unknown =
-                parent.new.iter().chain([&parent.old]).any(|row| has(row, Value::Unchanged));
+            let is_unknown = parent
+                .new
+                .iter()
+                .chain([&parent.old])
+                .any(|row| has_key_value(row, Value::Unchanged));
             effect.is_inexact |= is_unknown;
-            !is_unknown && !has(&parent.old, Value::Null)
+            !is_unknown && !has_key_value(&parent.old, Value::Null)
         });
         if new.is_empty() {
             return Ok(effect);
         }
 
         let fields = &self.writer.schema().fields;
-        let linked = |mut row: Row, parent: Option<&Row>| {
+        let with_parent_key = |mut row: Row, parent: Option<&Row>| {
             link.iter().for_each(|(from, to)| {
                 row[*to] = parent.map_or(Value::Null, |it| it[*from].clone())
             });
             row
         };
-        let probes: Vec<_> =
-            new.iter().map(|it| linked(vec![Value::Null; fields.len()], Some(&it.old))).collect();
+        let probes: Vec<_> = new
+            .iter()
+            .map(|it| with_parent_key(vec![Value::Null; fields.len()], Some(&it.old)))
+            .collect();
         let by: Vec<_> = link.iter().map(|(_, to)| fields[*to].id).collect();
         let also: Vec<_> = wanted.values().map(|(at, _)| fields[*at].id).collect();
         let found = self.writer.find_referring(&by, &probes, &also)?;
@@ -161,8 +170,8 @@ impl Mirror {
         for (probe, old) in found.rows {
             let parent = new[probe];
             let new = match parent.action(key, columns) {
-                KeyAction::SetNull => Some(linked(old.clone(), None)),
-                _ => parent.new.as_ref().map(|values| linked(old.clone(), Some(values))),
+                KeyAction::SetNull => Some(with_parent_key(old.clone(), None)),
+                _ => parent.new.as_ref().map(|values| with_parent_key(old.clone(), Some(values))),
             };
             match &new {
                 Some(new) => effect.is_inexact |= !self.writer.amend(old.clone(), new.clone())?,
@@ -186,9 +195,9 @@ impl Applier {
         let identity = &layout.description.identity;
         let mut keys = waiting.layout.description.identity.cascades.iter();
         let is_reached = keys.any(|key| identity.id.as_ref() == Some(&key.table_id));
-        let joins =
+        let joins_batch =
             Arc::ptr_eq(&waiting.layout, layout) && change.event.operation == Operation::Delete;
-        if !is_reached && (joins || identity.cascades.is_empty()) {
+        if !is_reached && (joins_batch || identity.cascades.is_empty()) {
             Ok(())
         } else {
             self.run_cascades()
@@ -198,13 +207,14 @@ impl Applier {
     pub(super) fn queue_cascade(&mut self, layout: Arc<Layout>, row: ParentRow) -> Result<()> {
         // A later update can move the same children again.
         let is_update = row.new.is_some();
-        let rows = &mut self.waiting.get_or_insert(Waiting { layout, rows: Vec::new() }).rows;
+        let rows =
+            &mut self.waiting.get_or_insert(PendingCascades { layout, rows: Vec::new() }).rows;
         rows.push(row);
-        if is_update || rows.len() == SEARCHED_AT_ONCE { self.run_cascades() } else { Ok(()) }
+        if is_update || rows.len() == SEARCH_BATCH_ROWS { self.run_cascades() } else { Ok(()) }
     }
 
     pub(in crate::sink) fn run_cascades(&mut self) -> Result<()> {
-        let Some(Waiting { layout, rows }) = self.waiting.take() else { return Ok(()) };
+        let Some(PendingCascades { layout, rows }) = self.waiting.take() else { return Ok(()) };
         let identity = &layout.description.identity;
         let table_id = identity.id.as_deref().unwrap_or_default();
         self.cascade(&identity.cascades, table_id, &columns_of_layout(&layout), &rows, 0)
@@ -214,16 +224,16 @@ impl Applier {
         &mut self,
         keys: &[Cascade],
         table_id: &str,
-        columns: &Columns<'_>,
+        columns: &ReferencedColumns<'_>,
         rows: &[ParentRow],
         depth: usize,
     ) -> Result<()> {
         for (at, key) in keys.iter().enumerate().filter(|(_, key)| key.parent_id == table_id) {
             let acting: Vec<_> =
                 rows.iter().filter(|row| row.action(key, columns) != KeyAction::None).collect();
-            let mut chunks = acting.chunks(SEARCHED_AT_ONCE).peekable();
+            let mut chunks = acting.chunks(SEARCH_BATCH_ROWS).peekable();
             while let Some(&parents) = chunks.peek() {
-                let (mut effect, own) = self.run_key(keys, key, columns, parents)?;
+                let (mut effect, child_columns) = self.run_key(keys, key, columns, parents)?;
                 // The changed rows no longer match, so each search finds others.
                 if effect.has_more {
                     self.reporter.step()?;
@@ -231,7 +241,7 @@ impl Applier {
                     chunks.next();
                 }
                 if depth < MAX_DEPTH {
-                    self.cascade(keys, &key.table_id, &own, &effect.rows, depth + 1)?;
+                    self.cascade(keys, &key.table_id, &child_columns, &effect.rows, depth + 1)?;
                 } else {
                     effect.is_inexact = true;
                 }
@@ -249,30 +259,36 @@ impl Applier {
         &mut self,
         keys: &'a [Cascade],
         key: &Cascade,
-        columns: &Columns<'_>,
+        columns: &ReferencedColumns<'_>,
         parents: &[&ParentRow],
-    ) -> Result<(Effect, Columns<'a>)> {
-        let unknown = || (Effect { lacks_rows: true, ..Effect::default() }, Columns::new());
+    ) -> Result<(CascadeEffect, ReferencedColumns<'a>)> {
+        let unknown = || {
+            (
+                CascadeEffect { lacks_rows: true, ..CascadeEffect::default() },
+                ReferencedColumns::new(),
+            )
+        };
         let mut entries = self.lake.state.ledger.tables.iter();
         let found =
             entries.find(|(_, it)| !it.is_removed && it.table_id.as_ref() == Some(&key.table_id));
         let Some((source, entry)) = found else { return Ok(unknown()) };
         let Some(child) = self.lake.mirrors.get_mut(source) else { return Ok(unknown()) };
-        let ids = referenced(keys, &key.table_id).into_iter();
-        let own = ids.filter_map(|id| Some((id, child.column_with_id(id)?))).collect();
-        match child.run_action(key, columns, parents, &own) {
+        let ids = referenced_column_ids(keys, &key.table_id).into_iter();
+        let child_columns = ids.filter_map(|id| Some((id, child.column_with_id(id)?))).collect();
+        match child.run_action(key, columns, parents, &child_columns) {
             Ok(mut effect) => {
                 // A missed delete only leaves extra rows, but a missed update hides rows from the search.
                 let may_have_moved = key.on_update == KeyAction::Cascade;
                 effect.lacks_rows |=
                     entry.defects.keys().any(|defect| may_have_moved || *defect != Defect::Cascade);
-                Ok((effect, own))
+                Ok((effect, child_columns))
             }
             Err(error) => self.lake.stop_table(&source.clone(), error).map(|()| unknown()),
         }
     }
 
-    /// Marks the tables below the key `first`, and optionally its own, unless they have the record.
+    /// Records a defect for each table that the action of `keys[first]` reaches indirectly, and with
+    /// `includes_own` for the key's own table. Skips tables that have already committed `offset`.
     fn note_missed(&mut self, keys: &[Cascade], first: usize, includes_own: bool, offset: i64) {
         let reached = reached_keys(&keys.iter().collect::<Vec<_>>(), first);
         // In a cycle, the key's own table is also below it.

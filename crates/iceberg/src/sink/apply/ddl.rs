@@ -7,7 +7,7 @@ use highwater_cdc::apply::ROW_ID;
 use highwater_cdc::schema::{RemovalReason, SchemaAction, SchemaChange};
 use highwater_connector::{Dialect, TableDescription};
 
-use super::excluded::Newest;
+use super::excluded::DescriptionsById;
 use super::{Applier, Change, Defect, Layout, Mirror, Result, bad_record};
 
 const DESCRIPTION_ATTEMPTS: u32 = 20;
@@ -35,10 +35,10 @@ impl Applier {
             .schema_change()
             .map_err(|_| bad_record("its schema change is not readable"))?;
         // Without a structured change, the next row shows the new columns.
-        let Some(ddl) = ddl else { return self.doubt(change) };
+        let Some(ddl) = ddl else { return self.hold_until_checked(change) };
         let change = Change { table: &ddl.table, ..change };
         if may_change_rows(&ddl) {
-            self.doubt(change)?;
+            self.hold_until_checked(change)?;
         }
 
         self.layouts.remove(change.table);
@@ -77,9 +77,9 @@ impl Applier {
             });
         let layout = Arc::new(Layout::new(description, dialect, has_row_id));
         self.register(change, &layout)?;
-        // The copy of a name that is used again may have been opened only now.
+        // If the name is being reused, `register` may only just have opened its copy.
         if may_change_rows(&ddl) {
-            self.doubt(change)?;
+            self.hold_until_checked(change)?;
         }
 
         self.set_aside_occupant(change, &ddl)?;
@@ -98,7 +98,7 @@ impl Applier {
             .or_else(|error| self.lake.stop_table(from, error))
     }
 
-    /// Returns the table's new description, which unlike `ddl` names the excluded columns. A source
+    /// Returns the table's new description, which, unlike `ddl`, lists the excluded columns. A source
     /// can write it just after the record, or only at its next start.
     fn description_after(
         &mut self,
@@ -119,7 +119,8 @@ impl Applier {
         Ok(description)
     }
 
-    /// Reports a partitioned table that still has the rows of a detached or dropped partition.
+    /// Records a defect for a partitioned table whose copy still has the rows of a detached or dropped
+    /// partition.
     fn note_departed_rows(&mut self, change: Change<'_>, ddl: &SchemaChange) -> Result<()> {
         for action in &ddl.actions {
             let root = match action {
@@ -141,7 +142,7 @@ impl Applier {
 
         // The rows of an attached partition follow without snapshot marks.
         let root = ddl.parents.last().filter(|_| may_change_rows(ddl));
-        root.map_or(Ok(()), |root| self.doubt(Change { table: &root.table, ..change }))
+        root.map_or(Ok(()), |root| self.hold_until_checked(Change { table: &root.table, ..change }))
     }
 
     /// Empties the copy of a table whose rows now arrive under the name of a partitioned table.
@@ -172,7 +173,7 @@ impl Applier {
 
     /// Empties the copies of the partitions that are published under a parent's name. Returns true if
     /// there were any.
-    pub(super) fn remove_merged_partitions(&mut self, newest: &Newest) -> Result<bool> {
+    pub(super) fn remove_merged_partitions(&mut self, newest: &DescriptionsById) -> Result<bool> {
         let is_merged =
             |it: &TableDescription| it.columns.is_empty() && !it.identity.parents.is_empty();
         let mut is_changed = false;
@@ -209,7 +210,7 @@ impl Applier {
             );
         }
 
-        self.doubt(change)?;
+        self.hold_until_checked(change)?;
         let mirror = self.admit(change, None)?.filter(|mirror| !mirror.checkpoint.is_history);
         mirror.map_or(Ok(()), Mirror::truncate)
     }

@@ -49,7 +49,7 @@ enum OfferEnd {
 }
 
 enum LoadFailure {
-    /// The rows must take the trail, for this reason.
+    /// The rows must be delivered through the trail instead, for the given reason.
     NeedsTrail(String),
     /// The table or the task cannot continue.
     Sink(ConnectorError),
@@ -63,7 +63,7 @@ impl LoadFailure {
 
 impl From<ConnectorError> for LoadFailure {
     fn from(error: ConnectorError) -> Self {
-        // The error's text can have a key, and only the trail can skip or name the row.
+        // The error's text can contain a row's key, and only the trail can skip or identify the row.
         if error.code == RECORD {
             return Self::needs_trail("the sink cannot store one of its rows");
         }
@@ -166,7 +166,8 @@ impl Applier {
         Ok(OfferEnd::Refused(receipt.reject(reason)))
     }
 
-    /// Stops a table that has failed. Returns the error if it must end the task.
+    /// Returns the reason for falling back to the trail. A sink error also stops the table, or else is
+    /// returned to end the task.
     fn reason_for_trail(&mut self, table: &str, failure: LoadFailure) -> Result<String> {
         match failure {
             LoadFailure::NeedsTrail(reason) => Ok(reason),
@@ -177,7 +178,7 @@ impl Applier {
         }
     }
 
-    /// Returns the reason that a table cannot be loaded, whatever its copy holds.
+    /// Returns the reason why a table cannot be loaded, regardless of the rows in its copy.
     fn obstacle_to_load(&self, table: &str) -> Option<&'static str> {
         if self.lake.settings.is_history {
             Some("each row of a history needs an offset of its own")
@@ -280,7 +281,7 @@ impl Applier {
         // Other sources read the rows at different times. They are consistent only with the changes
         // that follow the record, and a barrier is after those.
         if load.layout.dialect != Some(Dialect::Postgres) {
-            self.doubt(change)?;
+            self.hold_until_checked(change)?;
         }
         Ok(())
     }
@@ -292,7 +293,7 @@ impl Applier {
 
         mirror.counts.converted = load.earlier_converted;
         mirror.empty_snapshot = None;
-        mirror.doubt(change.record.offset);
+        mirror.hold_until_checked(change.record.offset);
         mirror.truncate()
     }
 }

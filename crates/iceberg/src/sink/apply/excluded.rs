@@ -9,10 +9,10 @@ use super::{Applier, Result};
 use crate::sink::evolve::excluded;
 
 /// The newest description of each table, by the table's id.
-pub(super) type Newest = HashMap<String, TableDescription>;
+pub(super) type DescriptionsById = HashMap<String, TableDescription>;
 
 impl Applier {
-    pub(super) fn newest_descriptions(&self) -> Result<Newest> {
+    pub(super) fn newest_descriptions(&self) -> Result<DescriptionsById> {
         let Some(trail) = &self.lake.state.ledger.topic else { return Ok(HashMap::new()) };
         let mut all =
             self.runtime.block_on(self.context.table_descriptions(&schema_topic(trail)))?;
@@ -34,11 +34,13 @@ impl Applier {
         Ok(self.drop_excluded(newest, marks, is_quiet)? || has_emptied)
     }
 
-    /// Returns true if a table has changed. Unread records can still have the column, so a
-    /// description applies only if the trail is quiet or `marks` have passed it.
+    /// Drops the excluded columns, and returns true if a table has changed.
+    ///
+    /// Unread records can still contain such a column, so a description applies only if the trail is
+    /// quiet or `marks` have passed it.
     fn drop_excluded(
         &mut self,
-        mut reached: Newest,
+        mut reached: DescriptionsById,
         marks: &DedupState,
         is_quiet: bool,
     ) -> Result<bool> {

@@ -1,4 +1,6 @@
-//! Asks the source whether a migration is over, and has it read the tables that only this sink lacks.
+//! Asks the source whether a migration is over, and requests snapshots of incomplete tables.
+//!
+//! The documentation of the `sink` module defines stamps and barriers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, mpsc};
@@ -20,8 +22,8 @@ const FIRST_REPAIR_PAUSE: Duration = Duration::from_secs(15);
 const MAX_REPAIR_PAUSE: Duration = Duration::from_secs(3600);
 
 /// A barrier that the sink has requested and not passed yet.
-struct Pending {
-    /// The barrier settles the changes before this offset.
+struct PendingBarrier {
+    /// Passing the barrier confirms the changes before this offset.
     covers: i64,
     began: Instant,
     task: JoinHandle<()>,
@@ -29,40 +31,42 @@ struct Pending {
     answer: Option<SourceBarrier>,
 }
 
-impl Drop for Pending {
+impl Drop for PendingBarrier {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
 /// A table's last repair.
-struct Repair {
+struct RepairRequest {
     requested: Instant,
-    /// The pause before the next one.
+    /// The minimum pause before the next repair.
     pause: Duration,
     /// The offset of the schema change that caused it.
     migration: Option<i64>,
 }
 
-impl Repair {
-    /// Another migration is no sign that repairs fail or are too frequent.
+impl RepairRequest {
+    /// Returns true if the pause is over. A newer migration only needs the shortest pause, because it
+    /// does not indicate that repairs fail or are too frequent.
     fn may_repeat(&self, migration: Option<i64>) -> bool {
         let pause = if migration > self.migration { FIRST_REPAIR_PAUSE } else { self.pause };
         self.requested.elapsed() >= pause
     }
 }
 
+/// The barrier and the repairs that the sink has requested from the source.
 #[derive(Default)]
-pub(super) struct Inquiry {
-    pending: Option<Pending>,
-    repairs: BTreeMap<String, Repair>,
+pub(super) struct SourceRequests {
+    pending: Option<PendingBarrier>,
+    repairs: BTreeMap<String, RepairRequest>,
 }
 
 impl Applier {
-    /// Holds each changed table that has had a migration of which the records may show only a part.
+    /// Holds each changed table whose stamp reveals a migration that the records may show only in part.
     ///
-    /// The stamps are newer than all records before `next_offset`. So none of those records follows a
-    /// migration of a table that still has its stamp.
+    /// The stamps are newer than all records before `next_offset`. If a table's stamp is unchanged,
+    /// none of those records can therefore follow a migration of that table.
     pub(in crate::sink) fn compare_stamps(&mut self, next_offset: i64) {
         let is_due = |it: &Mirror| it.needs_stamp || it.is_changed || it.writer.has_draft();
         if self.lake.settings.is_history || !self.lake.mirrors.values().any(is_due) {
@@ -98,10 +102,12 @@ impl Applier {
             let altered = old
                 .is_some_and(|old| old != stamp || has_failed && mirror.is_changed)
                 .then_some(next_offset - 1);
-            // Other sinks publish such changes at once, as released, but mark them as incomplete.
-            let unchecked = mirror.unchecked().filter(|_| self.lake.settings.isolates_tables);
+            // Without table isolation, unchecked changes are published at once, as in earlier releases,
+            // but marked as incomplete.
+            let unchecked =
+                mirror.unchecked_offset().filter(|_| self.lake.settings.isolates_tables);
             if let Some(offset) = altered.or(unchecked) {
-                mirror.doubt(offset);
+                mirror.hold_until_checked(offset);
                 mirror.checkpoint.needs_barrier = true;
                 // A pending barrier may precede the migration.
                 if let Some(pending) = self.inquiry.pending.as_mut().filter(|_| altered.is_some()) {
@@ -127,11 +133,11 @@ impl Applier {
             self.compare_stamps(next_offset);
         }
 
-        let of_tables =
+        let table_offsets =
             self.lake.mirrors.values().filter_map(|it| it.checkpoint.doubt.or(it.first_stamped));
-        let mut doubts = of_tables.chain(self.lake.state.ledger.last_direct_copy);
+        let mut unconfirmed_offsets = table_offsets.chain(self.lake.state.ledger.last_direct_copy);
         if self.inquiry.pending.is_none()
-            && (doubts.any(|offset| offset < next_offset)
+            && (unconfirmed_offsets.any(|offset| offset < next_offset)
                 || !self.due_repairs().is_empty()
                 || self.withholds_warnings())
         {
@@ -143,12 +149,12 @@ impl Applier {
             // A barrier also waits for running snapshots, whose rows should not wait for it.
             let is_reading =
                 self.lake.state.ledger.tables.values().any(|it| it.snapshot_from.is_some());
-            let left = if is_reading {
+            let remaining_wait = if is_reading {
                 Duration::ZERO
             } else {
                 wait.saturating_sub(pending.began.elapsed())
             };
-            pending.answer = pending.answers.recv_timeout(left).ok();
+            pending.answer = pending.answers.recv_timeout(remaining_wait).ok();
         }
 
         let Some(barrier) = pending.answer.take_if(|barrier| barrier.offset <= next_offset) else {
@@ -160,7 +166,7 @@ impl Applier {
             // Only an operator ends the hold of a stale table, so it amounts to stopping that table.
             mirror.may_be_refilled =
                 barrier.replaces_rows && (!is_stale || self.lake.settings.isolates_tables);
-            let unchecked = mirror.unchecked().filter(|offset| *offset < pending.covers);
+            let unchecked = mirror.unchecked_offset().filter(|offset| *offset < pending.covers);
             mirror.first_stamped.take_if(|offset| *offset < pending.covers);
             let checkpoint = &mut mirror.checkpoint;
             let doubt = checkpoint.doubt.take_if(|offset| *offset < pending.covers);
@@ -180,7 +186,7 @@ impl Applier {
         self.due_repairs().into_iter().try_for_each(|source| self.request_repair(source))
     }
 
-    /// Returns true if a setting has matched nothing, but its table may still follow.
+    /// Returns true if a setting has matched no table or column yet, but its table may still arrive.
     pub(in crate::sink) fn withholds_warnings(&self) -> bool {
         !self.lake.has_passed_barrier && !unmatched_settings(&self.lake).is_empty()
     }
@@ -189,27 +195,27 @@ impl Applier {
         self.lake.state.ledger.topic.clone().unwrap_or_default()
     }
 
-    fn request_barrier(&self, covers: i64) -> Pending {
+    fn request_barrier(&self, covers: i64) -> PendingBarrier {
         let context = Arc::clone(&self.context);
         let trail = self.trail();
         let (answer, answers) = mpsc::channel();
         // Without a source on this cluster, only the records themselves show what is missing.
-        let mut unknown = SourceBarrier::default();
-        unknown.replaces_rows = true;
+        let mut fallback = SourceBarrier::default();
+        fallback.replaces_rows = true;
         let task = self.runtime.spawn(async move {
             loop {
                 match context.source_barrier(&trail).await {
-                    Ok(barrier) => return drop(answer.send(barrier.unwrap_or(unknown))),
+                    Ok(barrier) => return drop(answer.send(barrier.unwrap_or(fallback))),
                     Err(error) => tracing::debug!(%error, "the source has not passed a barrier"),
                 }
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         });
-        Pending { covers, began: Instant::now(), task, answers, answer: None }
+        PendingBarrier { covers, began: Instant::now(), task, answers, answer: None }
     }
 
-    /// Returns the tables that lack what the source does not log. Other defects have causes, such as
-    /// a skipped record or another writer, about which an operator decides.
+    /// Returns the tables that miss changes which the source does not log. Other defects, such as
+    /// a skipped record or another writer's change, need an operator's decision.
     fn due_repairs(&self) -> Vec<String> {
         let due = self.lake.tables().filter(|(source, mirror, entry)| {
             let has = |defect| entry.defects.contains_key(&defect);
@@ -236,7 +242,9 @@ impl Applier {
         let pause = recent.map_or(FIRST_REPAIR_PAUSE, |last| MAX_REPAIR_PAUSE.min(last.pause * 2));
         let migration =
             self.lake.state.ledger.entry(&source).defects.get(&Defect::Unfilled).copied();
-        self.inquiry.repairs.insert(source, Repair { requested: Instant::now(), pause, migration });
+        self.inquiry
+            .repairs
+            .insert(source, RepairRequest { requested: Instant::now(), pause, migration });
         Ok(())
     }
 }

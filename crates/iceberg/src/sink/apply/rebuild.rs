@@ -1,4 +1,4 @@
-//! Prepares a table for the read of a rebuild, which `highwater_destination` has requested.
+//! Prepares a table for the snapshot of a rebuild that `highwater_destination` has requested.
 
 use highwater_cdc::apply::ROW_ID;
 use highwater_cdc::decode::Operation;
@@ -8,7 +8,7 @@ use super::{Applier, Change, Defect, Layout, Result};
 use crate::sink::errors::needs_new_table;
 use crate::table::TableWriter;
 
-/// Returns true if a table can no longer be written. The read would show that only at its end.
+/// Returns true if a table can no longer be written. The snapshot would only reveal that at its end.
 fn is_damaged(writer: &mut TableWriter) -> Result<bool> {
     let checked = writer.flush().and_then(|()| writer.check_files());
     match checked.map_err(ConnectorError::from) {
@@ -18,7 +18,8 @@ fn is_damaged(writer: &mut TableWriter) -> Result<bool> {
 }
 
 impl Applier {
-    /// Replaces the record's table if its rebuild begins here, and ends a wait that is over.
+    /// Replaces the record's table if its rebuild begins here. Reopens a table that was set aside, once
+    /// no rebuild is going to replace it.
     pub(super) fn follow_rebuild(&mut self, change: Change<'_>) -> Result<()> {
         let Change { table, record, event } = change;
         if event.operation == Operation::SnapshotBegin

@@ -1,4 +1,4 @@
-//! Passes each removal that no source change asked for through the guard of `highwater_destination`.
+//! Asks the removal guard of `highwater_destination` before removing rows that no source change deleted.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::table::AbsentRows;
 
 impl Applier {
     /// Decides whether the end of a snapshot may remove the rows that the snapshot did not deliver.
-    /// Returns `None` if it may.
+    /// Returns `None` if it may, or else the rows that must be kept.
     pub(super) fn review_sweep(&mut self, end: Change<'_>) -> Result<Option<KeptRows>> {
         let Some(mirror) = self.lake.mirrors.get_mut(end.table) else { return Ok(None) };
         let absent = mirror.writer.absent_rows()?;
@@ -36,7 +36,7 @@ impl Applier {
     }
 
     fn check_emptying(&mut self, table: &str, read: &ReplacingRead) -> Result<()> {
-        // The exact number would decide nothing, because these reads follow no gap.
+        // The exact count does not affect the decision, because these snapshots do not follow a gap.
         let absent = AbsentRows { rows: 1, table_rows: 1 };
         match self.review(table, read, absent)? {
             Some(kept) => Err(rows_at_risk(table, &kept.reason(), &self.lake.rebuilds)),

@@ -28,13 +28,13 @@ impl FormerCopy {
     /// Returns true if `target` can store the rows as they are read under `plan`.
     fn fits(&self, plan: &Plan, target: &[Field]) -> bool {
         // A float's text parses to another double than its value.
-        let holds = |(own, new): (&Field, &Field)| {
+        let can_store = |(own, new): (&Field, &Field)| {
             own.kind == new.kind || own.kind != Type::Float && own.kind.widens_to(&new.kind)
         };
         !plan.loses_values
             && plan.conversions.is_empty()
             && plan.key == self.key
-            && plan.schema.fields.iter().zip(target).all(holds)
+            && plan.schema.fields.iter().zip(target).all(can_store)
     }
 }
 
@@ -43,7 +43,7 @@ impl Applier {
     fn complete_copy(&mut self, table: &str, offset: i64) -> Result<Option<FormerCopy>> {
         let Some(mirror) = self.lake.mirrors.get_mut(table) else { return Ok(None) };
         let entry = self.lake.state.ledger.entry(table);
-        if let Err(error) = mirror.settle(entry, offset - 1) {
+        if let Err(error) = mirror.flush_changes(entry, offset - 1) {
             return self.lake.stop_table(table, error).map(|()| None);
         }
 
@@ -66,7 +66,7 @@ impl Applier {
         self.lake.mirrors.get(table)?.checkpoint.mapping.table_id.as_ref()
     }
 
-    /// Keeps the rows of the table whose name another takes. In a swap, its own rename follows.
+    /// Saves the rows of a table that is losing its name to another. In a swap, its own rename follows.
     pub(super) fn set_aside_occupant(
         &mut self,
         change: Change<'_>,
@@ -81,7 +81,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Fills the record's table from its copy under the name `from`. Returns false if it needs a read.
+    /// Fills the record's table from its copy under the name `from`. Returns false if the table needs a
+    /// snapshot instead.
     pub(super) fn move_rows(
         &mut self,
         change: Change<'_>,
@@ -98,7 +99,7 @@ impl Applier {
 
         let Some(mirror) = self.lake.mirrors.get_mut(change.table) else { return Ok(false) };
         if !mirror.admit(change.record)? {
-            // Its checkpoint has the outcome.
+            // The table has already committed this record, and its checkpoint records the outcome.
             return Ok(true);
         }
 
@@ -118,7 +119,7 @@ impl Applier {
         }
 
         mirror.truncate()?;
-        mirror.follow(layout, change.event.hw.generation, offset)?;
+        mirror.follow_layout(layout, change.event.hw.generation, offset)?;
         mirror.checkpoint.mapping.withheld = plan.mapping.withheld;
         mirror.checkpoint.has_rows = true;
         for (count, row) in former.rows.with_fields(plan.schema.fields).enumerate() {

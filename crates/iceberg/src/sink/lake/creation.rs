@@ -44,7 +44,7 @@ impl Lake {
         let (choice, origin) = match (own, former) {
             (Some(own), _) => (own.clone(), Some((source.to_owned(), own.text.clone()))),
             (None, Some(former)) => {
-                (self.inherited(former, &plan)?, former.checkpoint.choice.clone())
+                (self.inherited_choice(former, &plan)?, former.checkpoint.choice.clone())
             }
             (None, None) => (TableChoice::default(), None),
         };
@@ -56,7 +56,7 @@ impl Lake {
         self.catalog.create(&settings.table_name(source), &new.schema, &new.design, &new.properties)
     }
 
-    /// Fails if the chosen partitions or sort order do not suit the columns.
+    /// Builds a new table's definition. Fails if the chosen partitions or sort order do not suit the columns.
     pub(super) fn define(&self, source: &str, blueprint: Blueprint) -> Result<NewTable> {
         let settings = &*self.settings;
         let Blueprint { mut plan, choice, origin, is_copying, predecessor } = blueprint;
@@ -96,7 +96,7 @@ impl Lake {
     }
 
     /// Returns a copy's design, under the names that its columns have in `plan`.
-    fn inherited(&self, former: &Mirror, plan: &Plan) -> Result<TableChoice> {
+    fn inherited_choice(&self, former: &Mirror, plan: &Plan) -> Result<TableChoice> {
         let metadata = former.writer.metadata();
         let name = |id| Some(plan.schema.field(id)?.name.clone());
         let partition = metadata.spec(metadata.default_spec_id, metadata.schema())?.fields;

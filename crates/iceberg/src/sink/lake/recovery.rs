@@ -16,7 +16,7 @@ use crate::sink::checkpoint::{Defect, Stored as _};
 use crate::sink::errors::{RECORD, Result, concerns_table, interrupted, needs_new_table};
 use crate::table::{TableOptions, TableWriter, withdraw_fields};
 
-/// The shortest time before a table is tested whose error needs an operator.
+/// The minimum time before a stopped table is tested, if its error needs an operator.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 /// The pause after a failed test, as a multiple of its duration. Other tables wait during a test.
@@ -24,16 +24,17 @@ const TEST_PAUSE_FACTOR: u32 = 10;
 /// The free space below which a failure counts as a full disk, even with small files.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
+/// A table that this task no longer writes, and the reason.
 pub(in crate::sink) struct Stop {
     pub(in crate::sink) error: ConnectorError,
     /// The reason why readers still see an excluded column.
     pub(in crate::sink) exposure: Option<String>,
-    /// `None` for a bad record, which only other settings or a rebuild can pass.
+    /// The time of the next write test. `None` after a bad record, which needs new settings or a rebuild.
     test_at: Option<Instant>,
 }
 
 impl Lake {
-    /// Gives up a table's uncommitted changes. Returns the error if it must end the task.
+    /// Stops writing a table, and discards its uncommitted changes. Returns the error if it must end the task.
     pub(in crate::sink) fn stop_table(
         &mut self,
         source: &str,
@@ -50,7 +51,7 @@ impl Lake {
             self.rebuilds.note_stop(source);
         }
 
-        if !self.settings.isolates_tables || !concerns_table(&error) || self.is_full(&error) {
+        if !self.settings.isolates_tables || !concerns_table(&error) || self.is_disk_full(&error) {
             return Err(error);
         }
         if self.stopped.contains_key(source) {
@@ -96,7 +97,7 @@ impl Lake {
             if *due > began {
                 continue;
             }
-            if !is_replaying && self.test(&source).is_ok() {
+            if !is_replaying && self.test_write(&source).is_ok() {
                 return Err(interrupted(format!(
                     "table {source} is tried again after: {}",
                     error.what
@@ -124,7 +125,7 @@ impl Lake {
     }
 
     /// Lets the ledger advance without the stopped tables that have left the selection.
-    pub(in crate::sink) fn release(&mut self, departed: &BTreeSet<String>, offset: i64) {
+    pub(in crate::sink) fn release_departed(&mut self, departed: &BTreeSet<String>, offset: i64) {
         for (source, _) in self.stopped.extract_if(.., |source, _| departed.contains(source)) {
             self.state.ledger.entry(&source).note(Defect::Skipped, offset);
         }
@@ -165,7 +166,7 @@ impl Lake {
         match properties.and_then(|it| withdraw_fields(&*self.catalog, &table, &fields, it)) {
             Ok(Some(_)) => {
                 // Some readers use the schema of the newest snapshot, and the test adds one.
-                drop(self.test(source));
+                drop(self.test_write(source));
                 None
             }
             Ok(None) => Some("its key or its partitions use the column".to_owned()),
@@ -173,7 +174,8 @@ impl Lake {
         }
     }
 
-    fn test(&self, source: &str) -> Result<()> {
+    /// Checks that a table is readable, and that it accepts an empty commit.
+    fn test_write(&self, source: &str) -> Result<()> {
         let Some(mut writer) = self.reopen(source, self.settings.table_options.clone())? else {
             return Ok(());
         };
@@ -189,8 +191,9 @@ impl Lake {
         Ok(Some(TableWriter::open(Arc::clone(&self.catalog), table, options)?))
     }
 
-    /// The file that did not fit has been removed, so a full disk can have some room again.
-    fn is_full(&self, error: &ConnectorError) -> bool {
+    /// Returns true if `error` probably comes from a full disk. Some space can be free even then, because
+    /// the file that did not fit has been removed.
+    fn is_disk_full(&self, error: &ConnectorError) -> bool {
         let needed = MIN_FREE_BYTES.max(2 * self.settings.table_options.target_file_bytes);
         error.code == UNAVAILABLE
             && self.settings.target.free_bytes().is_some_and(|free| free < needed)
@@ -198,7 +201,7 @@ impl Lake {
 
     /// Frees space for the next task if a full disk has ended this one.
     pub(in crate::sink) fn reclaim(&mut self, error: &ConnectorError) {
-        if !self.is_full(error) {
+        if !self.is_disk_full(error) {
             return;
         }
 

@@ -1,7 +1,7 @@
 //! Passes a table from one source name to the next, if the rule `rename` gives both the same name.
 
 use super::Lake;
-use crate::sink::ledger::Entry;
+use crate::sink::ledger::LedgerEntry;
 
 impl Lake {
     /// Returns true if the rule `rename` gives two source names one table.
@@ -39,7 +39,7 @@ impl Lake {
 
         let ledger = &mut self.state.ledger;
         let table_id = ledger.entry(&former).table_id.clone();
-        let removed = Entry { table_id, is_removed: true, ..Entry::default() };
+        let removed = LedgerEntry { table_id, is_removed: true, ..LedgerEntry::default() };
         let entry = std::mem::replace(ledger.entry(&former), removed);
         *ledger.entry(source) = entry;
 

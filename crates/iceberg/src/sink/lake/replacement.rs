@@ -8,7 +8,7 @@ use crate::sink::checkpoint::Checkpoint;
 use crate::sink::errors::Result;
 use crate::sink::evolve::Planner;
 use crate::sink::layout::Layout;
-use crate::sink::ledger::Entry;
+use crate::sink::ledger::LedgerEntry;
 
 impl Lake {
     /// Returns the blueprint of a first copy. The settings for a renamed table or column still apply.
@@ -68,7 +68,7 @@ impl Lake {
             return Ok(());
         };
 
-        // Everything that can refuse the new table precedes the drop.
+        // Run every check that can reject the new table before dropping the old one.
         let checkpoint = self.own_checkpoint(source, &old)?;
         let mut blueprint = self.first_copy(source, layout, &checkpoint);
         if old.metadata.allows_deletion() {
@@ -81,12 +81,12 @@ impl Lake {
         self.catalog.create(&name, &new.schema, &new.design, &new.properties)?;
         tracing::info!(table = source, "the Iceberg table was created again for a rebuild");
 
-        *self.state.ledger.entry(source) = Entry::default();
+        *self.state.ledger.entry(source) = LedgerEntry::default();
         Ok(())
     }
 
-    /// Deletes the files that the sink wrote for the table which this one has replaced. No erasure
-    /// would reach them. After a failure, the next task tries again.
+    /// Deletes the sink's files of the table that this one replaced, because the regular erasure does
+    /// not cover them. After a failure, the next task tries again.
     pub(super) fn erase_predecessor(&self, checkpoint: &mut Checkpoint) {
         let Some(names) = &checkpoint.predecessor else { return };
         let storage = self.catalog.storage();

@@ -6,11 +6,11 @@ use parking_lot::Mutex;
 
 use super::Lake;
 use crate::sink::errors::Result;
-use crate::sink::ledger::Entry;
+use crate::sink::ledger::LedgerEntry;
 use crate::sink::mirror::{Mirror, RoundEnd};
 
 /// The number of tables that one call of [`Lake::check`] loads.
-const CHECKED_AT_ONCE: usize = 10;
+const TABLES_PER_CHECK: usize = 10;
 const PARALLEL_TABLES: usize = 12;
 
 /// Reports progress, and fails if the task has stopped.
@@ -34,8 +34,8 @@ impl Lake {
     /// Runs `work` on the chosen tables, and stops those for which it fails.
     fn for_tables(
         &mut self,
-        is_chosen: impl Fn(&Mirror, &Entry) -> bool,
-        work: impl Fn(&mut Mirror, &mut Entry) -> Result<()> + Sync,
+        is_chosen: impl Fn(&Mirror, &LedgerEntry) -> bool,
+        work: impl Fn(&mut Mirror, &mut LedgerEntry) -> Result<()> + Sync,
     ) -> Result<()> {
         // Both maps have the same order, and every open table has an entry.
         let mut entries = self.state.ledger.tables.iter_mut();
@@ -54,7 +54,7 @@ impl Lake {
         let span = tracing::Span::current();
         let catalog = &*self.catalog;
         let settings = &*self.settings;
-        let serve = || {
+        let run_worker = || {
             let _entered = span.enter();
             while let Some((mirror, entry)) = next() {
                 let Err(error) = work(mirror, entry) else { continue };
@@ -69,8 +69,9 @@ impl Lake {
         };
         std::thread::scope(|scope| {
             // If no further thread can start, this one does all the work.
-            (1..threads).for_each(|_| drop(std::thread::Builder::new().spawn_scoped(scope, serve)));
-            serve();
+            (1..threads)
+                .for_each(|_| drop(std::thread::Builder::new().spawn_scoped(scope, run_worker)));
+            run_worker();
         });
         drop(queue);
         failures.into_inner().into_iter().try_for_each(|(source, error, is_fatal)| {
@@ -94,7 +95,7 @@ impl Lake {
             source_time_us: self.state.ledger.source_time_us,
         };
         let rewrites = self.settings.table_options.rewrite_files;
-        let memory = Mutex::new(());
+        let memory_lock = Mutex::new(());
         self.for_tables(
             |mirror, entry| mirror.is_changed || mirror.is_outdated(entry, next_offset),
             |mirror, entry| {
@@ -102,10 +103,10 @@ impl Lake {
                 let reads_in_commit = rewrites || mirror.is_migrating;
                 let is_heavy =
                     reads_in_commit || !mirror.writer.has_index() && !mirror.checkpoint.is_history;
-                let turn = (is_heavy && !mirror.writer.is_small()).then(|| memory.lock());
+                let guard = (is_heavy && !mirror.writer.is_small()).then(|| memory_lock.lock());
                 step()?;
-                mirror.settle(entry, next_offset - 1)?;
-                let _turn = turn.filter(|_| reads_in_commit);
+                mirror.flush_changes(entry, next_offset - 1)?;
+                let _guard = guard.filter(|_| reads_in_commit);
                 mirror.commit(entry, end)
             },
         )?;
@@ -120,11 +121,11 @@ impl Lake {
     /// Compacts and cleans up between two rounds.
     pub(in crate::sink) fn maintain(&mut self, step: Step<'_>) -> Result<()> {
         let last_offset = self.state.ledger.next_offset.unwrap_or(0) - 1;
-        let memory = Mutex::new(());
+        let memory_lock = Mutex::new(());
         self.for_tables(
             |_, _| true,
             |mirror, entry| {
-                let _turn = (!mirror.writer.is_small()).then(|| memory.lock());
+                let _guard = (!mirror.writer.is_small()).then(|| memory_lock.lock());
                 step()?;
                 mirror.writer.maintain()?;
                 mirror.counts.add(&mirror.writer.take_counts());
@@ -138,9 +139,9 @@ impl Lake {
     pub(in crate::sink) fn check(&mut self, next_offset: i64) -> Result<()> {
         self.state.confirm(&*self.catalog, &self.settings)?;
         let first = if self.next_check < self.mirrors.len() { self.next_check } else { 0 };
-        self.next_check = first + CHECKED_AT_ONCE;
+        self.next_check = first + TABLES_PER_CHECK;
         let sources: Vec<_> =
-            self.mirrors.keys().skip(first).take(CHECKED_AT_ONCE).cloned().collect();
+            self.mirrors.keys().skip(first).take(TABLES_PER_CHECK).cloned().collect();
         for source in sources {
             let Some(mirror) = self.mirrors.get_mut(&source) else { continue };
             match mirror.writer.refresh() {
@@ -152,7 +153,7 @@ impl Lake {
     }
 
     /// Returns each open table with its entry in the ledger.
-    pub(in crate::sink) fn tables(&self) -> impl Iterator<Item = (&String, &Mirror, &Entry)> {
+    pub(in crate::sink) fn tables(&self) -> impl Iterator<Item = (&String, &Mirror, &LedgerEntry)> {
         let entries = &self.state.ledger.tables;
         self.mirrors
             .iter()

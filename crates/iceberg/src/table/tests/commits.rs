@@ -6,7 +6,7 @@ use super::lake::{Fault, Lake, code, commit, row, schema};
 use crate::catalog::Catalog;
 use crate::data::Value;
 use crate::format::{Properties, Type};
-use crate::table::state::{PROPERTY, State};
+use crate::table::state::{PROPERTY, WriterState};
 use crate::table::{COMPLETE, SnapshotEnd, SweepScope, TableOptions};
 
 #[test]
@@ -134,7 +134,7 @@ fn the_stored_state_has_the_format_of_version_1() {
     commit(&mut writer);
 
     let mut table = lake.table();
-    let state = State::read(&table).unwrap();
+    let state = WriterState::read(&table).unwrap();
     let path = &state.confirmed_keys.unwrap()[0].path;
     let text = table.metadata.properties.get_mut(PROPERTY).unwrap();
     let keys = BASE64_STANDARD.encode(lake.storage().read(path).unwrap());
@@ -145,7 +145,7 @@ fn the_stored_state_has_the_format_of_version_1() {
     );
     assert_eq!(text.replace(path, &keys).replace(&state.snapshot, "ID"), expected);
     *text = text.replace(r#""version":1"#, r#""version":3"#);
-    assert_eq!(code(State::read(&table)), "ICEBERG_TABLE_INVALID");
+    assert_eq!(code(WriterState::read(&table)), "ICEBERG_TABLE_INVALID");
 }
 
 #[test]
