@@ -1,4 +1,4 @@
-//! Tells the sink's own records from those of other sinks and programs (rule R15).
+//! Distinguishes the sink's own records from those of other sinks and programs (rule R15).
 //!
 //! Sinks on different servers can have the same name, but never the same state topic. A sink counts
 //! as gone only when its state topic has been deleted, because an idle one looks like a stopped one.

@@ -22,8 +22,8 @@ const FETCH_BYTES: u32 = 1 << 20;
 
 /// The time after which an outage becomes an error, which the status shows and the worker retries.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
-const REQUEST_RETRIES: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(20);
+const REQUEST_RETRY_TIME: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The properties of a topic that decide how it is written.
 #[derive(Clone, Debug)]
@@ -61,7 +61,8 @@ pub(crate) struct TargetCluster {
 
 impl TargetCluster {
     pub(crate) fn new(settings: &KafkaSinkSettings) -> Self {
-        let timeouts = ReaderSettings { retry_for: REQUEST_RETRIES, ..ReaderSettings::default() };
+        let timeouts =
+            ReaderSettings { retry_for: REQUEST_RETRY_TIME, ..ReaderSettings::default() };
         let reader =
             Reader::restricted(&settings.bootstrap, timeouts, settings.caller.broker_filter());
         Self { admin: Admin::new(reader.clone()), reader }
@@ -109,7 +110,7 @@ impl TargetCluster {
         }))
     }
 
-    /// Creates a topic unless it exists, so that existing topics need no right to create.
+    /// Creates a topic unless it exists. Checking first avoids the need for the Create permission.
     pub(crate) async fn ensure(&self, topic: &NewTopic) -> Result<RemoteTopic> {
         if let Some(existing) = self.describe(&topic.name).await? {
             return Ok(existing);
@@ -121,7 +122,7 @@ impl TargetCluster {
             .ok_or_else(|| CODES.interrupted(format!("the new topic {} is not ready", topic.name)))
     }
 
-    /// Returns the offsets that each partition has, including those of open transactions.
+    /// Returns the offset range of each partition, including open transactions.
     pub(crate) async fn extents(&self, topic: &RemoteTopic) -> Result<Vec<Range<i64>>> {
         let mut extents = Vec::new();
         for partition in 0..topic.partitions {
@@ -153,12 +154,12 @@ impl TargetCluster {
                 return Ok(fetched.records);
             }
 
-            // Compaction has left nothing.
+            // Compaction has removed all remaining records of the range.
             if fetched.watermarks.last_stable >= unread.end {
                 unread.start = unread.end;
                 return Ok(Vec::new());
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
 
         let mut error =

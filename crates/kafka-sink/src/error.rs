@@ -18,10 +18,10 @@ pub(crate) const CODES: ErrorCodes =
 /// Converts an error of the target cluster. All are retried, because its administrator can remove
 /// the cause without access to Highwater.
 pub(crate) fn cluster_error(cause: KafkaError) -> ConnectorError {
-    ConnectorError { remedy: advice(&cause), ..CODES.interrupted(cause.to_string()) }
+    ConnectorError { remedy: remedy_for(&cause), ..CODES.interrupted(cause.to_string()) }
 }
 
-fn advice(cause: &KafkaError) -> String {
+fn remedy_for(cause: &KafkaError) -> String {
     match cause.code().map(ErrorCode) {
         Some(ErrorCode::SASL_AUTHENTICATION_FAILED) => {
             "check kafka.sasl.*, kafka.ssl.* and the server's worker.allowed_urls".to_owned()
@@ -62,7 +62,7 @@ pub(crate) fn invalid_setting(Problem { key, message }: Problem) -> ConnectorErr
     ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, format!("correct {key}"))
 }
 
-/// Completes the remedy of an error that a plan can report too, where nothing needs a restart.
+/// Adds the restart step to a topic error's remedy. A plan reports the same error without that step.
 pub(crate) fn for_task(mut error: ConnectorError) -> ConnectorError {
     if error.code == TOPIC_REJECTED {
         error.remedy += &format!(", then {RESTART_CONNECTOR}");

@@ -117,8 +117,8 @@ pub(crate) struct TopicState {
     /// The offset in each partition before which the sink may remove other programs' keys. `None` if
     /// it must not search the topic for vanished keys.
     pub(crate) owned_until: Option<Vec<i64>>,
-    /// Whether `kafka.adopted.topics` has listed the name since an earlier topic had it. Consent
-    /// covers one topic (R15).
+    /// Whether the entry in `kafka.adopted.topics` dates from an earlier topic of the same name. Consent
+    /// does not carry over to a recreated topic (R15).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_stale_adoption: bool,
     /// The offset in each partition at which the running snapshot began.
@@ -135,7 +135,7 @@ pub(crate) struct TopicState {
 impl TopicState {
     pub(crate) fn note_defect(&mut self, defect: TopicDefect) {
         self.defect = self.defect.max(Some(defect));
-        // The end of a running snapshot would take the skipped row for a vanished one.
+        // Otherwise the end of a running snapshot would treat the skipped row as deleted.
         if defect == TopicDefect::SkippedChange {
             self.snapshot_from = None;
         }
@@ -202,7 +202,7 @@ impl SinkState {
         let next_offset =
             cluster.read_stable(&topic.name, &mut |record| state.add(&record)).await?;
         state.next_offset = next_offset;
-        state.confirm(topic, owner)
+        state.check_owner(topic, owner)
     }
 
     /// Adds the commits that were not yet readable during [`Self::read`].
@@ -219,14 +219,14 @@ impl SinkState {
             ControlFlow::Continue(())
         };
         let _ = cluster.read(&topic.name, 0, unread, add).await?;
-        self.confirm(topic, owner)
+        self.check_owner(topic, owner)
     }
 
     pub(crate) fn applied(&self) -> Applied {
         self.checkpoint.as_ref().map(|it| it.position.restore()).unwrap_or_default()
     }
 
-    fn confirm(self, topic: &RemoteTopic, own: &StateOwner) -> Result<Self> {
+    fn check_owner(self, topic: &RemoteTopic, own: &StateOwner) -> Result<Self> {
         let mut remedy = format!("set {STATE_TOPIC} to an unused name");
         let cause = match self.checkpoint.as_ref().map(|it| &it.owner) {
             _ if self.has_other_records => "has records that this release cannot read".to_owned(),

@@ -29,7 +29,7 @@ pub(crate) enum ValueEncoding {
     IsoTime,
     Base64,
     Hex,
-    /// A representation from which the source's text does not follow.
+    /// A representation from which the source's text cannot be recovered.
     Irreversible,
 }
 

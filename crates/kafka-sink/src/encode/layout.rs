@@ -39,7 +39,7 @@ pub(crate) struct TopicLayout {
     pub(super) names: Vec<String>,
     pub(super) key: Vec<usize>,
     pub(super) schema: TableSchema,
-    /// The schema for a row from before `SET NOT NULL`.
+    /// The schema for a row that has NULL in a required column, because it predates `SET NOT NULL`.
     pub(super) relaxed: TableSchema,
     pub(super) is_binlog: bool,
 }

@@ -33,7 +33,7 @@ use crate::settings::KafkaSinkSettings;
 use crate::settings::keys::FORMAT;
 use crate::state::TopicState;
 
-/// The header that has a record's identity, which a repeat of the record has too.
+/// The header with a record's id. A redelivered record has the same id.
 const ID_HEADER: &str = "hw.id";
 
 pub(crate) const NEEDS_ROW_FORMAT: &str = "must be row, because the format debezium needs a PostgreSQL, MySQL, MariaDB or SQL Server source";

@@ -31,7 +31,7 @@ const SQL_SERVER_FIELDS: FieldList =
 
 pub(super) const SQL_SERVER: &str = "sqlserver";
 
-/// The sources whose trails have all that Debezium's records need, with their own fields.
+/// The sources that support Debezium's format, each with its specific fields of the `source` block.
 pub(super) const DEBEZIUM_SOURCES: [(&str, FieldList); 4] = [
     ("postgresql", POSTGRES_FIELDS),
     ("mysql", BINLOG_FIELDS),
@@ -51,7 +51,7 @@ pub(super) struct TrailSource<'a> {
 
 impl<'a> TrailSource<'a> {
     pub(super) fn parse(envelope: &'a [u8], fields: FieldList) -> Option<Self> {
-        // The rows come first, and a string cannot have these unescaped quotes.
+        // The last match is the block itself: the rows precede it, and quotes within strings are escaped.
         let start = memchr::memmem::rfind(envelope, SOURCE_START.as_bytes())?;
         let mut input = JsonScanner(str::from_utf8(&envelope[start + SOURCE_START.len()..]).ok()?);
 

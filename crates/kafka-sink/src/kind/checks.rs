@@ -44,14 +44,15 @@ impl<'a> ClusterCheck<'a> {
         let topics = self.topic_names(tables, &state_topic.name)?;
         self.check_brokers().await?;
 
-        let state = match self.existing(&state_topic).await? {
+        let state = match self.existing_topic(&state_topic).await? {
             Some(topic) => {
                 SinkState::read(&self.cluster, &topic, &StateOwner::of(self.settings).await?)
                     .await?
             }
-            None => self.try_creation(&state_topic).await.map(|_| SinkState::default())?,
+            None => self.validate_creation(&state_topic).await.map(|_| SinkState::default())?,
         };
-        // Only taking the transactional id proves the right to it, but that would fence a running sink.
+        // The permission for the transactional id can only be tested by using it, which would fence a
+        // running sink. So only a new sink is tested.
         if is_new && state.checkpoint.is_none() {
             TargetCluster::open_writer(self.settings, &state_topic.name).await?;
         }
@@ -98,8 +99,11 @@ impl<'a> ClusterCheck<'a> {
         Ok(())
     }
 
-    /// Returns the topic if it exists, and checks the rights to it.
-    async fn existing(&self, NewTopic { name, .. }: &NewTopic) -> Result<Option<RemoteTopic>> {
+    /// Returns the topic if it exists. Fails unless the login may both read and write it.
+    async fn existing_topic(
+        &self,
+        NewTopic { name, .. }: &NewTopic,
+    ) -> Result<Option<RemoteTopic>> {
         let Some(topic) = self.cluster.describe(name).await? else { return Ok(None) };
         if self.cluster.admin.may_read_and_write(name).await.map_err(cluster_error)? {
             return Ok(Some(topic));
@@ -108,8 +112,8 @@ impl<'a> ClusterCheck<'a> {
         Err(unusable_topic(what, "grant Read and Write on the topic"))
     }
 
-    /// Returns the size limit that a new topic would have.
-    async fn try_creation(&self, topic: &NewTopic) -> Result<usize> {
+    /// Validates a topic's creation without creating it. Returns the record size limit that it would have.
+    async fn validate_creation(&self, topic: &NewTopic) -> Result<usize> {
         let mut config = self.cluster.admin.validate_topic(topic).await.map_err(cluster_error)?;
         config.extend(topic.configs.clone());
         Ok(max_record_bytes(&config))
@@ -131,8 +135,8 @@ impl<'a> ClusterCheck<'a> {
             )));
         }
 
-        let Some(topic) = self.existing(&wanted).await? else {
-            return self.try_creation(&wanted).await;
+        let Some(topic) = self.existing_topic(&wanted).await? else {
+            return self.validate_creation(&wanted).await;
         };
         if is_known {
             return Ok(topic.max_record_bytes);

@@ -121,7 +121,8 @@ fn parse_row(json: &Bytes, content: &TopicContent) -> Option<ReplayedRow> {
     }
 }
 
-/// Returns a column's value in the form that is compared. An undecodable one differs as it is.
+/// Returns a column's value as the text to compare. An undecodable value is returned unchanged, so
+/// that it shows up as a difference.
 pub(super) fn compared_text(row: &ReplayedRow, column: &TopicColumn) -> Option<String> {
     let text = match column.fields.iter().find_map(|field| row.get(field))? {
         Value::Null => return None,

@@ -29,8 +29,8 @@ use crate::settings::keys::{
     TOPIC_CONFIG_PREFIX, TOPICS, VALUE_SCHEMAS, definition,
 };
 
-/// The defaults of a source with only copies, each with the value that topics need: no row twice,
-/// and whole rows.
+/// Source settings to override, as `[key, unwanted, wanted]`. The unwanted values are the defaults of a
+/// source that feeds only table copies. Topics need whole rows, and each row only once.
 const SOURCE_OVERRIDES: [[&str; 3]; 2] =
     [["snapshot.read.order", "auto", "key"], ["cdc.lob.unchanged.mode", "omit", "reselect"]];
 

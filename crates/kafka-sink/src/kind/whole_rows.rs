@@ -23,7 +23,7 @@ pub(super) async fn check(
     source: &mut Database,
     received: &ReceivedTables,
 ) -> CommandResult<()> {
-    // The sink warns about the tables that it already has, so that they block no other edit.
+    // Tables that are already copied only get the sink's warning, so that they do not block other edits.
     let copied = copied_tables(api, draft).await?;
 
     let mut fixes = BTreeSet::new();

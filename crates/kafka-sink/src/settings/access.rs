@@ -17,7 +17,7 @@ const DEFAULT_PORT: &str = "9092";
 #[derive(Clone)]
 pub(crate) enum Caller {
     Server(Box<Host>),
-    /// A command, which may use whatever its user may.
+    /// A CLI command, which runs with its user's permissions and has no allow-lists.
     Command,
 }
 
@@ -26,7 +26,7 @@ impl Caller {
         Self::Server(Box::new(host))
     }
 
-    /// Returns the check of each connection, which covers the brokers that the cluster announces.
+    /// Returns a filter that checks every connection, including those to brokers that the cluster announces.
     pub(crate) fn broker_filter(&self) -> BrokerFilter {
         let caller = self.clone();
         BrokerFilter::new(move |address: &str| caller.check_broker(address))

@@ -55,7 +55,7 @@ impl TopicTemplate {
     }
 }
 
-/// Returns a text that is equal for topics which cannot both exist. Kafka's metrics do not tell a
+/// Returns a key that is equal for topics that cannot both exist. Kafka's metrics do not distinguish a
 /// dot from an underscore (`Topic.hasCollision`).
 pub(crate) fn collision_key(topic: &str) -> String {
     topic.replace('.', "_")

@@ -61,8 +61,9 @@ impl Publisher {
         }
     }
 
-    /// Prepares a search of a topic. The search reads only committed records.
-    async fn sweep_of(
+    /// Prepares a search for keys to remove, or returns `None` if the sink may not remove any. Commits
+    /// first if necessary, because the search reads only committed records.
+    async fn prepare_sweep(
         &mut self,
         topic: &OpenTopic,
         scope: SweepScope,
@@ -88,7 +89,7 @@ impl Publisher {
     }
 
     async fn begin_snapshot(&mut self, topic: &OpenTopic, round: &mut Round) -> Result<()> {
-        let sweep = self.sweep_of(topic, SweepScope::Truncate, round).await?;
+        let sweep = self.prepare_sweep(topic, SweepScope::Truncate, round).await?;
         self.upkeep.note_read(&topic.layout.content.table);
 
         self.topics.edit(&topic.remote.name, |state| {
@@ -117,11 +118,11 @@ impl Publisher {
         if from.iter().any(|offset| *offset > 0)
             && !topic.layout.content.key.is_empty()
             && let Some(sweep) =
-                self.sweep_of(topic, SweepScope::Before(from.clone()), round).await?
+                self.prepare_sweep(topic, SweepScope::Before(from.clone()), round).await?
         {
             let mut search = sweep.start();
             let mut removal = self.count(&sweep, &mut search, round).await?;
-            // Another sink's records matter only while they are the last of their keys.
+            // Another sink's record only matters while it is the latest one for its key.
             if let Some(other) = search.other_state_topic() {
                 let mut all = sweep.start_for(SweptAuthors::OtherSinks);
                 if self.count_keys(&mut all, round).await? > removal.rows {
@@ -132,7 +133,7 @@ impl Publisher {
             removal.has_known_extra_rows |= kept_rows.is_some();
             kept = review(&*self.context, &ReplacingRead::of_mark(mark), &removal).await?;
             if kept.is_none() && removal.rows > 0 {
-                self.remove(&sweep, round).await?;
+                self.write_tombstones(&sweep, round).await?;
                 self.swept_rows += removal.rows;
             }
         }
@@ -146,13 +147,14 @@ impl Publisher {
     }
 
     async fn truncate(&mut self, topic: &OpenTopic, round: &mut Round) -> Result<()> {
-        let Some(sweep) = self.sweep_of(topic, SweepScope::Truncate, round).await? else {
+        let Some(sweep) = self.prepare_sweep(topic, SweepScope::Truncate, round).await? else {
             self.topics.note_defect(&topic.layout.content.table, TopicDefect::NotAdopted);
             return Ok(());
         };
-        self.remove(&sweep, round).await
+        self.write_tombstones(&sweep, round).await
     }
 
+    /// Counts the keys that `sweep` would remove, for the removal guard.
     async fn count(
         &mut self,
         sweep: &TopicSweep,
@@ -179,7 +181,7 @@ impl Publisher {
     }
 
     /// Writes the tombstones. After a crash in between, the next search finds only the remaining keys.
-    async fn remove(&mut self, sweep: &TopicSweep, round: &mut Round) -> Result<()> {
+    async fn write_tombstones(&mut self, sweep: &TopicSweep, round: &mut Round) -> Result<()> {
         let sink = Bytes::from(sweep.authors.signature.clone());
         let mut search = sweep.start();
         while let Some(keys) = self.next_keys(&mut search, round).await? {

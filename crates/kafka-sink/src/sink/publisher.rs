@@ -25,11 +25,12 @@ use crate::encode::{TopicEncoder, TopicLayout};
 use crate::error::{CODES, Result, bad_record, for_task};
 use crate::state::{StateKey, TopicDefect};
 
-/// The most bytes that a batch of one record needs besides its contents, and that each header needs.
+/// The maximum size of a single-record batch, excluding the record's key, value and headers.
 const BATCH_OVERHEAD: usize = 61 + 26;
+/// The bytes allowed for each header in addition to its name and value.
 const HEADER_OVERHEAD: usize = 5;
 
-const SKIP: &str = "exclude the table, or set errors.tolerance=all to skip the record";
+const SKIP_REMEDY: &str = "exclude the table, or set errors.tolerance=all to skip the record";
 
 pub(crate) struct Publisher {
     pub(super) context: Arc<dyn SinkContext>,
@@ -55,7 +56,7 @@ pub(crate) struct Publisher {
 fn unreadable(record: &LogRecord, reason: &str) -> ConnectorError {
     bad_record(
         format!("the record at offset {} cannot be delivered: {reason}", record.offset),
-        SKIP,
+        SKIP_REMEDY,
     )
 }
 
@@ -93,8 +94,8 @@ fn encoding_error(subject: &str, error: DataError) -> ConnectorError {
     ConnectorError { remedy, ..CODES.interrupted(what) }
 }
 
-/// Returns the length of the batch up to a mark. A mark may have to commit, so it is a batch of its
-/// own. Earlier transactions commit first.
+/// Returns the number of entries to process at once. A mark (a record without a row) may have to
+/// commit, so it gets its own batch, and earlier transactions commit first.
 fn length_until_mark(batch: &[Entry<TrailItem>]) -> usize {
     let Some(mark) = batch.iter().position(|entry| entry.item == TrailItem::Mark) else {
         return batch.len();
@@ -103,7 +104,7 @@ fn length_until_mark(batch: &[Entry<TrailItem>]) -> usize {
 }
 
 /// Returns the encoder in `slot`, and creates it for the source of `record` if there is none.
-fn encoder_in<'a>(
+fn get_or_create_encoder<'a>(
     slot: &'a mut Option<TopicEncoder>,
     topics: &TopicSet,
     record: &LogRecord,
@@ -176,7 +177,7 @@ impl Publisher {
             return Ok(None);
         };
         let version = description.version;
-        let encoder = encoder_in(&mut self.encoder, &self.topics, record)?;
+        let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, record)?;
         let layout = encoder.layout(&record.from.topic, event, description, self.topics.states());
         let layout = Arc::new(layout?);
         self.layouts.insert(table.to_owned(), (version, Arc::clone(&layout)));
@@ -237,7 +238,7 @@ impl Publisher {
         let rows = layout
             .rows(event)
             .map_err(|reason| unreadable(record, &format!("in {table}, {reason}")))?;
-        let encoder = encoder_in(&mut self.encoder, &self.topics, record)?;
+        let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, record)?;
         let encoded = encoder.encode(layout, record, event, &rows).await;
         let records = encoded.map_err(|error| encoding_error(&layout.subject(&rows), error))?;
 
@@ -302,8 +303,8 @@ impl Destination for Publisher {
         Ok(())
     }
 
-    /// Sends the records, because only that shows how many fit into the transaction's timeout. The
-    /// first record of each table waits for its topic and its schemas.
+    /// Already sends the records, because only sending shows how many fit within the transaction's
+    /// timeout. The first record of each table waits for its topic and its schemas.
     async fn prepare(
         &mut self,
         batch: &mut [Entry<TrailItem>],

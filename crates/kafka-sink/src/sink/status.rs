@@ -25,7 +25,7 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
         }
 
         if let Some(defect) = state.defect {
-            let cause = explain(defect, state);
+            let cause = describe_defect(defect, state);
             warnings.push(format!("topic {topic} may differ from table {table}: {cause}"));
             // Another read would not help, and a placeholder is part of Debezium's format.
             let has_placeholder = defect == TopicDefect::PartialRow && state.content.is_envelope;
@@ -66,7 +66,7 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
     facts
 }
 
-fn explain(defect: TopicDefect, state: &TopicState) -> String {
+fn describe_defect(defect: TopicDefect, state: &TopicState) -> String {
     match defect {
         TopicDefect::NotAdopted if state.has_stale_adoption => format!(
             "it was recreated with other records, and {ADOPTED_TOPICS} covered only the earlier \

@@ -1,4 +1,4 @@
-//! Runs the sources' search for vanished keys on a topic of the target cluster.
+//! Finds the keys in a target topic whose rows no longer exist, with the same search that sources use.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,12 +18,12 @@ use crate::author::{AuthorLookup, RecordAuthor};
 use crate::cluster::TargetCluster;
 use crate::error::{CODES, Result};
 
-/// The memory for the keys that are reversed at once, because Kafka reads only forwards.
+/// The memory for one window of keys. Kafka only reads forwards, so each window is reversed in memory.
 const WINDOW_BYTES: usize = 16 << 20;
 const FIRST_WINDOW_OFFSETS: i64 = 16_384;
 
-/// The position of the records whose keys stay. The sink decides that by offsets, which also hold
-/// for a baseline and across generations.
+/// A synthetic position that makes the search keep a record's key. The sink picks those records by
+/// offset, which also works for a baseline and across generations.
 const CURRENT: Hw = Hw {
     generation: Generation::from_bits(1),
     lane: None,
@@ -73,7 +73,7 @@ impl TopicSweep {
     /// Starts the search for the keys to remove.
     pub(super) fn start(&self) -> RunningSweep {
         self.start_for(match self.scope {
-            // The source's statement does not cover the rows of another program.
+            // A truncate in the source must not remove the rows that another program wrote.
             SweepScope::Truncate => SweptAuthors::Own,
             SweepScope::Before(_) => SweptAuthors::Programs,
         })
@@ -135,7 +135,8 @@ struct SweptLog {
 }
 
 impl SweptLog {
-    async fn stays(
+    /// Returns true if the search must not remove the record's key.
+    async fn is_kept(
         &self,
         lookup: &mut AuthorLookup,
         partition: i32,
@@ -162,7 +163,7 @@ impl SweptLog {
     }
 
     /// Returns the keys at these offsets, or `None` if they exceed [`WINDOW_BYTES`].
-    async fn window(
+    async fn read_window(
         &self,
         lookup: &mut AuthorLookup,
         partition: i32,
@@ -179,10 +180,10 @@ impl SweptLog {
                 }
                 bytes += size_of::<LoggedRecord>() + record.key.as_ref().map_or(0, Bytes::len);
 
-                let stays = self.stays(lookup, partition, &record).await?;
+                let is_kept = self.is_kept(lookup, partition, &record).await?;
                 records.push(LoggedRecord {
                     partition,
-                    hw: stays.then_some(CURRENT),
+                    hw: is_kept.then_some(CURRENT),
                     // A slice would keep the whole response in memory.
                     key: record.key.as_deref().map(Bytes::copy_from_slice),
                     value: record.value.map(|_| Bytes::new()),
@@ -219,7 +220,8 @@ impl TaskStore for SweptLog {
             let mut width = FIRST_WINDOW_OFFSETS;
             while !unread.is_empty() {
                 let start = unread.start.max(unread.end - width);
-                let Some(records) = self.window(&mut lookup, partition, start..unread.end).await?
+                let Some(records) =
+                    self.read_window(&mut lookup, partition, start..unread.end).await?
                 else {
                     width /= 2;
                     continue;

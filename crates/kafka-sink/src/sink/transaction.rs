@@ -12,7 +12,7 @@ use crate::state::{OwnedCheckpoint, StateKey, StateOwner};
 
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The number of records after which other tasks, such as the producer's sender, get the thread.
+/// The number of records after which `send` yields to other tasks, such as the producer's sender.
 const YIELD_RECORDS: u64 = 512;
 
 pub(super) struct TargetTransaction {
@@ -92,8 +92,8 @@ impl TargetTransaction {
         Ok(())
     }
 
-    /// Releases the consumers that wait for the open transaction. If that fails, its timeout or the
-    /// next task does.
+    /// Aborts the open transaction, to unblock the consumers that wait for it. If that fails, its timeout
+    /// or the next task aborts it.
     pub(super) async fn abort(&mut self) {
         let _ = timeout(ABORT_TIMEOUT, self.writer.abort()).await;
     }

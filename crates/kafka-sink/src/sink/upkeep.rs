@@ -1,4 +1,4 @@
-//! Notices topics that were deleted or replaced, and has their tables read again.
+//! Detects topics that were deleted or replaced, and requests snapshots of their tables.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::state::{TopicDefect, TopicState};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// The time after which a request for a read counts as lost, if the sink is too busy to tell.
+/// The time after which a snapshot request is repeated, even though the sink has not caught up.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(30);
 
 pub(super) struct TopicUpkeep {
@@ -54,7 +54,7 @@ impl Publisher {
         let exists =
             |name: &str, id: &str| present.get(name).is_some_and(|it| it.id.to_string() == id);
 
-        // The producer's sequence numbers are void in a recreated topic.
+        // The producer's sequence numbers are invalid in a recreated topic, so the task must restart.
         let written = self.topics.open.values().map(|open| &open.remote).chain([state_topic]);
         if let Some(lost) = written.into_iter().find(|it| !exists(&it.name, &it.id)) {
             return Err(CODES
