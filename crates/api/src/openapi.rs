@@ -30,9 +30,9 @@ pub fn describe<'a>(document: &mut Value, routes: impl IntoIterator<Item = &'a R
 
 fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let content = |schema: Value| json!({ "application/json": { "schema": schema } });
-    let done = json!({ "description": "Done", "content": content((route.response)(generator)) });
+    let success = json!({ "description": "Done", "content": content((route.response)(generator)) });
     let error = content(reference::<ErrorDetails>(generator));
-    let mut responses = Map::from_iter([(route.status.to_string(), done)]);
+    let mut responses = Map::from_iter([(route.status.to_string(), success)]);
     for status in error_statuses(route) {
         responses.insert(status.to_string(), json!({ "description": "Refused", "content": error }));
     }
@@ -51,31 +51,33 @@ fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
 
 fn error_statuses(route: &Route) -> BTreeSet<u16> {
     // Authentication, authorization, `Accept`, rate limits, internal errors and the server's start.
-    let mut all = BTreeSet::from([401, 403, 406, 429, 500, 503]);
-    all.extend(route.errors);
+    let mut statuses = BTreeSet::from([401, 403, 406, 429, 500, 503]);
+    statuses.extend(route.errors);
     if route.subpath.contains('{') {
-        all.extend([400, 404]);
+        statuses.extend([400, 404]);
     }
     if route.request.is_some() {
-        all.extend([400, 413]);
+        statuses.extend([400, 413]);
     }
     if route.method != "get" {
         // The content type is checked even without a body, to block cross-site form posts.
-        all.insert(415);
+        statuses.insert(415);
     }
-    all
+    statuses
 }
 
 fn parameters(route: &Route, generator: &mut SchemaGenerator) -> Vec<Value> {
     let names =
         route.subpath.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let text = json!({ "type": "string" });
-    let of_path =
+    let path_parameters =
         names.map(|name| json!({ "name": name, "in": "path", "required": true, "schema": text }));
     let query = route.query.map(|query| query(generator)).unwrap_or_default();
-    let of_query = query["properties"].as_object().into_iter().flatten().map(|(name, schema)| {
-        let is_required = query["required"].as_array().into_iter().flatten().any(|it| it == name);
-        json!({ "name": name, "in": "query", "required": is_required, "schema": schema })
-    });
-    of_path.chain(of_query).collect()
+    let query_parameters =
+        query["properties"].as_object().into_iter().flatten().map(|(name, schema)| {
+            let is_required =
+                query["required"].as_array().into_iter().flatten().any(|it| it == name);
+            json!({ "name": name, "in": "query", "required": is_required, "schema": schema })
+        });
+    path_parameters.chain(query_parameters).collect()
 }

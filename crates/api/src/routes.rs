@@ -37,6 +37,7 @@ pub struct Route {
     pub(crate) response: Describe,
 }
 
+/// Returns a `$ref` to the schema of `T`, and adds that schema to the generator's definitions.
 pub(crate) fn reference<T: JsonSchema>(generator: &mut SchemaGenerator) -> Value {
     json!(generator.subschema_for::<T>())
 }
