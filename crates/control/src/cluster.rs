@@ -67,7 +67,7 @@ pub fn topic_missing(topic: &str, bootstrap: &Bootstrap) -> CommandError {
 /// Converts the error of a Kafka request into a command error that tells the user that nothing was
 /// changed.
 pub fn failure(error: &KafkaError) -> CommandError {
-    let (exit, code, remedy) = meaning(error);
+    let (exit, code, remedy) = classify(error);
     CommandError::unchanged(exit, code, error.to_string()).remedy(remedy)
 }
 
@@ -100,7 +100,7 @@ impl From<KafkaError> for CommandError {
 
 /// Returns Highwater's error code for a Kafka error.
 pub fn code(error: &KafkaError) -> &'static str {
-    meaning(error).1
+    classify(error).1
 }
 
 /// Returns true for a topic, cluster or group authorization failure.
@@ -109,7 +109,7 @@ pub fn is_denied(error: &KafkaError) -> bool {
 }
 
 /// Returns the exit code, error code and remedy for a Kafka error.
-fn meaning(error: &KafkaError) -> (Exit, &'static str, &'static str) {
+fn classify(error: &KafkaError) -> (Exit, &'static str, &'static str) {
     match error {
         KafkaError::Unreachable { .. } => (
             Exit::Unreachable,
@@ -206,7 +206,7 @@ pub fn offset_spec(flag: &str, text: &str) -> Result<OffsetSpec, CommandError> {
         "earliest" => Ok(OffsetSpec::Earliest),
         "latest" => Ok(OffsetSpec::Latest),
         "max-timestamp" => Ok(OffsetSpec::MaxTimestamp),
-        text => milliseconds(text).map(OffsetSpec::Timestamp).ok_or_else(|| {
+        text => parse_milliseconds(text).map(OffsetSpec::Timestamp).ok_or_else(|| {
             CommandError::usage(format!(
                 "{flag} {text:?} is not earliest, latest, max-timestamp or a timestamp"
             ))
@@ -215,7 +215,7 @@ pub fn offset_spec(flag: &str, text: &str) -> Result<OffsetSpec, CommandError> {
     }
 }
 
-fn milliseconds(text: &str) -> Option<i64> {
+fn parse_milliseconds(text: &str) -> Option<i64> {
     let number = || text.parse().ok();
     let time = || Some(text.parse::<jiff::Timestamp>().ok()?.as_millisecond());
     number().or_else(time).filter(|time| *time >= 0)
@@ -231,11 +231,11 @@ pub fn time_text(milliseconds: i64) -> String {
 
 /// Returns the cluster in which a server keeps its topics. `config` is a file of client properties.
 pub async fn of_server(api: &dyn Server, config: Option<&Path>) -> Result<Cluster, CommandError> {
-    let by_hand = "specify the brokers with --bootstrap HOST:PORT";
+    let bootstrap_remedy = "specify the brokers with --bootstrap HOST:PORT";
     let ask = async |path| {
         let answer = api.get(path).await;
         answer.map_err(|error| {
-            let remedy = format!("{}; or {by_hand}", error.remedy);
+            let remedy = format!("{}; or {bootstrap_remedy}", error.remedy);
             error.remedy(remedy)
         })
     };
@@ -250,9 +250,8 @@ pub async fn of_server(api: &dyn Server, config: Option<&Path>) -> Result<Cluste
              address leads to another cluster",
             api.url()
         );
-        return Err(
-            CommandError::unchanged(Exit::Unreachable, "KAFKA_UNREACHABLE", what).remedy(by_hand)
-        );
+        return Err(CommandError::unchanged(Exit::Unreachable, "KAFKA_UNREACHABLE", what)
+            .remedy(bootstrap_remedy));
     }
     Ok(cluster)
 }

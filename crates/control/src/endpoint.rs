@@ -186,11 +186,14 @@ impl Endpoint {
     pub fn table_format(&self, source: Option<&Self>) -> Option<String> {
         let format = self.schema().map(|_| "${source.table}".to_owned());
         let Some(source) = source else { return format };
+
         let selection = source.settings.schemas.as_ref();
         let selection = selection.filter(|choice| choice.parameter != SchemaParameter::SearchPath);
-        let own = selection.map_or_else(|| vec!["public".to_owned()], SchemaChoice::names);
-        let is_kept = source.engine == Engine::Postgres && own.first() == Some(&self.schema()?);
-        format.filter(|_| !is_kept)
+        let source_schemas =
+            selection.map_or_else(|| vec!["public".to_owned()], SchemaChoice::names);
+        let has_same_schema =
+            source.engine == Engine::Postgres && source_schemas.first() == Some(&self.schema()?);
+        format.filter(|_| !has_same_schema)
     }
 
     /// Returns the connection setting `database.NAME`, such as `database.user`, or an empty string
@@ -225,7 +228,9 @@ impl Endpoint {
                 login.servers().iter().map(|it| address(&it.host, &it.port.to_string())).collect()
             }
         };
+
         let mut parameters = URL_PARAMETERS.map(|(name, key)| (name, self.part(key))).to_vec();
+        // The URL takes whole seconds, and the setting has milliseconds.
         let seconds = self.part("connect.timeout.ms").strip_suffix("000");
         parameters.extend(seconds.map(|seconds| ("connect_timeout", seconds)));
         let schema = self.schema().unwrap_or_default();
@@ -234,6 +239,7 @@ impl Endpoint {
             SchemaParameter::CurrentSchema => ("currentSchema", choice.search_path.as_str()),
             SchemaParameter::SearchPath => ("search_path", choice.search_path.as_str()),
         }));
+
         let given = parameters.into_iter().filter(|(_, value)| !value.is_empty());
         let query: Vec<_> =
             given.map(|(name, value)| format!("{name}={}", segment(value))).collect();

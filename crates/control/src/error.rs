@@ -212,9 +212,9 @@ pub async fn within<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
-    let late =
+    let timed_out =
         |_| Err(not_done(format!("the command did not finish within {} s", limit.as_secs())));
-    tokio::time::timeout(limit, work).await.unwrap_or_else(late)
+    tokio::time::timeout(limit, work).await.unwrap_or_else(timed_out)
 }
 
 #[cfg(test)]

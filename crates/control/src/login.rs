@@ -15,7 +15,7 @@ use crate::host::ALLOWED_PATHS;
 use crate::operator::Operator;
 
 /// The endings of the connection settings whose values are files.
-const FILES: [&str; 9] = [
+const FILE_KEY_SUFFIXES: [&str; 9] = [
     ".sslrootcert",
     ".sslcert",
     ".sslkey",
@@ -81,7 +81,7 @@ impl Login {
         allowed: &AllowedPaths,
     ) -> Result<Self, CommandError> {
         let invalid = |cause: String| invalid_url(role, &cause);
-        check_files(&without_client(url).map_err(invalid)?.keys, allowed)?;
+        check_files(&server_side_settings(url).map_err(invalid)?.keys, allowed)?;
         let environment = |name: &str| Some(password.to_owned()).filter(|_| name == variable);
         let endpoint = Endpoint::new(role, url, &environment).map_err(invalid)?;
         let url = endpoint.url(true);
@@ -104,7 +104,7 @@ impl Login {
 }
 
 /// Resolves a URL as a connector does, which rejects service, password and option files.
-fn without_client(text: &str) -> Result<ConnectionSettings, String> {
+fn server_side_settings(text: &str) -> Result<ConnectionSettings, String> {
     let mut url = DatabaseUrl::parse(text)?;
     // A pasted command can set variables, and some of those name files.
     url.parameters.retain(|(name, _)| !matches!(name.as_str(), "PGPASSWORD" | "MYSQL_PWD"));
@@ -124,7 +124,8 @@ fn check_files(
     for (key, value) in settings {
         if key == "database.hostname" {
             files.extend(value.split(',').filter(|host| host.starts_with(['/', '@'])));
-        } else if FILES.iter().any(|ending| key.ends_with(ending)) && value != "system" {
+        } else if FILE_KEY_SUFFIXES.iter().any(|ending| key.ends_with(ending)) && value != "system"
+        {
             files.push(value.as_str());
         }
     }

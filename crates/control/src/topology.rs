@@ -197,7 +197,7 @@ impl<'a> SourceTopics<'a> {
 
     /// Returns the topics of its records. The active topics can date from an earlier configuration, so
     /// they count only where the configuration does not determine the topics. `following` has the
-    /// existing topics in order, from its prefix and a dot.
+    /// existing topics in sorted order, starting at the source's prefix followed by a dot.
     pub fn record_topics(
         self,
         exists: impl Fn(&str) -> bool,
@@ -230,7 +230,7 @@ impl<'a> SourceTopics<'a> {
     }
 }
 
-/// Returns each start of a topic's name that a dot follows.
+/// Returns the dot-separated prefixes of a topic's name: `a` and `a.b` for `a.b.c`.
 fn prefixes(topic: &str) -> impl Iterator<Item = &str> {
     topic.match_indices('.').filter_map(|(dot, _)| topic.get(..dot))
 }

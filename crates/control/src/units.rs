@@ -11,7 +11,7 @@ pub fn bytes(bytes: f64) -> String {
 
 /// Formats a duration with at most two units, such as `45 s` or `3 h 20 min`.
 pub fn duration(seconds: f64) -> String {
-    let two = |large: f64, unit, small: f64, rest| {
+    let two_units = |large: f64, unit, small: f64, rest| {
         format!(
             "{:.0} {unit} {:.0} {rest}",
             (seconds / large).floor(),
@@ -22,8 +22,8 @@ pub fn duration(seconds: f64) -> String {
         ..1.0 => format!("{:.0} ms", (seconds.max(0.0) * 1e3).floor()),
         ..120.0 => format!("{:.0} s", seconds.floor()),
         ..7_200.0 => format!("{:.0} min", (seconds / 60.0).floor()),
-        ..172_800.0 => two(3_600.0, "h", 60.0, "min"),
-        _ => two(86_400.0, "d", 3_600.0, "h"),
+        ..172_800.0 => two_units(3_600.0, "h", 60.0, "min"),
+        _ => two_units(86_400.0, "d", 3_600.0, "h"),
     }
 }
 

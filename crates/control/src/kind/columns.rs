@@ -133,6 +133,7 @@ impl ReceivedTables {
                 let lineage = ancestors.iter().chain([name]);
                 let names: Vec<_> = lineage.map(|it| format!("{it}.{}", column.name)).collect();
                 let is_excluded = names.iter().any(|it| filter.exclude.matches(it));
+                // Key columns are always delivered. The lists also match through a partition's ancestors.
                 column.is_key || !is_excluded && names.iter().any(|it| filter.accepts(it))
             });
 
@@ -185,6 +186,7 @@ pub async fn copied_tables(
     let mut tables = BTreeSet::from_iter(described_tables(api, &draft.name).await?);
     tables.retain(|table| before.selects(table) && after.selects(table));
     if let Some(selected) = &draft.tables {
+        // Keep the intersection with the tables that the source will capture.
         tables = &tables & &selected.iter().map(|table| qualified(&table.name)).collect();
     }
     Ok(tables)

@@ -188,13 +188,15 @@ impl TargetCheck for Refill<'_> {
             problems.retain(|table, _| captured.contains(table));
         }
 
-        let kept: Vec<_> = problems.extract_if(.., |_, it| *it == Defect::KeptRows).collect();
-        // Any other problem arose after this command began.
+        // An automatic snapshot cannot remove kept rows, so those tables are reported last, as an error.
+        let with_kept_rows: Vec<_> =
+            problems.extract_if(.., |_, it| *it == Defect::KeptRows).collect();
+        // After the one snapshot, only its tables count. Any other problem arose after this command began.
         problems.retain(|table, _| {
             self.refilled.as_ref().is_none_or(|refilled| refilled.contains(table))
         });
         let Some((first, problem)) = problems.first_key_value() else {
-            return match kept.first() {
+            return match with_kept_rows.first() {
                 Some((table, _)) => Err(kept_rows_error(names, table)),
                 None => Ok(TargetState::Complete),
             };

@@ -50,6 +50,7 @@ impl DefinitionReader {
         let unsupported = || failed(Exit::Failed, "CONFIG_INVALID", "its connector reads none");
         let form = self.connector.url_form().ok_or_else(unsupported)?;
         let variable = form.password_variable();
+
         // A login with a masked password would fail, and could lock the account.
         let password = self.secrets.get(form.key(PASSWORD)).cloned();
         let password = password.or_else(|| operator.variable(variable));
@@ -60,18 +61,19 @@ impl DefinitionReader {
 
         // The worker's own keys are unknown to the connector.
         let keys = self.connector.config();
-        let is_own = |name: &str| keys.keys().iter().any(|key| key.covers(name));
+        let is_connector_key = |name: &str| keys.keys().iter().any(|key| key.covers(name));
         let settings = config.as_object().into_iter().flatten();
-        let settings = settings.filter(|(key, value)| is_own(key) && !value.is_null());
+        let settings = settings.filter(|(key, value)| is_connector_key(key) && !value.is_null());
         let mut values: BTreeMap<_, _> =
             settings.map(|(key, value)| (key.clone(), plain(value))).collect();
-        values.extend(self.secrets.clone().into_iter().filter(|(key, _)| is_own(key)));
+        values.extend(self.secrets.clone().into_iter().filter(|(key, _)| is_connector_key(key)));
         values.insert(form.key(PASSWORD).to_owned(), password);
         let config = keys.parse(&values, &[]).map_err(|problems| {
             let problems = problems.iter().map(|it| format!("{} {}", it.key, it.message));
             failed(Exit::Failed, "CONFIG_INVALID", &problems.collect::<Vec<_>>().join("; "))
                 .remedy("correct the source's settings")
         })?;
+
         match tokio::time::timeout(TIMEOUT, self.connector.definitions(&config, detail)).await {
             Ok(Ok(definitions)) => definitions.ok_or_else(unsupported),
             Ok(Err(error)) => {

@@ -62,6 +62,7 @@ pub(super) struct Tolerance {
 }
 
 impl Tolerance {
+    /// Returns true if the difference prevents the cut-over. Also removes its name from `unmatched`.
     pub(super) fn refuses(&mut self, difference: &Difference) -> bool {
         self.unmatched.retain(|name| *name != difference.name);
         let matters = match difference.impact {
@@ -75,15 +76,17 @@ impl Tolerance {
 
 /// Returns the error for differences that the operator has not accepted.
 pub(super) fn refusal(differences: &[&Difference]) -> CommandError {
-    let texts: Vec<_> = differences.iter().map(|own| own.text()).collect();
-    let mut flags: Vec<_> =
-        differences.iter().map(|own| format!("--accept {}", shell_word(&own.name))).collect();
+    let texts: Vec<_> = differences.iter().map(|difference| difference.text()).collect();
+    let mut flags: Vec<_> = differences
+        .iter()
+        .map(|difference| format!("--accept {}", shell_word(&difference.name)))
+        .collect();
     flags.dedup();
     let mut remedy = format!(
         "change the target, then {RETRY}. To cut over with these differences, add {}",
         flags.join(" ")
     );
-    let sql: Vec<_> = differences.iter().flat_map(|own| own.sql.clone()).collect();
+    let sql: Vec<_> = differences.iter().flat_map(|difference| difference.sql.clone()).collect();
     if !sql.is_empty() {
         remedy += &format!("\n    -- in the target\n{}", indented(&sql));
     }

@@ -121,7 +121,8 @@ pub struct Draft {
     pub has_other_tables: bool,
     /// The tables as the operator named them. Empty if any table may be captured.
     pub named_tables: Vec<String>,
-    /// The captured tables that the sink selects, if the source can be queried. Known after [`Target::examine`](super::Target::examine).
+    /// The captured tables that the sink selects, if the source can be queried. Known after
+    /// [`Target::examine`](super::Target::examine).
     pub tables: Option<Vec<Listed>>,
     /// The selected tables and columns that an earlier pipeline's copy lacks, if a new sink
     /// overwrites that copy. Known after [`Target::examine`](super::Target::examine).

@@ -129,6 +129,7 @@ impl Kinds {
 
     /// Returns the kind of a target's URL.
     pub fn target(&self, url: &str) -> Result<&dyn TargetKind, CommandError> {
+        // The longest matching scheme wins. An empty scheme matches every URL, and is the fallback.
         let matching = self.targets().filter(|kind| url.starts_with(kind.scheme()));
         let kind = matching.max_by_key(|kind| kind.scheme().len());
         if kind.is_none_or(|kind| kind.scheme().is_empty()) {
@@ -136,7 +137,9 @@ impl Kinds {
         }
 
         let kind = kind.ok_or_else(|| invalid_url("target", "no destination has its scheme"))?;
-        if let Some(error) = self.unqueryable("target", url).filter(|_| kind.scheme().is_empty()) {
+        if let Some(error) =
+            self.unqueryable_error("target", url).filter(|_| kind.scheme().is_empty())
+        {
             return Err(error);
         }
         Ok(kind)
@@ -149,7 +152,7 @@ impl Kinds {
         operator: &dyn Operator,
     ) -> Result<Endpoint, CommandError> {
         self.require_source_feature(url)?;
-        if let Some(error) = self.unqueryable("source", url) {
+        if let Some(error) = self.unqueryable_error("source", url) {
             return Err(error);
         }
         match self.target(url) {
@@ -194,7 +197,8 @@ impl Kinds {
         }
     }
 
-    fn unqueryable(&self, role: &str, url: &str) -> Option<CommandError> {
+    /// Returns an error if `url` names a source that operations cannot query directly.
+    fn unqueryable_error(&self, role: &str, url: &str) -> Option<CommandError> {
         let kind = self.source(url).ok()?.kind();
         let product = kind.product();
         let cause = format!(

@@ -10,9 +10,9 @@ use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 use crate::text::{safe, shell_word};
 
-const BEGIN: &str = "begin";
+const BEGIN_KEY: &str = "begin";
 
-const NEW_COPY: &str = "restore the earlier value; or, to copy the tables again, give the \
+const NEW_COPY_REMEDY: &str = "restore the earlier value; or, to copy the tables again, give the \
                         destination another name and an empty target";
 
 /// Fails with `error`. A command only warns, because its released versions accept the request.
@@ -45,7 +45,8 @@ impl SettingChanges<'_> {
         let [old, new] =
             [self.before, self.after].map(|config| config[key].as_str().unwrap_or(default).trim());
 
-        // Only the new value's references are resolved. A placeholder has no provider.
+        // Only the new value's references are resolved, so an old `${provider:…}` cannot be compared.
+        // A placeholder such as `${source.table}` has no colon.
         let is_reference = old.split("${").skip(1).any(|rest| rest.contains(':'));
         // The settings with a default are flags and choices, which ignore case.
         let is_same = old == new || !default.is_empty() && old.eq_ignore_ascii_case(new);
@@ -60,7 +61,7 @@ impl SettingChanges<'_> {
 
     /// Rejects a change with which the sink cannot continue its tables.
     pub fn refuse(&self, key: &str, reason: &str) -> Result<(), CommandError> {
-        self.reject(key, reason, NEW_COPY.to_owned())
+        self.reject(key, reason, NEW_COPY_REMEDY.to_owned())
     }
 
     /// Rejects a change that would reach only later rows or tables, and names the command with which
@@ -73,7 +74,7 @@ impl SettingChanges<'_> {
         };
 
         let remedy = format!(
-            "{NEW_COPY}; or, to leave the existing copy as it is, first run highwater connector patch \
+            "{NEW_COPY_REMEDY}; or, to leave the existing copy as it is, first run highwater connector patch \
              {sink} {patch}"
         );
         self.reject(key, reason, remedy)
@@ -81,15 +82,15 @@ impl SettingChanges<'_> {
 
     /// Rejects another starting point, which the sink's position would override.
     pub fn refuse_other_start(&self) -> Result<(), CommandError> {
-        match self.of(BEGIN) {
+        match self.of(BEGIN_KEY) {
             Some([_, new]) if !new.is_empty() => {
-                self.refuse(BEGIN, "the sink continues from its stored position")
+                self.refuse(BEGIN_KEY, "the sink continues from its stored position")
             }
             _ => Ok(()),
         }
     }
 
-    /// Has `tables` built again because of a setting. A command only warns.
+    /// Schedules a rebuild of `tables` because of a changed setting. A command only warns.
     pub fn rebuild(&self, draft: &mut Draft, key: &str, tables: impl IntoIterator<Item = String>) {
         let mut tables = tables.into_iter().peekable();
         if !self.operator.is_local() {

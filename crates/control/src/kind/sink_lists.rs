@@ -48,14 +48,17 @@ impl Narrowing {
             None => CatalogColumns::new(),
         };
         self.refuse_unmatched(draft, &columns)?;
-        let has_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
+
+        // Rows that are published under their partitioned table's name cannot be selected by partition.
+        let publishes_via_root = is_set(&draft.source_config, "publish.via.partition.root", "true");
         let parents = draft.tables.iter().flatten().filter(|table| table.is_partitioned);
         let parents: BTreeMap<_, _> =
             parents.map(|it| (&it.name, self.selects_listed(it))).collect();
         for table in draft.tables.iter().flatten() {
             let is_selected = self.selects_listed(table);
-            let differs = |parent: &TableName| parents.get(parent) == Some(&!is_selected);
-            if has_roots && table.ancestors.iter().any(differs) {
+            let is_selected_differently =
+                |parent: &TableName| parents.get(parent) == Some(&!is_selected);
+            if publishes_via_root && table.ancestors.iter().any(is_selected_differently) {
                 let what = format!(
                     "the sink's lists treat partition {} unlike its partitioned table, under whose name \
                      the source publishes its rows",
@@ -86,6 +89,7 @@ impl Narrowing {
             let stored = draft.stored_sink.as_ref().and_then(|sink| sink[key].as_str());
             patterns(stored.unwrap_or_default()).contains(item)
         };
+        // `catalog` knows the present names, and `self` the names in the source's table descriptions.
         let mut unmatched = catalog.unmatched().iter().filter(|it| self.0.unmatched().contains(it));
         let Some((key, item)) = unmatched.find(|(key, item)| !is_stored(key, item)) else {
             return Ok(());
@@ -109,13 +113,14 @@ impl Narrowing {
         columns: &[CatalogColumn],
     ) -> Result<(), CommandError> {
         let names = names_of(table);
-        let known = self.hidden_columns(&qualified(&table.name));
+        let hidden_names = self.hidden_columns(&qualified(&table.name));
         let (hidden, written): (Vec<_>, Vec<_>) = columns.iter().partition(|column| {
-            known.contains(&column.name) || self.0.selection().excludes_column(&names, &column.name)
+            hidden_names.contains(&column.name)
+                || self.0.selection().excludes_column(&names, &column.name)
         });
         // With chosen keys, only the sink can tell which columns it needs.
-        let has_own_keys = draft.source_config["message.key.columns"].is_string();
-        if let Some(key) = hidden.iter().find(|column| column.is_key && !has_own_keys) {
+        let has_chosen_keys = draft.source_config["message.key.columns"].is_string();
+        if let Some(key) = hidden.iter().find(|column| column.is_key && !has_chosen_keys) {
             return Err(refused(
                 &format!(
                     "the sink's {EXCLUDED_COLUMNS} hides {}.{}, which is part of the key",

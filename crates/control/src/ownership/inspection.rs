@@ -166,14 +166,16 @@ impl LogInspector for ClusterInspector {
 
     async fn group_reads(&self, group: &str) -> Result<GroupReads> {
         let mut reads = GroupReads::default();
-        for (at, offset) in self.0.admin.group_offsets(group).await? {
-            let sum = reads.committed.entry(at.topic.to_string()).or_default();
+        for (partition, offset) in self.0.admin.group_offsets(group).await? {
+            let sum = reads.committed.entry(partition.topic.to_string()).or_default();
             *sum = sum.saturating_add(offset);
         }
 
         let description = self.0.admin.describe_group(group).await?;
         for member in description.into_iter().flat_map(|description| description.members) {
-            reads.assigned.extend(member.partitions.iter().map(|at| at.topic.to_string()));
+            reads
+                .assigned
+                .extend(member.partitions.iter().map(|partition| partition.topic.to_string()));
         }
         Ok(reads)
     }
@@ -184,19 +186,19 @@ impl ClusterInspector {
         &self,
         topic: &TopicDescription,
         role: TopicRole,
-        found: &mut TopicEvidence,
+        evidence: &mut TopicEvidence,
     ) -> Result<()> {
         for (key, value) in self.0.admin.topic_config(&topic.name).await? {
             if let Some(hold) = key.strip_prefix(HOLD_PREFIX) {
-                found.hold = Some(hold.to_owned());
+                evidence.hold = Some(hold.to_owned());
             } else if key == OWNER_SETTING && !value.is_empty() {
-                found.owner = Some(value);
+                evidence.owner = Some(value);
             }
         }
 
         if !matches!(role, TopicRole::Descriptions | TopicRole::State) {
             for partition in 0..topic.partitions {
-                found.authors.extend(self.authors(&topic.name, partition).await?);
+                evidence.authors.extend(self.authors(&topic.name, partition).await?);
             }
         }
         Ok(())
@@ -215,6 +217,7 @@ impl ClusterInspector {
 
         let mut authors = BTreeSet::new();
         let mut next = start.map_or(0, |start| start.offset);
+        // Sample from the start, then near the end. The second sample skips what the first has read.
         for from in [next, end - NEWEST_OFFSETS] {
             next = next.max(from);
             for _ in 0..SAMPLE_FETCHES {

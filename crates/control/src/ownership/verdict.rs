@@ -110,16 +110,17 @@ impl TopicVerdicts {
 
         // A source creates its schema topic at its first start. If that is recorded, then so is
         // every other topic that the pipeline has created.
-        let records_creations = existing.iter().any(|(_, claim, found)| {
+        let are_creations_recorded = existing.iter().any(|(_, claim, found)| {
             claim.role == TopicRole::Descriptions && found.creator.is_some()
         });
 
         let mut verdicts = Self::default();
-        let mut described = None;
+        // The first topic of changes that stays, and therefore still needs the schema topic.
+        let mut kept_change_topic = None;
         for (topic, claim, found) in &existing {
             let usage = others.use_of(topic).map(KeepReason::Used);
             let is_used = usage.is_some();
-            let objection = objection(claims, *claim, found, records_creations);
+            let objection = objection(claims, *claim, found, are_creations_recorded);
             let Some(reason) = objection.or(usage) else {
                 verdicts.deletable.insert((*topic).clone(), found.id.clone());
                 continue;
@@ -127,7 +128,7 @@ impl TopicVerdicts {
 
             let has_changes = matches!(claim.role, TopicRole::Changes | TopicRole::Routed);
             if has_changes && (is_used || found.authors.contains(&RecordAuthor::Source)) {
-                described.get_or_insert(*topic);
+                kept_change_topic.get_or_insert(*topic);
             }
             verdicts.kept.insert((*topic).clone(), reason);
         }
@@ -135,10 +136,12 @@ impl TopicVerdicts {
         // The readers of changes need their table descriptions.
         for (topic, claim, _) in &existing {
             if claim.role == TopicRole::Descriptions
-                && let Some(described) = described
+                && let Some(kept_change_topic) = kept_change_topic
                 && verdicts.deletable.remove(*topic).is_some()
             {
-                verdicts.kept.insert((*topic).clone(), KeepReason::Describes(described.clone()));
+                verdicts
+                    .kept
+                    .insert((*topic).clone(), KeepReason::Describes(kept_change_topic.clone()));
             }
         }
         verdicts
@@ -146,14 +149,14 @@ impl TopicVerdicts {
 
     /// Returns warnings that name every topic that stays.
     pub fn warnings(&self, api: &dyn Server) -> Vec<String> {
-        let at = url_flag(api);
+        let url_option = url_flag(api);
         let mut warnings = Vec::new();
         for (topic, reason) in self.kept.iter().take(MAX_WARNINGS) {
             let name = shell_word(topic);
-            let mut remedy = format!("highwater topic delete {name} --yes{at}");
+            let mut remedy = format!("highwater topic delete {name} --yes{url_option}");
             if let KeepReason::Held(hold) = reason {
                 let hold = shell_word(hold);
-                remedy = format!("highwater topic release {name} {hold}{at} && {remedy}");
+                remedy = format!("highwater topic release {name} {hold}{url_option} && {remedy}");
             }
             let sentence = format!("topic {topic} stays, because {reason}; to delete it: {remedy}");
             warnings.push(safe(sentence));
@@ -171,23 +174,23 @@ impl TopicVerdicts {
 fn objection(
     claims: &TopicClaims,
     claim: TopicClaim,
-    found: &TopicEvidence,
-    records_creations: bool,
+    evidence: &TopicEvidence,
+    are_creations_recorded: bool,
 ) -> Option<KeepReason> {
-    if let Some(failure) = &found.failure {
+    if let Some(failure) = &evidence.failure {
         return Some(KeepReason::Failed(failure.clone()));
     }
-    if let Some(hold) = &found.hold {
+    if let Some(hold) = &evidence.hold {
         return Some(KeepReason::Held(hold.clone()));
     }
 
-    let was_proven = claims.proven_ids.contains(&found.id);
-    let mut creators = found.creator.iter().chain(&found.owner);
+    let was_proven = claims.proven_ids.contains(&evidence.id);
+    let mut creators = evidence.creator.iter().chain(&evidence.owner);
     if !was_proven && let Some(other) = creators.find(|name| !claims.connectors.contains(*name)) {
         return Some(KeepReason::OtherCreator(other.clone()));
     }
 
-    let has_changes = found.authors.contains(&RecordAuthor::Source);
+    let has_changes = evidence.authors.contains(&RecordAuthor::Source);
     let is_foreign = |author: &RecordAuthor| match (author, claim.role) {
         (RecordAuthor::Source, _) => false,
         // An interrupted removal may already have deleted the sink.
@@ -196,17 +199,18 @@ fn objection(
         (RecordAuthor::Unknown, TopicRole::Routed) => has_changes,
         (RecordAuthor::Unknown, _) => true,
     };
-    if found.authors.iter().any(is_foreign) {
+    if evidence.authors.iter().any(is_foreign) {
         return Some(KeepReason::ForeignRecords);
     }
 
-    let has_created = was_proven || found.creator.is_some() || found.owner.is_some();
+    // Any one of three proofs shows that the topic is the pipeline's.
+    let has_created = was_proven || evidence.creator.is_some() || evidence.owner.is_some();
     let has_written = match claim.role {
         TopicRole::DeadLetters => {
-            found.authors.iter().any(|author| matches!(author, RecordAuthor::Sink(_)))
+            evidence.authors.iter().any(|author| matches!(author, RecordAuthor::Sink(_)))
         }
         _ => claims.has_run && has_changes,
     };
-    let is_implied = claim.is_implied && claims.has_run && !records_creations;
+    let is_implied = claim.is_implied && claims.has_run && !are_creations_recorded;
     if has_created || has_written || is_implied { None } else { Some(KeepReason::Unproven) }
 }

@@ -12,6 +12,7 @@ use crate::error::CommandError;
 /// The source's setting that is false if it leaves out the tables of extensions.
 pub const EXTENSION_TABLES: &str = "extension.tables.enabled";
 
+/// Selects the ordinary and partitioned tables that are members of an extension (`deptype = 'e'`).
 const MEMBERS: &str =
     "SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e'

@@ -30,6 +30,7 @@ pub mod internal {
 pub fn name_filter(config: &Value, kind: &str) -> Result<NameFilter, CommandError> {
     let [include, exclude] = ["include", "exclude"].map(|verb| {
         let list = config[format!("{kind}.{verb}.list")].as_str().unwrap_or_default();
+        // Escaped backslashes and commas become hexadecimal escapes, so that the split leaves them intact.
         let list = list.replace(r"\\", r"\x5C").replace(r"\,", r"\x2C");
         let items = list.split(',').map(str::trim).filter(|it| !it.is_empty());
         items.map(str::to_owned).collect::<Vec<_>>()
@@ -65,14 +66,15 @@ pub fn selected(config: &Value, tables: &[Listed]) -> Result<Vec<Listed>, Comman
     let excludes = |name: &TableName| {
         schemas.exclude.matches(&name.schema) || names.exclude.matches(&name.to_string())
     };
+
     // Only MySQL's configurations list databases.
     let engine =
         if databases.include.is_empty() { filter::Engine::Postgres } else { filter::Engine::MySql };
     let is_selected = |table: &&Listed| {
         let name = &table.name;
         let mut lineage = table.ancestors.iter().chain([&table.name]);
-        let work = WorkTable::recognize(engine, &name.schema, &name.table);
-        let is_left_out = work.is_some_and(|it| it.original.is_none())
+        let work_table = WorkTable::recognize(engine, &name.schema, &name.table);
+        let is_left_out = work_table.is_some_and(|it| it.original.is_none())
             || is_bookkeeping(&name.table)
             || lineage.clone().any(excludes);
         let is_named = accepts(name) && names.include.spells_out(&name.to_string(), &name.table);

@@ -122,16 +122,23 @@ impl Narrowing {
         }
 
         // A partitioned table may have no description, but its partitions know its former names.
-        let mut with_selected = BTreeSet::new();
-        let mut with_others = BTreeSet::new();
+        let mut parents_of_selected = BTreeSet::new();
+        let mut parents_of_unselected = BTreeSet::new();
         for table in tables.iter().filter(|table| !table.is_partitioned) {
-            let parents =
-                if self.selects_listed(table) { &mut with_selected } else { &mut with_others };
+            let parents = if self.selects_listed(table) {
+                &mut parents_of_selected
+            } else {
+                &mut parents_of_unselected
+            };
             parents.extend(table.ancestors.iter().cloned());
         }
 
+        // A partitioned table follows its partitions if they agree. Otherwise its own name decides.
         tables.retain(|table| {
-            match (with_selected.contains(&table.name), with_others.contains(&table.name)) {
+            match (
+                parents_of_selected.contains(&table.name),
+                parents_of_unselected.contains(&table.name),
+            ) {
                 (true, false) => true,
                 (false, true) => false,
                 _ => self.selects_listed(table),

@@ -30,6 +30,7 @@ pub async fn reconfigure<'a>(
     body: &Value,
     wait: bool,
 ) -> Result<(Value, Watch<'a>), CommandError> {
+    // A change restarts the tasks of a running connector (only tasks have an id), and all of a failed one.
     let is_restarted = |status: &Value, part: &Value| match connector_entry(status).state {
         Some(ConnectorState::Running) => StatusEntry::of(part).id.is_some(),
         state => state == Some(ConnectorState::Failed),
@@ -63,7 +64,7 @@ pub async fn check(
         api.operator().warn(warning);
     }
 
-    match refused(name, &validation) {
+    match validation_error(name, &validation) {
         Some(error) => Err(error),
         None => Ok(validation.highwater.findings),
     }
@@ -91,7 +92,7 @@ pub fn changed_keys<'a>(config: &'a Value, stored: &Value, password: &str) -> Ve
 
 /// Returns an error that lists every invalid key in a validation response, or `None` if the
 /// configuration is valid.
-fn refused(name: &str, validation: &ConfigValidation) -> Option<CommandError> {
+fn validation_error(name: &str, validation: &ConfigValidation) -> Option<CommandError> {
     let errors = validation.errors();
     if errors.is_empty() {
         return None;
@@ -126,8 +127,8 @@ mod tests {
             let configs = [key("a", json!([])), without_value, key("b", second)];
             ConfigValidation::of(&json!({ "configs": configs, "highwater": null }))
         };
-        assert!(refused("x", &verdict(json!([]))).is_none());
-        let failure = refused("x", &verdict(json!(["b is odd", "b is even"]))).unwrap();
+        assert!(validation_error("x", &verdict(json!([]))).is_none());
+        let failure = validation_error("x", &verdict(json!(["b is odd", "b is even"]))).unwrap();
         assert_eq!((failure.exit, failure.code.as_str()), (Exit::Refused, "CONFIG_INVALID"));
         assert!(failure.what.ends_with("b is odd; b is even"), "{}", failure.what);
         assert!(failure.is_about("b") && !failure.is_about("a"));

@@ -101,12 +101,12 @@ pub fn refusal(status: StatusCode, body: &Value, text: &str) -> CommandError {
         code if code.is_empty() => format!("HTTP_{}", status.as_u16()),
         code => code,
     };
-    let mut error = CommandError::new(exit(status), &code, what).kept(part("kept"));
+    let mut error = CommandError::new(exit_for(status), &code, what).kept(part("kept"));
     error.details.is_unchanged = status.is_client_error();
     error.remedy(part("do"))
 }
 
-fn exit(status: StatusCode) -> Exit {
+fn exit_for(status: StatusCode) -> Exit {
     match status.as_u16() {
         401 | 403 => Exit::Denied,
         404 => Exit::NotFound,

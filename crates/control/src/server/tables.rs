@@ -30,6 +30,8 @@ pub async fn request_snapshots(
     request_at(api, &own_path(name, "/snapshots"), tables).await
 }
 
+/// Posts a snapshot request to `path`. If it is rejected, requests each table separately, and
+/// succeeds if any of them is accepted.
 pub(crate) async fn request_at(
     api: &dyn Server,
     path: &str,

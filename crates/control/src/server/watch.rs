@@ -14,7 +14,7 @@ use crate::text::{segment, shell_word};
 
 /// Time that a task must stay `RUNNING` before the command reports success, because the task's
 /// first read can fail.
-const STABLE: Duration = Duration::from_millis(500);
+const STABLE_TIME: Duration = Duration::from_millis(500);
 
 /// Time after which a task status from another worker is trusted even though it has not changed.
 /// Such a status has no timestamp, so it could be from before this command.
@@ -78,8 +78,9 @@ impl<'a> Watch<'a> {
 
         let began = Instant::now();
         let mut progress = self.api.operator().progress();
-        let mut running = None;
-        let mut retrying = None;
+        // The times at which the task was first seen running, and first seen being retried.
+        let mut running_since = None;
+        let mut retrying_since = None;
         loop {
             let status = self.status().await?;
             let is_stale = |mark: StateMark| {
@@ -93,10 +94,10 @@ impl<'a> Watch<'a> {
                 _ if parts(&status).map(StateMark::of).any(is_stale) => false,
                 (None | Some(Unassigned), _) | (Some(Running), None | Some(Unassigned)) => false,
                 (Some(Running), Some(Restarting)) => {
-                    retrying.get_or_insert_with(Instant::now).elapsed() >= self.retry_timeout
+                    retrying_since.get_or_insert_with(Instant::now).elapsed() >= self.retry_timeout
                 }
                 (Some(Running), Some(Running)) => {
-                    running.get_or_insert_with(Instant::now).elapsed() >= STABLE
+                    running_since.get_or_insert_with(Instant::now).elapsed() >= STABLE_TIME
                 }
                 _ => true,
             };
