@@ -29,7 +29,7 @@ pub(super) fn connect(visit: &Visit, rest: &str) -> String {
 
 /// Returns the URL path of a Highwater-specific REST endpoint for the connector that this page
 /// shows. `rest` is appended to the path.
-pub(super) fn own(visit: &Visit, rest: &str) -> String {
+pub(super) fn highwater_path(visit: &Visit, rest: &str) -> String {
     format!("/highwater/v1{}", connect(visit, rest))
 }
 
@@ -48,7 +48,7 @@ pub(super) struct ConnectorHeading<'a> {
     pub(super) shows_fields: bool,
 }
 
-/// What the visitor may do with a connector.
+/// The visitor's permissions on a connector.
 #[derive(Serialize)]
 pub(super) struct ConnectorPermissions {
     operate: bool,
@@ -61,7 +61,7 @@ pub(super) struct ConnectorPermissions {
 
 impl<'a> ConnectorHeading<'a> {
     pub(super) async fn fetch(visit: &'a Visit, tab: &'a str) -> Result<Self, Failure> {
-        let connector = visit.fetch(&own(visit, "overview")).await?;
+        let connector = visit.fetch(&highwater_path(visit, "overview")).await?;
 
         let resource = || Resource::Connector(visit.param("name"));
         let may = ConnectorPermissions {
@@ -103,7 +103,7 @@ pub(super) async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome
         "tables" => tables_tab(visit).await,
         "position" => position_tab(visit).await,
         "configuration" => json!({ "config": visit.get_part(&connect(visit, "config")).await }),
-        _ => json!({ "history": visit.get_part(&own(visit, "history")).await }),
+        _ => json!({ "history": visit.get_part(&highwater_path(visit, "history")).await }),
     };
 
     let content = merged(content, json!({ "outcome": outcome }));
@@ -112,11 +112,11 @@ pub(super) async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome
 
 async fn tables_tab(visit: &Visit) -> Value {
     let status = visit.get_part(&connect(visit, "status")).await;
-    let described = visit.get_part(&own(visit, "tables")).await;
-    let snapshots = visit.get_part(&own(visit, "snapshots")).await;
+    let described = visit.get_part(&highwater_path(visit, "tables")).await;
+    let snapshots = visit.get_part(&highwater_path(visit, "snapshots")).await;
 
     // A part that has failed shows its own error, and adds no tables.
-    let rows = tables(
+    let rows = table_rows(
         visit.decode(&described).unwrap_or_default(),
         visit.decode(&snapshots).unwrap_or_default(),
     );
@@ -125,7 +125,7 @@ async fn tables_tab(visit: &Visit) -> Value {
 
 async fn position_tab(visit: &Visit) -> Value {
     let stored = visit.get_part(&connect(visit, "offsets")).await;
-    let history = visit.get_part(&own(visit, "history")).await;
+    let history = visit.get_part(&highwater_path(visit, "history")).await;
 
     let offsets = items(&stored["offsets"]);
     let partitions: Vec<_> = offsets.iter().map(|it| it["partition"].to_string()).collect();
@@ -134,7 +134,7 @@ async fn position_tab(visit: &Visit) -> Value {
 
 /// Merges a connector's table list with each table's snapshot progress. Tables with an unfinished
 /// snapshot come first.
-fn tables(described: SourceTables, snapshots: SnapshotProgress) -> Value {
+fn table_rows(described: SourceTables, snapshots: SnapshotProgress) -> Value {
     let mut rows = BTreeMap::<_, (Value, Option<TableSnapshot>)>::new();
     for table in described.tables.into_iter().flatten() {
         rows.insert(table.table.clone(), (json!(table), None));
@@ -144,6 +144,7 @@ fn tables(described: SourceTables, snapshots: SnapshotProgress) -> Value {
         let name = &snapshot.table;
         let (row, shown) =
             rows.entry(name.clone()).or_insert_with(|| (json!({ "table": name }), None));
+        // If a table is listed more than once, the snapshot that is reading it takes precedence.
         if shown.as_ref().is_none_or(|it| it.state != SnapshotState::Reading) {
             row["snapshot"] = json!(snapshot);
             *shown = Some(snapshot);
@@ -157,6 +158,7 @@ fn tables(described: SourceTables, snapshots: SnapshotProgress) -> Value {
     rows.into_iter().map(|(row, _)| row).collect()
 }
 
+/// Runs the action that a button has posted, and shows the tab with its result.
 pub(super) async fn act(visit: Visit) -> Page {
     let action = visit.param("part");
     let (tab, result) = match action {
@@ -170,7 +172,7 @@ pub(super) async fn act(visit: Visit) -> Page {
         "snapshot" => {
             let body =
                 build!(SnapshotRequest { tables: vec![visit.field("table").trim().to_owned()] });
-            ("tables", visit.post(&own(&visit, "snapshots"), body).await)
+            ("tables", visit.post(&highwater_path(&visit, "snapshots"), body).await)
         }
         "plan" => return plan(&visit, None).await,
         "apply" => match apply(&visit).await {
@@ -180,6 +182,7 @@ pub(super) async fn act(visit: Visit) -> Page {
         },
         _ => return Err(visit.not_found()),
     };
+
     match result {
         Ok(_) => {
             let page = format!("/console{}?done={action}", connect(&visit, tab));
@@ -193,15 +196,16 @@ pub(super) async fn act(visit: Visit) -> Page {
 
 /// Builds the request body for an offset move from the form's `to` and `partition` fields. The
 /// values are strings, as the routes require.
-fn target(visit: &Visit) -> MoveRequest {
+fn move_request(visit: &Visit) -> MoveRequest {
     let fields = serde_json::from_str::<Map<_, _>>(visit.field("partition")).ok();
     let partition =
         fields.map(|all| all.into_iter().map(|(key, it)| (key, plain(&it).into())).collect());
     build!(MoveRequest { to: visit.field("to").trim().to_owned(), partition })
 }
 
+/// Plans an offset move and shows the plan. `earlier` is the failure of an attempt to apply it.
 pub(super) async fn plan(visit: &Visit, earlier: Option<Failure>) -> Page {
-    let planned = visit.post(&own(visit, "offsets/plan"), target(visit)).await;
+    let planned = visit.post(&highwater_path(visit, "offsets/plan"), move_request(visit)).await;
     let (plan, failure) = match planned {
         Ok(plan) => (plan, earlier),
         Err(failure) => (Value::Null, earlier.or(Some(failure))),
@@ -218,7 +222,7 @@ async fn apply(visit: &Visit) -> Result<Value, Failure> {
         return Err(visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy));
     }
 
-    let MoveRequest { to, partition, .. } = target(visit);
+    let MoveRequest { to, partition, .. } = move_request(visit);
     let allow_skip = Some(visit.field("allow_skip")).filter(|text| !text.is_empty());
     let body = build!(MoveApproval {
         to,
@@ -228,5 +232,5 @@ async fn apply(visit: &Visit) -> Result<Value, Failure> {
         allow_skip: allow_skip.map(|text| text.trim().to_owned()),
         resume: Some(!visit.field("resume").is_empty())
     });
-    visit.post(&own(visit, "offsets/apply"), body).await
+    visit.post(&highwater_path(visit, "offsets/apply"), body).await
 }

@@ -12,16 +12,16 @@ use serde_json::{Map, Value, json};
 use super::visit::{self, Failure, Page, Visit};
 
 /// The prefix of the form fields that are configuration keys.
-const KEY_FIELD: &str = "key:";
+const KEY_FIELD_PREFIX: &str = "key:";
 
 /// Configuration keys that the new-connector form omits despite their high importance. Either a
 /// basic connector does not need them, or the form sets them automatically.
-const WITHOUT_FIELD: [&str; 5] =
+const OMITTED_KEYS: [&str; 5] =
     ["name", "connector.class", "tasks.max", "debezium.defaults", "trail.retention.ms"];
 
 /// A configuration key that the new-connector form always shows, because two connectors on the same
 /// database need different values for it.
-const WITH_FIELD: &str = "publication.name";
+const ALWAYS_SHOWN_KEY: &str = "publication.name";
 
 pub(super) async fn form(visit: Visit) -> Page {
     if visit.field("class").is_empty() {
@@ -38,15 +38,16 @@ fn has_password(value: &str) -> bool {
 /// Returns true if the form has a field for this key.
 fn has_field(key: &PluginKey) -> bool {
     let name = key.name.as_str();
-    let is_wanted = key.required || key.is_important() || name == WITH_FIELD;
-    is_wanted && !WITHOUT_FIELD.contains(&name) && !name.contains('<')
+    let is_wanted = key.required || key.is_important() || name == ALWAYS_SHOWN_KEY;
+    // A name with `<` has a placeholder, and stands for a family of keys.
+    is_wanted && !OMITTED_KEYS.contains(&name) && !name.contains('<')
 }
 
 /// Renders the new-connector form, filled in with the submitted values except secrets.
 async fn render(visit: &Visit, status: StatusCode, result: Value) -> Page {
     let definitions = visit.plugin_keys(visit.field("class")).await?;
     let field = |key: &PluginKey| {
-        let typed = visit.field(&format!("{KEY_FIELD}{}", key.name));
+        let typed = visit.field(&format!("{KEY_FIELD_PREFIX}{}", key.name));
         let is_secret = key.is_password() || has_password(typed);
         json!({ "key": key, "typed": (!is_secret).then_some(typed) })
     };
@@ -80,7 +81,8 @@ fn config(fields: &Map<String, Value>) -> Result<Map<String, Value>, usize> {
     config.insert("name".to_owned(), text("name").trim().into());
     config.insert("connector.class".to_owned(), text("class").into());
     for (name, value) in fields.iter().filter(|(_, value)| *value != "") {
-        config.extend(name.strip_prefix(KEY_FIELD).map(|key| (key.to_owned(), value.clone())));
+        config
+            .extend(name.strip_prefix(KEY_FIELD_PREFIX).map(|key| (key.to_owned(), value.clone())));
     }
     for (index, line) in text("more").lines().map(str::trim).enumerate() {
         if !line.is_empty() && !line.starts_with('#') {
@@ -111,11 +113,12 @@ enum FormOutcome {
 /// Returns the trail that a database source writes.
 fn trail_of(config: &Map<String, Value>) -> Option<String> {
     let prefix = ["topic.prefix", "cdc.topic.prefix"].into_iter().find_map(|key| config.get(key));
-    let is = |key: &str, value: &str| {
+    let has_value = |key: &str, value: &str| {
         config.get(key).map(|given| plain(given).trim().eq_ignore_ascii_case(value))
     };
-    let is_trail =
-        is("topic.routing", "trail").unwrap_or(is("debezium.defaults", "true") != Some(true));
+    // Without `topic.routing`, a source writes a trail unless it uses Debezium's defaults.
+    let is_trail = has_value("topic.routing", "trail")
+        .unwrap_or(has_value("debezium.defaults", "true") != Some(true));
 
     if is_trail { prefix.map(|it| plain(it).trim().to_owned()) } else { None }
 }

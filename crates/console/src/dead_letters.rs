@@ -13,17 +13,17 @@ use highwater_control::text::items;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::connector::own;
+use super::connector::highwater_path;
 use super::pages::records_path;
 use super::render::merged;
 use super::visit::{Failure, Page, Visit};
 use super::{Routes, overview};
 
 /// Number of the newest dead letters shown for each connector.
-const DEAD_LETTERS: usize = 10;
+const LETTERS_PER_CONNECTOR: usize = 10;
 
 /// Number of letters on a page of one sink.
-const PAGE: usize = 50;
+const PAGE_SIZE: usize = 50;
 
 /// The REST API's limit of letters in one request.
 const MAX_LETTERS: usize = 500;
@@ -49,8 +49,9 @@ async fn dead_letters(visit: Visit) -> Page {
     let mut queues = Vec::new();
     for connector in &overview.connectors {
         if let Some(topic) = &connector.dead_letter_topic {
-            let letters =
-                visit.get_part(&records_path(topic, &format!("limit={DEAD_LETTERS}"))).await;
+            let letters = visit
+                .get_part(&records_path(topic, &format!("limit={LETTERS_PER_CONNECTOR}")))
+                .await;
             queues.push(DeadLetterSection {
                 connector: &connector.name,
                 is_sink: connector.kind == ConnectorKind::Sink,
@@ -80,7 +81,7 @@ impl Listing<'_> {
         let after = Some(self.after.to_owned()).filter(|id| !id.is_empty());
         let query =
             build!(DeadLetterQuery { after, limit: Some(self.limit), all: self.with_resolved });
-        visit.fetch(&with_query(&own(visit, "dead-letters"), &query)).await
+        visit.fetch(&with_query(&highwater_path(visit, "dead-letters"), &query)).await
     }
 }
 
@@ -105,7 +106,7 @@ async fn show(visit: Visit) -> Page {
 async fn render(visit: &Visit, status: StatusCode, outcome: Value) -> Page {
     let after = visit.field("after");
     let with_resolved = visit.field("all") == "true";
-    let letters = Listing { after, limit: PAGE, with_resolved }.get(visit).await?;
+    let letters = Listing { after, limit: PAGE_SIZE, with_resolved }.get(visit).await?;
 
     let request = json!({
         "name": visit.param("name"),
@@ -121,7 +122,7 @@ async fn resolve(visit: Visit) -> Page {
     if !matches!(verb, "replay" | "dismiss") {
         return Err(visit.not_found());
     }
-    match resolved(&visit, verb).await {
+    match replay_or_dismiss(&visit, verb).await {
         Ok(outcome) => render(&visit, StatusCode::OK, outcome).await,
         Err(failure) => render(&visit, failure.status, json!({ "error": failure.error })).await,
     }
@@ -129,7 +130,7 @@ async fn resolve(visit: Visit) -> Page {
 
 /// Replays or dismisses the form's letters. The REST API would also replay a resolved letter, so a
 /// reloaded form or an old page would deliver it twice. That needs the field `again`.
-async fn resolved(visit: &Visit, verb: &str) -> Result<Value, Failure> {
+async fn replay_or_dismiss(visit: &Visit, verb: &str) -> Result<Value, Failure> {
     let mut ids: Vec<_> = visit.field("ids").split_whitespace().map(str::to_owned).collect();
     let requested = ids.len();
     if visit.field("again").is_empty() {
@@ -137,13 +138,13 @@ async fn resolved(visit: &Visit, verb: &str) -> Result<Value, Failure> {
         ids.retain(|id| pending.contains(id));
     }
 
-    let path = own(visit, &format!("dead-letters/{verb}"));
+    let path = highwater_path(visit, &format!("dead-letters/{verb}"));
     let answer = match ids.is_empty() {
         true => DeadLetterResults::default(),
         false => visit.post(&path, build!(DeadLetterIds { ids: ids.clone() })).await?,
     };
     Ok(json!({
-        "groups": groups(&answer.results),
+        "groups": group_by_result(&answer.results),
         "note": answer.note,
         "remaining": answer.remaining.len(),
         "not_pending": requested - ids.len(),
@@ -151,11 +152,11 @@ async fn resolved(visit: &Visit, verb: &str) -> Result<Value, Failure> {
 }
 
 /// Collects the ids of the letters that have the same result.
-fn groups(results: &[LetterResult]) -> Vec<Value> {
+fn group_by_result(results: &[LetterResult]) -> Vec<Value> {
     let mut groups: Vec<(_, Vec<&str>)> = Vec::new();
     for result in results {
         let effect = (&result.state, &result.detail);
-        match groups.iter_mut().find(|(own, _)| *own == effect) {
+        match groups.iter_mut().find(|(known_effect, _)| *known_effect == effect) {
             Some((_, ids)) => ids.push(&result.id),
             None => groups.push((effect, vec![&result.id])),
         }

@@ -16,10 +16,10 @@ pub(super) struct Drafts<T> {
     /// The time for which a draft is kept after it was last stored.
     lifetime: Duration,
     /// The drafts, newest first.
-    entries: Mutex<VecDeque<Entry<T>>>,
+    entries: Mutex<VecDeque<StoredDraft<T>>>,
 }
 
-struct Entry<T> {
+struct StoredDraft<T> {
     id: String,
     /// Identifies who may continue the draft.
     owner: String,
@@ -51,7 +51,7 @@ impl<T: Clone> Drafts<T> {
     pub(super) fn put(&self, id: String, owner: String, draft: T, now: Instant) {
         let mut entries = self.entries.lock();
         entries.retain(|entry| entry.expires > now && entry.id != id);
-        entries.push_front(Entry { id, owner, expires: now + self.lifetime, draft });
+        entries.push_front(StoredDraft { id, owner, expires: now + self.lifetime, draft });
         entries.truncate(self.capacity);
     }
 

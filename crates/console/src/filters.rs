@@ -14,7 +14,7 @@ const UNKNOWN: &str = "–";
 
 /// The width and height of a chart in SVG units. The stylesheet scales the chart to its displayed
 /// size.
-const CHART: (f64, f64) = (600.0, 100.0);
+const CHART_SIZE: (f64, f64) = (600.0, 100.0);
 
 pub(super) fn register(environment: &mut Environment<'_>) {
     let amount =
@@ -95,13 +95,15 @@ fn charts(all: &[Vec<Option<f64>>]) -> Json {
     all.iter().map(|series| paths(&padded(series), max)).collect()
 }
 
+/// Draws one series. `max` is drawn at 95 % of the chart's height; SVG's y axis points down.
 fn paths(series: &[Option<f64>], max: f64) -> Json {
-    let (width, height) = CHART;
+    let (width, height) = CHART_SIZE;
     let step = width / series.len().saturating_sub(1).max(1) as f64;
-    let place = |(index, value): (usize, &Option<f64>)| {
+    let to_point = |(index, value): (usize, &Option<f64>)| {
         Some((index as f64 * step, height - (*value)? / max.max(f64::MIN_POSITIVE) * height * 0.95))
     };
-    let points: Vec<_> = series.iter().enumerate().map(place).collect();
+    let points: Vec<_> = series.iter().enumerate().map(to_point).collect();
+
     let mut line = String::new();
     let mut area = String::new();
     for run in points.split(Option::is_none) {
@@ -119,6 +121,7 @@ fn paths(series: &[Option<f64>], max: f64) -> Json {
 /// Renders an error code's Markdown page as HTML. Keeps only the links to other error codes,
 /// because the console does not serve the rest of the documentation. Commands get a copy button.
 fn error_page(markdown: &str) -> String {
+    // Whether the current link is kept, and the text of the current code block.
     let mut is_linked = false;
     let mut block = None;
     let events = Parser::new_ext(markdown, Options::ENABLE_TABLES).filter_map(|mut event| {
@@ -149,6 +152,7 @@ fn error_page(markdown: &str) -> String {
         }
         Some(event)
     });
+
     let mut html = String::new();
     pulldown_cmark::html::push_html(&mut html, events);
     html

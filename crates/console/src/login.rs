@@ -61,6 +61,7 @@ fn destination(fields: &Map<String, Value>) -> &str {
 /// For a GET request, `page` is the URL to return to after the login. For a form submission, `page`
 /// is `None` and `path` is the URL that the form was posted to.
 pub(super) fn required(page: Option<&str>, path: &str) -> Response {
+    // `undone` makes the login page report that the submitted form was not processed.
     let query = match (page, path.rsplit_once('/')) {
         (Some(page), _) => format!("next={}", segment(page)),
         (None, Some((_, "logout"))) => return Redirect::to(PATH).into_response(),
@@ -78,9 +79,9 @@ fn page(status: StatusCode, fields: &Map<String, Value>, error: Option<&str>) ->
 }
 
 pub(super) async fn form(State(console): State<Arc<Console>>, request: Request) -> Response {
-    let asking = (console.authenticate)(&request);
+    let authentication = (console.authenticate)(&request);
     let fields = visit::fields(request).await;
-    match asking.await {
+    match authentication.await {
         Ok(_) => Redirect::to(destination(&fields)).into_response(),
         Err(_) => page(StatusCode::OK, &fields, None),
     }
@@ -91,6 +92,8 @@ pub(super) async fn submit(State(console): State<Arc<Console>>, request: Request
     let cookie = Cookie::of(request.headers());
     let (mut head, body) = request.into_parts();
     let fields = visit::fields(Request::from_parts(head.clone(), body)).await;
+
+    // The credentials are checked as an `Authorization` header. Without a name, the secret is a token.
     let name = text(&fields, "name").trim();
     let secret = text(&fields, "password");
     let credentials = match name {
@@ -99,11 +102,12 @@ pub(super) async fn submit(State(console): State<Arc<Console>>, request: Request
     };
     let header = HeaderValue::from_str(&credentials.to_header());
     head.headers.insert(header::AUTHORIZATION, header.unwrap_or(HeaderValue::from_static("")));
-    let asking = (console.authenticate)(&Request::from_parts(head, Body::empty()));
-    let pass = match asking.await {
+    let authentication = (console.authenticate)(&Request::from_parts(head, Body::empty()));
+    let pass = match authentication.await {
         Ok(pass) => pass,
         Err(denial) => return page(StatusCode::FORBIDDEN, &fields, Some(&denial)),
     };
+
     console.sessions.end(&cookie.secret);
     match console.sessions.start(pass, Instant::now()) {
         Some(secret) => cookie.redirect(&console, &secret, destination(&fields)),

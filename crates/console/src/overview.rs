@@ -84,7 +84,7 @@ async fn content(visit: &Visit, audience: Audience) -> Result<Option<Arc<str>>, 
         }
     }
 
-    let at = Instant::now();
+    let requested_at = Instant::now();
     let overview: Received<ServerOverview> = visit.fetch(route(visit)).await?;
     // The visitor's grants may have changed meanwhile. An empty overview prints the address that
     // this visitor uses.
@@ -101,7 +101,7 @@ async fn content(visit: &Visit, audience: Audience) -> Result<Option<Arc<str>>, 
 
     let html: Arc<str> = html.into();
     if is_shareable {
-        let expires = at + if is_large { 2 * MAX_AGE } else { MAX_AGE };
+        let expires = requested_at + if is_large { 2 * MAX_AGE } else { MAX_AGE };
         shared.lock().insert(audience, Rendered { expires, html: Arc::clone(&html) });
     }
     Ok(Some(html))
@@ -110,10 +110,10 @@ async fn content(visit: &Visit, audience: Audience) -> Result<Option<Arc<str>>, 
 /// Returns the data of `overview/content.html`.
 fn content_data(visit: &Visit, audience: Audience, received: Received<ServerOverview>) -> Value {
     let Received { body: overview, json: mut data, .. } = received;
-    let wanted = visit.field("q").trim().to_lowercase();
-    if !wanted.is_empty() {
+    let filter = visit.field("q").trim().to_lowercase();
+    if !filter.is_empty() {
         data["pipelines"] =
-            overview.pipelines.into_iter().map(|it| filtered(it, &wanted)).collect();
+            overview.pipelines.into_iter().map(|it| filtered(it, &filter)).collect();
     }
 
     let added = json!({

@@ -15,7 +15,7 @@ use highwater_control::text::segment;
 use serde_json::{Value, json};
 
 use super::Routes;
-use super::connector::{self, ConnectorHeading, connect, own};
+use super::connector::{self, ConnectorHeading, connect, highwater_path};
 use super::visit::{Failure, Page, Visit};
 
 /// The states of the tables that need no attention, which are listed last.
@@ -56,12 +56,15 @@ async fn render(visit: &Visit, failure: Option<Failure>) -> Page {
         return Ok(redirect(visit, "tables"));
     }
 
-    let target = visit.fetch::<SinkTarget>(&own(visit, "target")).await;
+    let target = visit.fetch::<SinkTarget>(&highwater_path(visit, "target")).await;
     let is_copy = target.as_ref().is_ok_and(|it| it.feeds.iter().any(|feed| feed.replication));
     heading.may.verify = visit.pass.allows(Operation::ClusterAction, Resource::Cluster)
         || operates_pipeline_of(&visit.pass, visit.param("name"));
     let verify = if heading.may.verify && is_copy {
-        visit.fetch(&own(visit, "verify")).await.map_or_else(Failure::into_part, comparison)
+        visit
+            .fetch(&highwater_path(visit, "verify"))
+            .await
+            .map_or_else(Failure::into_part, comparison)
     } else {
         Value::Null
     };
@@ -75,6 +78,7 @@ async fn render(visit: &Visit, failure: Option<Failure>) -> Page {
     Ok(heading.page(status, "replication/target.html", content))
 }
 
+/// Returns the target's data for the page, with the tables that need attention first.
 fn report(visit: &Visit, mut target: SinkTarget) -> Value {
     for feed in &mut target.feeds {
         feed.tables.sort_by_key(|table| SETTLED.contains(&table.state));
@@ -88,6 +92,7 @@ fn report(visit: &Visit, mut target: SinkTarget) -> Value {
     data
 }
 
+/// Returns the comparison's data for the page, with the equal tables last.
 fn comparison(mut status: VerifyStatus) -> Value {
     if let VerifyStage::Finished(finished) = &mut status.stage {
         finished.report.tables.sort_by_key(|table| table.result == VerifyState::Equal);
@@ -99,7 +104,7 @@ async fn act(visit: Visit) -> Page {
     let action = visit.field("action");
     let result = match action {
         "verify" => verify(&visit).await,
-        "cancel" => visit.call(Method::DELETE, &own(&visit, "verify"), None).await,
+        "cancel" => visit.call(Method::DELETE, &highwater_path(&visit, "verify"), None).await,
         "snapshot" => {
             let source = segment(visit.field("source"));
             let path = format!("/highwater/v1/connectors/{source}/snapshots");
@@ -123,5 +128,7 @@ async fn verify(visit: &Visit) -> Result<Value, Failure> {
             visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy)
         })?),
     };
-    visit.post(&own(visit, "verify"), build!(VerifyRequest { recheck_seconds: seconds })).await
+    visit
+        .post(&highwater_path(visit, "verify"), build!(VerifyRequest { recheck_seconds: seconds }))
+        .await
 }

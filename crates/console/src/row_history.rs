@@ -17,7 +17,7 @@ use super::visit::{Failure, Page, Visit};
 const PATH: &str = "/console/row-history";
 
 /// The start of the names of the form fields that hold the key.
-const KEY_FIELD: &str = "key.";
+const KEY_FIELD_PREFIX: &str = "key.";
 
 pub(super) fn routes() -> Routes {
     Routes::new().route(PATH, get(show))
@@ -35,7 +35,7 @@ fn pair(name: &str, value: &str) -> (String, String) {
 pub(super) fn link(topic: &str, row: &ChangedRow) -> Option<String> {
     let mut pairs = vec![pair("topic", topic), pair("table", &row.table)];
     for (column, value) in &row.key {
-        pairs.push(pair(&format!("{KEY_FIELD}{column}"), value.as_str()?));
+        pairs.push(pair(&format!("{KEY_FIELD_PREFIX}{column}"), value.as_str()?));
     }
     Some(format!("{PATH}?{}", encoded(pairs)))
 }
@@ -51,7 +51,8 @@ struct HistorySource<'a> {
 impl HistorySource<'_> {
     /// Returns the address of the history of a key, which is a list of columns and values.
     fn address(&self, table: &str, key: &[KeyValue]) -> String {
-        let field = |part: &KeyValue| (format!("{KEY_FIELD}{}", part.column), plain(&part.value));
+        let field =
+            |part: &KeyValue| (format!("{KEY_FIELD_PREFIX}{}", part.column), plain(&part.value));
         let chosen = [pair(self.kind, self.name), pair("table", table)];
         format!("{PATH}?{}", encoded(chosen.into_iter().chain(key.iter().map(field))))
     }
@@ -80,7 +81,7 @@ async fn show(visit: Visit) -> Page {
     };
 
     let mut search = HistorySearch::default();
-    let failure = fill(&visit, &source, &mut search).await.err();
+    let failure = fill_search(&visit, &source, &mut search).await.err();
 
     let status = failure.as_ref().map_or(StatusCode::OK, |failure| failure.status);
     let request = json!({
@@ -93,8 +94,8 @@ async fn show(visit: Visit) -> Page {
 }
 
 /// Adds the tables, the chosen table's key and the result to `search`, as far as the choices go.
-/// What was added before a failure is still shown.
-async fn fill(
+/// The parts that were added before a failure are still shown.
+async fn fill_search(
     visit: &Visit,
     source: &HistorySource<'_>,
     search: &mut HistorySearch,
@@ -113,7 +114,7 @@ async fn fill(
     }
 
     let key = visit.fields.iter().filter_map(|(field, value)| {
-        Some(pair("key", &format!("{}={}", field.strip_prefix(KEY_FIELD)?, plain(value))))
+        Some(pair("key", &format!("{}={}", field.strip_prefix(KEY_FIELD_PREFIX)?, plain(value))))
     });
     let mut query: Vec<_> = key.collect();
     // The route explains why an unknown table, or one without a key, cannot be searched.

@@ -18,6 +18,7 @@ const MAX_PER_USER: usize = 20;
 /// The login sessions of the web console. They contain no passwords, and a server restart ends
 /// them.
 pub(crate) struct Sessions {
+    /// The login and the expiry time of each session, by its secret.
     open: Mutex<HashMap<String, (Session, Instant)>>,
     form_key: hmac::Key,
 }
@@ -38,12 +39,17 @@ impl Sessions {
     /// Starts a session and returns its secret.
     pub(crate) fn start(&self, pass: Session, now: Instant) -> Option<String> {
         let mut open = self.open.lock();
-        open.retain(|_, (_, ends)| *ends > now);
-        let own = open.iter().filter(|(_, (other, _))| other.principal() == pass.principal());
-        let oldest = own.clone().min_by_key(|(_, (_, ends))| *ends).map(|(key, _)| key.clone());
-        if let Some(oldest) = oldest.filter(|_| own.count() >= MAX_PER_USER) {
+        open.retain(|_, (_, expires)| *expires > now);
+        let users_sessions =
+            open.iter().filter(|(_, (other, _))| other.principal() == pass.principal());
+        let oldest = users_sessions
+            .clone()
+            .min_by_key(|(_, (_, expires))| *expires)
+            .map(|(key, _)| key.clone());
+        if let Some(oldest) = oldest.filter(|_| users_sessions.count() >= MAX_PER_USER) {
             open.remove(&oldest);
         }
+
         let secret = random()?;
         open.insert(secret.clone(), (pass, now + LIFETIME));
         Some(secret)
@@ -52,8 +58,8 @@ impl Sessions {
     /// Returns the login of the console session with this secret. Returns `None` if the session is
     /// unknown or expired, or if its user or credential was removed.
     pub(crate) fn find(&self, secret: &str, now: Instant) -> Option<Session> {
-        let (pass, ends) = self.open.lock().get(secret)?.clone();
-        (ends > now && pass.holds()).then_some(pass)
+        let (pass, expires) = self.open.lock().get(secret)?.clone();
+        (expires > now && pass.holds()).then_some(pass)
     }
 
     pub(crate) fn end(&self, secret: &str) {

@@ -60,6 +60,7 @@ impl IntoResponse for Failure {
 /// An authenticated request to the web console. A POST request has also passed the CSRF check.
 pub(super) struct Visit {
     pub(super) console: Arc<Console>,
+    /// The logged-in user, with their permissions.
     pub(super) pass: Session,
     pub(super) cookie: login::Cookie,
     /// Identifies the user and the login, to which form tokens and drafts belong. It is secret.
@@ -89,8 +90,8 @@ pub(super) fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
     fields.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Returns the columns that are typed below a list of tables, each with the mark of one that need not
-/// exist yet.
+/// Returns the columns that are typed below a list of tables. Each ends in `?`, which marks a column
+/// that need not exist yet.
 pub(super) fn future_columns(fields: &Map<String, Value>) -> Vec<String> {
     let names = text(fields, "future_columns").split(',').map(|it| it.trim().trim_end_matches('?'));
     names.filter(|name| !name.is_empty()).map(|name| format!("{name}?")).collect()
@@ -100,7 +101,7 @@ impl FromRequest<Arc<Console>> for Visit {
     type Rejection = Response;
 
     async fn from_request(request: Request, console: &Arc<Console>) -> Result<Self, Response> {
-        let asking = (console.authenticate)(&request);
+        let authentication = (console.authenticate)(&request);
         let cookie = login::Cookie::of(request.headers());
         let (mut head, body) = request.into_parts();
         let is_safe = head.method.is_safe();
@@ -111,7 +112,7 @@ impl FromRequest<Arc<Console>> for Visit {
         let pass = match session {
             Some(pass) => pass,
             None => {
-                let pass = asking.await;
+                let pass = authentication.await;
                 pass.map_err(|_| login::required(url.as_deref(), head.uri.path()))?
             }
         };
@@ -172,7 +173,7 @@ impl Visit {
         path: &str,
         body: Option<Value>,
     ) -> Result<Value, Failure> {
-        self.answer_of(self.send(method, path, body).await?).await
+        self.read_json(self.send(method, path, body).await?).await
     }
 
     /// Performs an operation on a new pipeline. It passes through its route, whose access check applies.
@@ -182,9 +183,10 @@ impl Visit {
         request: &PipelineRequest,
     ) -> Result<Arc<Outcome>, Failure> {
         let mut response = self.send(Method::POST, action.path(), Some(json!(request))).await?;
+        // The handler attaches its outcome to the response. Without one, the request did not reach it.
         match response.extensions_mut().remove() {
             Some(outcome) => Ok(outcome),
-            None => self.answer_of(response).await.and_then(|_| Err(self.not_found())),
+            None => self.read_json(response).await.and_then(|_| Err(self.not_found())),
         }
     }
 
@@ -206,7 +208,7 @@ impl Visit {
         Ok(response)
     }
 
-    async fn answer_of(&self, response: Response) -> Result<Value, Failure> {
+    async fn read_json(&self, response: Response) -> Result<Value, Failure> {
         let status = response.status();
         let body = to_bytes(response.into_body(), usize::MAX).await.unwrap_or_default();
         let answer = serde_json::from_slice(&body).unwrap_or(Value::Null);

@@ -13,14 +13,14 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{check_confirmation, plan, render};
-use crate::connector::{connect, own};
+use crate::connector::{connect, highwater_path};
 use crate::overview;
 use crate::render::merged;
 use crate::visit::{Failure, Page, Visit};
 
-/// What a connector has in its database and in the log, and what reads its topics.
+/// A connector's objects in its database and in the log, and the readers of its topics.
 #[derive(Default, Serialize)]
-struct Belongings {
+struct ConnectorResources {
     is_source: bool,
     /// The names of the slot and the publication.
     postgres: Option<Value>,
@@ -72,14 +72,15 @@ async fn show_page(visit: &Visit, failure: Option<Failure>) -> Page {
     render(visit, "edit/delete.html", merged(json!(belongings), form), failure).await
 }
 
-async fn belongings(visit: &Visit) -> Result<Belongings, Failure> {
-    let connector: ConnectorOverview = visit.fetch(&own(visit, "overview")).await?;
+async fn belongings(visit: &Visit) -> Result<ConnectorResources, Failure> {
+    let connector: ConnectorOverview = visit.fetch(&highwater_path(visit, "overview")).await?;
     if connector.kind == ConnectorKind::Sink {
-        return Ok(Belongings::default());
+        return Ok(ConnectorResources::default());
     }
 
     let config = visit.get_part(&connect(visit, "config")).await;
     let is_postgres = connector.class.is_some_and(|class| class.ends_with(".PostgresConnector"));
+    // If the configuration could not be read, the names are unknown rather than the defaults.
     let is_known = config.get("connector.class").is_some();
     let name = |key: &str, default| is_known.then(|| config[key].as_str().unwrap_or(default));
     let postgres = is_postgres.then(|| {
@@ -98,7 +99,7 @@ async fn belongings(visit: &Visit) -> Result<Belongings, Failure> {
         of_kind.map(|step| step.name.clone()).collect()
     };
 
-    Ok(Belongings {
+    Ok(ConnectorResources {
         is_source: true,
         postgres,
         streams: readers(StepKind::Stream),
@@ -112,13 +113,13 @@ async fn belongings(visit: &Visit) -> Result<Belongings, Failure> {
 /// others that it has written.
 async fn existing_topics(visit: &Visit, pipeline_topics: &[String]) -> BTreeSet<String> {
     let used = visit.get_part(&connect(visit, "topics")).await;
-    let mut own: BTreeSet<_> =
+    let mut written: BTreeSet<_> =
         items(&used[visit.param("name")]["topics"]).iter().map(plain).collect();
     for topic in pipeline_topics {
-        own.extend([format!("{topic}.schema"), topic.clone()]);
+        written.extend([format!("{topic}.schema"), topic.clone()]);
     }
 
     let all: TopicList = visit.fetch("/highwater/v1/topics").await.unwrap_or_default();
     let names = all.topics.into_iter().map(|topic| topic.name);
-    names.filter(|name| own.contains(name)).collect()
+    names.filter(|name| written.contains(name)).collect()
 }

@@ -15,10 +15,10 @@ use serde_json::{Map, Value, json};
 use crate::visit::text;
 
 /// The keys that identify a connector, and so cannot be edited.
-const FIXED: [&str; 2] = ["name", "connector.class"];
+const FIXED_KEYS: [&str; 2] = ["name", "connector.class"];
 
 /// The keys that are edited most often, and so are shown even if they are not set.
-const PROMINENT: [&str; 2] = ["table.include.list", "column.exclude.list"];
+const PROMINENT_KEYS: [&str; 2] = ["table.include.list", "column.exclude.list"];
 
 /// The masked password of a URL.
 const URL_MASK: &str = ":********@";
@@ -49,6 +49,7 @@ impl Submission {
         for name in fields.keys() {
             let field =
                 |kind: &str, key: &str| with_unix_newlines(text(fields, &format!("{kind}:{key}")));
+            // A field is named `KIND:KEY`. A `change` of null removes the key, and `None` leaves it as stored.
             let (key, change) = match name.split_once(':') {
                 Some(("value", key)) => {
                     let typed = field("value", key);
@@ -77,7 +78,7 @@ impl Submission {
             submission.add(key.trim(), value);
         }
 
-        for key in FIXED {
+        for key in FIXED_KEYS {
             if submission.patch.shift_remove(key).is_some() {
                 submission
                     .problems
@@ -87,6 +88,7 @@ impl Submission {
         submission
     }
 
+    /// Returns `url` with `password` in place of its mask. Records a problem if it has no mask.
     fn with_password(&mut self, key: &str, url: &str, password: &str) -> String {
         if !url.contains(URL_MASK) {
             self.problems.push(format!(
@@ -98,6 +100,7 @@ impl Submission {
         url.replacen(URL_MASK, &format!(":{encoded}@"), 1)
     }
 
+    /// Adds a setting from one of the rows for keys that have no field.
     fn add(&mut self, key: &str, value: &str) {
         if key.contains(|letter: char| letter == '=' || is_hidden(letter))
             || key.is_empty() && !value.is_empty()
@@ -117,7 +120,8 @@ pub(super) fn fields(plan: &EditPlan, definitions: &[PluginKey], focus: &str) ->
     let defined = definitions.iter().map(|it| it.name.as_str());
     let stored = plan.stored.keys().map(String::as_str);
     let changed = plan.changes.iter().map(|it| it.key.as_str());
-    let mut seen = BTreeSet::from(FIXED);
+    let mut seen = BTreeSet::from(FIXED_KEYS);
+    // A name with `<` has a placeholder, and stands for a family of keys.
     let keys = defined.filter(|key| !key.contains('<')).chain(stored).chain(changed);
     let keys = keys.filter(|key| seen.insert(*key));
 
@@ -162,7 +166,7 @@ fn field(
         "is_for_compatibility": is_for_compatibility,
         "is_main": has_focus || change.is_some() || !problems.is_empty()
             || stored.is_some() && !is_for_compatibility
-            || PROMINENT.contains(&key)
+            || PROMINENT_KEYS.contains(&key)
             || is_password && definition.is_some_and(PluginKey::is_important),
         "is_secret": is_secret,
         "is_stored": stored.is_some(),

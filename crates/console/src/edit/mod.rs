@@ -11,7 +11,7 @@ use highwater_api::edits::EditPlan;
 use serde_json::{Value, json};
 
 use super::Routes;
-use super::connector::{ConnectorHeading, connect, own};
+use super::connector::{ConnectorHeading, connect, highwater_path};
 use super::render::merged;
 use super::visit::{Failure, Page, Visit};
 
@@ -27,17 +27,17 @@ pub(super) fn routes() -> Routes {
 
 async fn stop(visit: Visit) -> Page {
     visit.call(Method::PUT, &connect(&visit, "stop"), None).await?;
-    Ok(done(&visit, "stop"))
+    Ok(redirect_to_status(&visit, "stop"))
 }
 
 /// Redirects to the connector's status, with the notice for an action.
-fn done(visit: &Visit, action: &str) -> Response {
+fn redirect_to_status(visit: &Visit, action: &str) -> Response {
     Redirect::to(&format!("/console{}?done={action}", connect(visit, "status"))).into_response()
 }
 
 /// Asks the worker what a patch would do.
 async fn plan(visit: &Visit, query: &str, patch: Value) -> Result<EditPlan, Failure> {
-    visit.post(&own(visit, &format!("config/plan?strict=true&{query}")), patch).await
+    visit.post(&highwater_path(visit, &format!("config/plan?strict=true&{query}")), patch).await
 }
 
 /// Renders a page below the connector's heading, with the members of `data`.

@@ -10,7 +10,7 @@ use highwater_control::text::{or_dash, segment};
 use serde_json::{Map, Value, json};
 
 use super::form::{self, Submission};
-use super::{done, plan, render};
+use super::{plan, redirect_to_status, render};
 use crate::connector::connect;
 use crate::drafts::{Drafts, new_id};
 use crate::visit::{Failure, Page, Visit};
@@ -46,11 +46,13 @@ pub(super) async fn show(visit: Visit) -> Page {
     show_form(&visit, &planned, None, None).await
 }
 
+/// Handles the buttons of the form and of its preview.
 pub(super) async fn submit(Extension(drafts): SharedDrafts, visit: Visit) -> Page {
     let id = visit.field("draft");
     let draft = drafts.find(id, &owner(&visit), Instant::now());
     let is_expired = draft.is_none() && !id.is_empty();
     let Draft { patch, revision, is_checked } = draft.unwrap_or_default();
+
     match visit.field("action") {
         "preview" => {
             let Submission { patch, problems } = Submission::of(&visit.fields, &patch);
@@ -77,7 +79,7 @@ pub(super) async fn submit(Extension(drafts): SharedDrafts, visit: Visit) -> Pag
                 return preview(&visit, &drafts, patch, Some(&revision), Some(failure)).await;
             }
             drafts.remove(id);
-            Ok(done(&visit, "edit"))
+            Ok(redirect_to_status(&visit, "edit"))
         }
         _ => preview(&visit, &drafts, patch, None, None).await,
     }
@@ -108,7 +110,7 @@ fn expired(visit: &Visit) -> Failure {
 }
 
 /// Stores a draft under a new ID, so that a page saves exactly the patch that it shows.
-fn keep(visit: &Visit, drafts: &Drafts<Draft>, draft: Draft) -> Result<String, Failure> {
+fn store_draft(visit: &Visit, drafts: &Drafts<Draft>, draft: Draft) -> Result<String, Failure> {
     if json!(draft.patch).to_string().len() > MAX_PATCH_BYTES {
         let what = format!("the changes are larger than {MAX_PATCH_BYTES} bytes");
         let remedy = "go back, and move the long value to a file that ${file:PATH} refers to";
@@ -148,7 +150,7 @@ async fn back_to_form(
 ) -> Page {
     match plan(visit, "", json!(patch)).await {
         Ok(planned) => {
-            let draft = keep(visit, drafts, Draft { patch, ..Draft::default() })?;
+            let draft = store_draft(visit, drafts, Draft { patch, ..Draft::default() })?;
             show_form(visit, &planned, Some(draft), failure).await
         }
         Err(failure) => offer_retry(visit, drafts, patch, failure).await,
@@ -165,7 +167,7 @@ async fn offer_retry(
     if matches!(failure.status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
         return Err(failure);
     }
-    let draft = keep(visit, drafts, Draft { patch, ..Draft::default() })?;
+    let draft = store_draft(visit, drafts, Draft { patch, ..Draft::default() })?;
     render(visit, "edit/preview.html", json!({ "draft": draft }), Some(failure)).await
 }
 
@@ -182,9 +184,10 @@ async fn preview(
         Ok(planned) => planned,
         Err(failure) => return offer_retry(visit, drafts, patch, failure).await,
     };
+    // Drop the entries that change nothing.
     patch.retain(|key, _| planned.changes.iter().any(|change| change.key == *key));
     if patch.is_empty() || !planned.problems.is_empty() || planned.declared_in.is_some() {
-        let draft = keep(visit, drafts, Draft { patch, ..Draft::default() })?;
+        let draft = store_draft(visit, drafts, Draft { patch, ..Draft::default() })?;
         return show_form(visit, &planned, Some(draft), failure).await;
     }
 
@@ -200,7 +203,7 @@ async fn preview(
         };
     }
 
-    let draft = keep(visit, drafts, Draft { patch, revision, is_checked: !needs_consent })?;
+    let draft = store_draft(visit, drafts, Draft { patch, revision, is_checked: !needs_consent })?;
     let data = json!({ "plan": planned, "draft": draft, "needs_consent": needs_consent });
     render(visit, "edit/preview.html", data, failure).await
 }

@@ -8,6 +8,7 @@ use highwater_api::lifecycle::{DeleteRequest, PipelinePlan, PlanState, RecoverRe
 use super::{PLAN_CHANGED, address, path, plan_data};
 use crate::visit::{Page, Visit};
 
+/// Pauses or resumes the pipeline. The notice is `partly` if stopped connectors were left alone.
 pub(super) async fn steer(visit: Visit, action: &str) -> Page {
     let answer = visit.call(Method::POST, &path(&visit, action), None).await?;
     let steered: Steered = visit.decode(&answer)?;
@@ -17,20 +18,20 @@ pub(super) async fn steer(visit: Visit, action: &str) -> Page {
 }
 
 /// Returns the hash of the plan that the submitted form has shown.
-fn consent(visit: &Visit) -> Option<String> {
+fn approved_hash(visit: &Visit) -> Option<String> {
     Some(visit.field("approve").to_owned()).filter(|hash| !hash.is_empty())
 }
 
 /// Shows the plan of a deletion. Runs it if the form has the plan's hash and the pipeline's name.
 pub(super) async fn delete(visit: Visit) -> Page {
-    let is_named = visit.field("confirm").trim() == visit.param("name");
-    let approve = if is_named { consent(&visit) } else { None };
+    let is_name_confirmed = visit.field("confirm").trim() == visit.param("name");
+    let approve = if is_name_confirmed { approved_hash(&visit) } else { None };
     let request = build!(DeleteRequest { approve, force: !visit.field("force").is_empty() });
     let plan: PipelinePlan = visit.post(&path(&visit, "delete"), &request).await?;
 
-    let (status, notice) = if plan.state != PlanState::Planned || consent(&visit).is_none() {
+    let (status, notice) = if plan.state != PlanState::Planned || approved_hash(&visit).is_none() {
         (StatusCode::OK, None)
-    } else if is_named {
+    } else if is_name_confirmed {
         (StatusCode::CONFLICT, Some(PLAN_CHANGED))
     } else {
         (StatusCode::BAD_REQUEST, Some("That is not the pipeline's name, so nothing was deleted."))
@@ -40,7 +41,7 @@ pub(super) async fn delete(visit: Visit) -> Page {
 
 /// Shows the plan of a recovery. Begins it if the form has the plan's hash.
 pub(super) async fn recover(visit: Visit) -> Page {
-    let request = build!(RecoverRequest { approve: consent(&visit), retry: true });
+    let request = build!(RecoverRequest { approve: approved_hash(&visit), retry: true });
     let plan: PipelinePlan = visit.post(&path(&visit, "recover"), &request).await?;
     if plan.state == PlanState::Applied {
         return Ok(Redirect::to(&address(&visit, "")).into_response());

@@ -19,10 +19,12 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// seem to take no time.
 const TABLE_COST: u64 = 5_000;
 
+/// Returns the work of copying `rows` rows in `tables` tables, measured in rows.
 const fn work(rows: u64, tables: u64) -> u64 {
     rows.saturating_add(tables.saturating_sub(1) * TABLE_COST)
 }
 
+/// The progress of a first copy, at the source or in one destination.
 #[derive(Default, Serialize)]
 pub(super) struct CopyProgress {
     /// `None` for the source's own read.
@@ -90,6 +92,7 @@ impl CopyProgress {
             }
         }
 
+        // The records that were not attributed to a table count as remaining rows.
         if feed.backlog_partial == Some(true) {
             progress.rows_left += count(backlog).unwrap_or(0).saturating_sub(examined);
         }
@@ -142,6 +145,7 @@ impl CopyPaces {
         writer: &ConnectorOverview,
         now: Instant,
     ) -> CopyProgress {
+        // The states are ordered from worst to best.
         let is_halted = |it: &ConnectorOverview| it.at_rest || it.state <= ConnectorHealth::Blocked;
         progress.is_halted = is_halted(source) || is_halted(writer);
         let left = progress.work_left();
@@ -163,24 +167,24 @@ impl CopyPaces {
 
     /// Returns the work per second, or `None` for the first sample.
     fn observe(&self, connector: &str, left: u64, now: Instant) -> Option<f64> {
-        let mut all = self.0.lock();
-        all.retain(|_, samples| {
+        let mut samples_by_connector = self.0.lock();
+        samples_by_connector.retain(|_, samples| {
             samples.retain(|(time, _)| now - *time <= PACE_WINDOW);
             !samples.is_empty()
         });
 
-        let samples = all.entry(connector.to_owned()).or_default();
+        let samples = samples_by_connector.entry(connector.to_owned()).or_default();
         // A table has begun again, or another one was added.
-        if samples.front().is_some_and(|(_, earlier)| *earlier < left) {
+        if samples.front().is_some_and(|(_, earlier_left)| *earlier_left < left) {
             samples.clear();
         }
         if samples.back().is_none_or(|(time, _)| now - *time >= SAMPLE_INTERVAL) {
             samples.push_back((now, left));
         }
 
-        let (began, earlier) = *samples.front()?;
+        let (began, earlier_left) = *samples.front()?;
         let period = now - began;
-        (period >= SAMPLE_INTERVAL).then(|| (earlier - left) as f64 / period.as_secs_f64())
+        (period >= SAMPLE_INTERVAL).then(|| (earlier_left - left) as f64 / period.as_secs_f64())
     }
 }
 

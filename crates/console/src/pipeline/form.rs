@@ -17,6 +17,7 @@ type Fields = Map<String, Value>;
 /// a key, stay as they were.
 pub(super) fn ticked(listed: &SelectableTables, fields: &Fields) -> SelectableTables {
     let mut ticked = listed.clone();
+    // Checkboxes are named by position, and a browser submits only the ticked ones.
     for (row, table) in ticked.tables.iter_mut().enumerate() {
         table.is_selected = fields.contains_key(&format!("t{row}"));
         for (at, column) in table.columns.iter_mut().enumerate() {
@@ -28,7 +29,7 @@ pub(super) fn ticked(listed: &SelectableTables, fields: &Fields) -> SelectableTa
     ticked
 }
 
-/// Returns `None` if no box has changed, and no column is typed.
+/// Returns the change of the selection, or `None` if no box has changed and no column is typed.
 fn difference(
     listed: &SelectableTables,
     fields: &Fields,
@@ -75,7 +76,7 @@ pub(super) fn selection(
     }))
 }
 
-/// Returns `None` if the rules are those that the page showed, and no key is typed.
+/// Returns the new rules, or `None` if they are those that the page showed and no key is typed.
 fn changed_rules(listed: &SelectableTables, fields: &Fields, name: &str) -> Option<ShapeEdit> {
     let rules = fields.get("rules")?.as_str()?.replace("\r\n", "\n");
     let mask_key = Some(text(fields, "mask_secret").to_owned()).filter(|key| !key.is_empty());
@@ -98,16 +99,16 @@ pub(super) fn addition(
 ) -> Result<EditRequest, &'static str> {
     let form = forms.iter().find(|form| form.name == text(fields, "kind"));
     let form = form.ok_or("no kind of destination is chosen")?;
-    let own = |part: &str| text(fields, &format!("{}_{part}", form.name)).to_owned();
+    let form_field = |part: &str| text(fields, &format!("{}_{part}", form.name)).to_owned();
     let name = text(fields, "destination").trim();
-    let url = own("url").trim().to_owned();
+    let url = form_field("url").trim().to_owned();
     if name.is_empty() {
         return Err("the destination has no name");
     } else if form.url.is_some() && url.is_empty() {
         return Err("the destination has no URL");
     }
 
-    let secret = Some(own("secret")).filter(|secret| !secret.is_empty());
+    let secret = Some(form_field("secret")).filter(|secret| !secret.is_empty());
     let is_webhook = !form.modes.is_empty();
     let new = build!(NewDestination {
         name: name.to_owned(),

@@ -71,6 +71,7 @@ pub(super) fn routes() -> Routes {
         .layer(Extension(Arc::new(Drafts::<Draft>::new(MAX_DRAFTS, DRAFT_LIFETIME))))
 }
 
+/// Returns the REST path of an action on this page's pipeline.
 fn path(visit: &Visit, action: &str) -> String {
     route(visit.param("name"), action)
 }
@@ -111,7 +112,7 @@ fn owner(visit: &Visit) -> String {
     format!("{} {}", visit.owner, visit.param("name"))
 }
 
-fn keep(visit: &Visit, drafts: &Drafts<Draft>, draft: Draft) -> Result<String, Failure> {
+fn store_draft(visit: &Visit, drafts: &Drafts<Draft>, draft: Draft) -> Result<String, Failure> {
     let id = new_id(visit)?;
     drafts.put(id.clone(), owner(visit), draft, Instant::now());
     Ok(id)
@@ -139,7 +140,7 @@ async fn choose_destination(Extension(drafts): SharedDrafts, visit: Visit) -> Pa
 
 async fn open_form(visit: &Visit, drafts: &Drafts<Draft>, action: &str, query: &str) -> Page {
     let listed = Arc::new(visit.fetch(&(path(visit, "tables") + query)).await?);
-    let id = keep(visit, drafts, Draft::Tables(Arc::clone(&listed)))?;
+    let id = store_draft(visit, drafts, Draft::Tables(Arc::clone(&listed)))?;
     Ok(show_form(visit, action, &id, &listed, None))
 }
 
@@ -205,9 +206,12 @@ fn show_plan(
     plan: &PipelinePlan,
     notice: Option<&str>,
 ) -> Page {
+    // The stored request has the consent to exactly this plan, so that `apply` can send it as it is.
     (request.apply, request.approve) = (true, Some(plan.hash.clone()));
     let is_pending = plan.state == PlanState::Planned;
-    let id = is_pending.then(|| keep(visit, drafts, Draft::Plan(Box::new(request)))).transpose()?;
+    let id = is_pending
+        .then(|| store_draft(visit, drafts, Draft::Plan(Box::new(request))))
+        .transpose()?;
     let mut data = plan_data(plan, notice);
     data["draft"] = id.into();
     Ok(visit.page("pipeline/plan.html", &data))

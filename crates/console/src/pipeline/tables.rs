@@ -11,6 +11,7 @@ use serde::Serialize;
 
 const PAGE_ROWS: usize = 20;
 
+/// Parses a 64-bit number, which the API sends as a string.
 pub(super) fn count(digits: Option<&str>) -> Option<u64> {
     digits?.parse().ok()
 }
@@ -18,6 +19,7 @@ pub(super) fn count(digits: Option<&str>) -> Option<u64> {
 /// Adds the selected tables that the source does not capture, which only the audit knows.
 pub(super) fn add_uncopied(feed: &mut TargetFeed, audit: &AuditOverview) {
     let unchecked = audit.tables.iter().filter(|it| it.state == AuditState::Unchecked);
+    // The audit lists the tables that are not captured before its other unchecked tables.
     for found in unchecked.take(audit.uncopied) {
         if feed.tables.iter().all(|it| it.table != found.table) {
             let what = Some(found.what.clone());
@@ -73,6 +75,7 @@ impl TableRow<'_> {
         self.copies.iter().flatten().map(of_copy).fold(of_source, u64::max)
     }
 
+    /// Returns the value by which rows are sorted, in descending order.
     fn weight(&self, order: &str) -> Option<u64> {
         match order {
             "rows" => count(self.source?.rows_estimate.as_deref()),
@@ -100,21 +103,22 @@ impl<'a> TablePage<'a> {
         choice: &TableChoice<'_>,
     ) -> Self {
         let empty = |name| TableRow { name, source: None, copies: vec![None; copies.len()] };
-        let mut all = BTreeMap::new();
+        let mut rows_by_name = BTreeMap::new();
         for table in source {
             let name = table.table.as_str();
-            all.insert(name, TableRow { source: Some(table), ..empty(name) });
+            rows_by_name.insert(name, TableRow { source: Some(table), ..empty(name) });
         }
         for (at, feed) in copies.iter().enumerate() {
             for table in &feed.tables {
                 let name = table.table.as_str();
-                all.entry(name).or_insert_with(|| empty(name)).copies[at] = Some(table);
+                rows_by_name.entry(name).or_insert_with(|| empty(name)).copies[at] = Some(table);
             }
         }
 
-        let total = all.len();
+        let total = rows_by_name.len();
         let filter = choice.filter.trim().to_lowercase();
-        let mut rows: Vec<_> = all.into_values().filter(|row| row.matches(&filter)).collect();
+        let mut rows: Vec<_> =
+            rows_by_name.into_values().filter(|row| row.matches(&filter)).collect();
         rows.sort_by_cached_key(|row| Reverse(row.weight(choice.order)));
 
         let matching = rows.len();

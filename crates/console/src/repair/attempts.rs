@@ -8,7 +8,7 @@ use highwater_api::delivery::Attempts;
 use highwater_api::internal::ConnectorStatus;
 use serde_json::{Value, json};
 
-use crate::connector::{ConnectorHeading, connect, own};
+use crate::connector::{ConnectorHeading, connect, highwater_path};
 use crate::visit::{Page, Visit};
 
 const MAX_ATTEMPTS: usize = 100;
@@ -18,7 +18,7 @@ pub(super) async fn show(visit: Visit) -> Page {
 }
 
 pub(super) async fn test(visit: Visit) -> Page {
-    match visit.call(Method::POST, &own(&visit, "test"), None).await {
+    match visit.call(Method::POST, &highwater_path(&visit, "test"), None).await {
         Ok(attempt) => render(&visit, StatusCode::OK, json!({ "test": attempt })).await,
         Err(failure) => render(&visit, failure.status, json!({ "error": failure.error })).await,
     }
@@ -34,7 +34,7 @@ async fn render(visit: &Visit, status: StatusCode, outcome: Value) -> Page {
     if heading.may.read {
         let connector: ConnectorStatus = visit.fetch(&connect(visit, "status")).await?;
         for task in connector.tasks {
-            let path = own(visit, &format!("tasks/{}/attempts", task.id));
+            let path = highwater_path(visit, &format!("tasks/{}/attempts", task.id));
             match visit.fetch::<Attempts>(&path).await {
                 Ok(answer) => attempts.extend(answer.attempts),
                 Err(failure) => failures.push(json!({ "task": task.id, "error": failure.error })),

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::Routes;
-use super::connector::{self, ConnectorHeading, connect, own};
+use super::connector::{self, ConnectorHeading, connect, highwater_path};
 use super::visit::{Failure, Page, Visit};
 use offers::{Button, Move, page_of};
 
@@ -77,7 +77,10 @@ pub(super) fn stale_button(connector: &ConnectorOverview) -> Option<Value> {
 
 /// Looks up the requested action among the connector's current remedies. The action of an error that
 /// has ended, or that another one has replaced, is therefore never performed.
-async fn requested(visit: &Visit, connector: &ConnectorOverview) -> Result<Offer, Failure> {
+async fn find_requested_offer(
+    visit: &Visit,
+    connector: &ConnectorOverview,
+) -> Result<Offer, Failure> {
     let name = visit.param("name");
     let is_requested = |offer: &Offer| offer.action.id() == visit.field("action");
 
@@ -89,9 +92,9 @@ async fn requested(visit: &Visit, connector: &ConnectorOverview) -> Result<Offer
     if visit.field("from") == "doctor" && !offers.iter().any(is_requested) {
         let report: DoctorReport = visit.fetch("/highwater/v1/doctor").await?;
         let subject = Some(format!("connector {name}"));
-        let own =
+        let findings =
             report.findings.iter().map(RemediedProblem::of).filter(|it| it.subject == subject);
-        offers.extend(own.flat_map(|finding| finding.offers(name)));
+        offers.extend(findings.flat_map(|finding| finding.offers(name)));
     }
 
     // The connector's pipeline file would undo the change.
@@ -108,7 +111,7 @@ async fn requested(visit: &Visit, connector: &ConnectorOverview) -> Result<Offer
 
 async fn review(visit: Visit) -> Page {
     let heading = ConnectorHeading::fetch(&visit, "status").await?;
-    match requested(&visit, &heading.connector.body).await {
+    match find_requested_offer(&visit, &heading.connector.body).await {
         Ok(Offer { action: Button::Move(planned), .. }) => plan(visit, planned).await,
         Ok(offer) => Ok(show(&visit, &heading, &offer, None).await),
         Err(failure) => show_status(&visit, failure).await,
@@ -122,7 +125,7 @@ async fn show_status(visit: &Visit, failure: Failure) -> Page {
 /// Shows the plan of a move, as if the operator had entered it on the position tab.
 async fn plan(mut visit: Visit, planned: Move) -> Page {
     let Move { to, partition, reason, placeholder } = planned;
-    let partition = (!partition.is_empty()).then(|| object(&partition).to_string());
+    let partition = (!partition.is_empty()).then(|| settings_as_json(&partition).to_string());
     let needs_input = placeholder.is_some();
     let fields =
         json!({ "to": to, "partition": partition, "reason": reason, "replace": placeholder });
@@ -133,7 +136,7 @@ async fn plan(mut visit: Visit, planned: Move) -> Page {
     }
 }
 
-fn object(settings: &[Setting]) -> Value {
+fn settings_as_json(settings: &[Setting]) -> Value {
     let members = settings.iter().map(|it| (it.key.clone(), Value::from(it.value.as_str())));
     members.collect::<Map<_, _>>().into()
 }
@@ -182,20 +185,20 @@ async fn changes(visit: &Visit, class: &str, settings: &[Setting]) -> Value {
 
 async fn perform(visit: Visit) -> Page {
     let heading = ConnectorHeading::fetch(&visit, "status").await?;
-    let offer = match requested(&visit, &heading.connector.body).await {
+    let offer = match find_requested_offer(&visit, &heading.connector.body).await {
         Ok(offer) => offer,
         Err(failure) => return show_status(&visit, failure).await,
     };
 
     let (result, next) = match &offer.action {
         Button::Patch { settings, .. } => {
-            (patch(&visit, object(settings)).await, "status?repaired=patch")
+            (patch(&visit, settings_as_json(settings)).await, "status?repaired=patch")
         }
         Button::Skip { row, .. } => (skip(&visit, row).await, "status?repaired=skip"),
         Button::Snapshot { tables } => {
             let body = Some(json!({ "tables": tables }));
             (
-                visit.call(Method::POST, &own(&visit, "snapshots"), body).await,
+                visit.call(Method::POST, &highwater_path(&visit, "snapshots"), body).await,
                 "tables?done=snapshot",
             )
         }

@@ -18,11 +18,11 @@ use crate::error_pages;
 const MAX_KEYS: usize = 4;
 
 /// The beginnings of names in remedies that look like a connector's keys, but are not.
-const OTHER_NAMES: &str = "cleanup. group. highwater. max.message. public. retention. segment. \
+const NON_KEY_PREFIXES: &str = "cleanup. group. highwater. max.message. public. retention. segment. \
     sys. transaction.max. worker.";
 
 /// The errors that a wrong password can cause, and whose remedy does not name its key.
-const PASSWORDS: [(&str, &str); 1] = [("CDC-5002", "cdc.database.password")];
+const PASSWORD_KEYS: [(&str, &str); 1] = [("CDC-5002", "cdc.database.password")];
 
 /// A move of the position, as the fields of the form that plans it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize)]
@@ -139,14 +139,14 @@ pub(super) fn page_of(connector: &str, tab: &str) -> String {
 }
 
 /// The page of an error code, as the reference for its remedy.
-struct Reference {
+struct ErrorCodePage {
     text: &'static str,
     actions: Vec<Action>,
     /// The remedy of an invalid configuration names any key, which its page cannot list.
     has_every_key: bool,
 }
 
-impl Reference {
+impl ErrorCodePage {
     fn of(code: &str) -> Self {
         let page = error_pages::all().find(|(name, _)| *name == code);
         let text = page.map_or("", |(_, text)| text);
@@ -155,9 +155,11 @@ impl Reference {
 
     /// Returns true if the page has the action, apart from its names and values.
     fn has_form(&self, action: &Action) -> bool {
-        let mut alike = self.actions.iter().filter(|it| discriminant(*it) == discriminant(action));
-        let known: Vec<_> = alike.clone().flat_map(form).collect();
-        alike.next().is_some() && form(action).iter().all(|part| known.contains(part))
+        let mut same_kind =
+            self.actions.iter().filter(|it| discriminant(*it) == discriminant(action));
+        let documented_parts: Vec<_> = same_kind.clone().flat_map(form).collect();
+        same_kind.next().is_some()
+            && form(action).iter().all(|part| documented_parts.contains(part))
     }
 
     /// Returns true if the value is a number, or is the one that the page gives for this key.
@@ -195,8 +197,8 @@ fn is_placeholder(word: &str) -> bool {
 
 /// Returns the actions of a connector's remedy, in the order of its text.
 pub(super) fn of_remedy(connector: &str, code: &str, remedy: &str) -> Vec<Button> {
-    let reference = Reference::of(code);
-    let password = PASSWORDS.iter().find(|(known, _)| *known == code);
+    let reference = ErrorCodePage::of(code);
+    let password = PASSWORD_KEYS.iter().find(|(known, _)| *known == code);
     let mut found: Vec<_> = password.map(|(_, key)| edit(key)).into_iter().collect();
     for piece in pieces(remedy) {
         match piece.kind {
@@ -241,11 +243,11 @@ fn is_key(word: &str) -> bool {
     word.contains('.')
         && word.starts_with(|letter: char| letter.is_ascii_lowercase())
         && word.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '.')
-        && !OTHER_NAMES.split(' ').any(|start| word.starts_with(start))
+        && !NON_KEY_PREFIXES.split(' ').any(|start| word.starts_with(start))
 }
 
 /// Returns the keys that a sentence names, with passwords first.
-fn keys<'a>(prose: &'a str, reference: &Reference) -> Vec<&'a str> {
+fn keys<'a>(prose: &'a str, reference: &ErrorCodePage) -> Vec<&'a str> {
     let words =
         prose.split([' ', '=', '(', ')']).map(|word| word.trim_end_matches([',', ';', '.', ':']));
     let mut keys: Vec<_> = words.filter(|word| is_key(word) && reference.has_key(word)).collect();
@@ -255,11 +257,12 @@ fn keys<'a>(prose: &'a str, reference: &Reference) -> Vec<&'a str> {
 
 /// Returns the action that begins a sequence of commands. A planned move stops and resumes the
 /// connector itself, and after a changed setting the task reports the steps that remain.
-fn of_steps(connector: &str, steps: &[Command<'_>], reference: &Reference) -> Option<Button> {
+fn of_steps(connector: &str, steps: &[Command<'_>], reference: &ErrorCodePage) -> Option<Button> {
+    // The console cannot change a topic, so it shows that command as a step that must run first.
     let first = steps.first()?.action().filter(|it| matches!(it, Action::SetTopic { .. }));
-    let prepares =
+    let is_preparation =
         |step: &Command<'_>| matches!(step.action(), Some(Action::Stop | Action::SetTopic { .. }));
-    let command = steps.iter().find(|step| !prepares(step))?;
+    let command = steps.iter().find(|step| !is_preparation(step))?;
     let open = |label, path| Some(Button::Open { label, path });
     match command.action()? {
         Action::Doctor => open("Run the doctor", "/console/doctor".to_owned()),

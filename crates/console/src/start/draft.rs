@@ -61,6 +61,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
+    /// Returns true if a page with this revision shows the draft's current source and selection.
     pub(super) fn has_revision(&self, revision: &str) -> bool {
         self.revision.to_string() == revision
     }
@@ -137,13 +138,15 @@ impl Draft {
             };
             let mut tables = names("tables");
             let ticked = fields.keys().filter_map(|field| field.strip_prefix("table:"));
-            let ticked: Vec<_> = ticked.filter(|it| tables.iter().all(|own| own != it)).collect();
+            let ticked: Vec<_> =
+                ticked.filter(|it| tables.iter().all(|typed| typed != it)).collect();
             tables.extend(ticked.into_iter().map(str::to_owned));
             self.tables = Some(tables).filter(|tables| !tables.is_empty());
             self.excluded_columns = names("excluded_columns");
             return;
         };
 
+        // Checkboxes are named by position, and a browser submits only the ticked ones.
         let mut tables = Vec::new();
         let mut excluded = future_columns(fields);
         for (row, table) in catalog.iter().enumerate() {
@@ -163,7 +166,7 @@ impl Draft {
 
     /// Takes the name and the tables from an inspection of the source. Returns true if the source
     /// was reached.
-    pub(super) fn learn(&mut self, inspection: &Outcome) -> bool {
+    pub(super) fn record_inspection(&mut self, inspection: &Outcome) -> bool {
         let answer = &inspection.answer;
         if let Some(name) = &answer.name {
             self.name.clone_from(name);
@@ -277,9 +280,9 @@ impl Draft {
 /// Masks a URL's password, also if a mistyped scheme hides the URL's form.
 fn masked(url: &str) -> String {
     let shown = mask_connection_string(url);
-    let has_form = shown != url || url.contains("://") || url.contains("jdbc:");
+    let is_recognized = shown != url || url.contains("://") || url.contains("jdbc:");
     match url.rsplit_once('@').and_then(|(login, host)| Some((login.split_once(':')?.0, host))) {
-        Some((user, host)) if !has_form => format!("{user}:{MASK}@{host}"),
+        Some((user, host)) if !is_recognized => format!("{user}:{MASK}@{host}"),
         _ => shown,
     }
 }
@@ -294,6 +297,8 @@ fn unmasked(typed: &str, earlier: &str, has_new_password: bool) -> String {
     } else if typed == shown {
         return earlier.to_owned();
     }
+
+    // The password is the part of the earlier URL that the mask has replaced.
     let password = shown
         .split_once(MASK)
         .and_then(|(before, after)| earlier.strip_prefix(before)?.strip_suffix(after));
@@ -343,7 +348,7 @@ mod tests {
         let mut inspection = Outcome::default();
         inspection.answer.tables = Some(Some(vec![table("s"), table("t")]));
         let mut draft = Draft::default();
-        assert!(draft.learn(&inspection));
+        assert!(draft.record_inspection(&inspection));
         submit(&mut draft, Step::Tables, &json!({ "t0": "on", "c0-1": "on" }));
         assert_eq!(json!(draft.source_request())["tables"], json!(["s"]));
         assert_eq!(json!(draft.source_request())["exclude_columns"], json!(["s.b"]));

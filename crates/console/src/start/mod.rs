@@ -85,16 +85,16 @@ async fn submit(Extension(drafts): Extension<Arc<Drafts<Draft>>>, visit: Visit) 
         visit.call(Method::POST, Action::Create.path(), None).await?;
     }
 
-    let noticed = |notice| Feedback { notice: Some(notice), ..Feedback::default() };
+    let with_notice = |notice| Feedback { notice: Some(notice), ..Feedback::default() };
     let id = visit.field("draft");
     let step = Step::named(visit.field("step"));
     let (id, mut draft) = match drafts.find(id, &visit.owner, Instant::now()) {
         Some(draft) if step != Step::Source && !draft.has_revision(visit.field("revision")) => {
-            return Ok(render(&visit, id, &draft, noticed(OUTDATED)));
+            return Ok(render(&visit, id, &draft, with_notice(OUTDATED)));
         }
         Some(draft) => (id.to_owned(), draft),
         None if step == Step::Source => (drafts::new_id(&visit)?, Draft::default()),
-        None => return Ok(render(&visit, "", &Draft::default(), noticed(EXPIRED))),
+        None => return Ok(render(&visit, "", &Draft::default(), with_notice(EXPIRED))),
     };
 
     draft.read(step, &visit.fields, &visit.console.forms);
@@ -147,7 +147,7 @@ async fn inspect(visit: &Visit, draft: &mut Draft, wants_next: bool) -> Option<P
         Ok(outcome) => outcome,
         Err(error) => return Some(Err(error)),
     };
-    let is_reached = draft.learn(&outcome);
+    let is_reached = draft.record_inspection(&outcome);
 
     match draft.step {
         // The only fault so far is that no table is named, which the next step asks for.

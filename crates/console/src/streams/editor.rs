@@ -32,7 +32,7 @@ async fn stored(visit: &Visit) -> Result<Value, Failure> {
 }
 
 /// Returns the address at which a stream is stored only if its new rules can work as written.
-fn strict(name: &str) -> String {
+fn strict_path(name: &str) -> String {
     format!("{}?strict=true", resource(name))
 }
 
@@ -79,12 +79,12 @@ pub(super) async fn submit(visit: Visit) -> Page {
     }
     match editor.save().await {
         Ok(page) => Ok(Redirect::to(&page).into_response()),
-        Err(failure) => editor.render(Some(for_form(failure))).await,
+        Err(failure) => editor.render(Some(with_form_remedy(failure))).await,
     }
 }
 
 /// Replaces the advice that the stream API gives its clients with advice for the form.
-fn for_form(mut failure: Failure) -> Failure {
+fn with_form_remedy(mut failure: Failure) -> Failure {
     let remedy = match failure.code() {
         Some("stream_exists") => Some("choose another name, or edit that stream"),
         Some("configuration_invalid") => Some("correct the form, and save again"),
@@ -120,7 +120,7 @@ impl Editor<'_> {
             if name.is_empty() {
                 return Err(self.invalid("the stream has no name"));
             }
-            visit.call(Method::POST, &strict(name), Some(config)).await?;
+            visit.call(Method::POST, &strict_path(name), Some(config)).await?;
             return Ok(format!("/console/streams/{}?done=create", segment(name)));
         }
 
@@ -135,7 +135,7 @@ impl Editor<'_> {
 
         let patch = form::patch(&self.stored, &config);
         let done = if patch.is_empty() { "nothing" } else { "edit" };
-        visit.call(Method::PATCH, &strict(name), Some(patch.into())).await?;
+        visit.call(Method::PATCH, &strict_path(name), Some(patch.into())).await?;
         Ok(format!("/console/streams/{}?done={done}", segment(name)))
     }
 
@@ -171,6 +171,7 @@ impl Editor<'_> {
     fn changes(&self) -> Value {
         let Ok(config) = self.config() else { return Value::Null };
         let change = |(name, value): (String, Value)| {
+            // The patch has `encoding` only if `typedValues` was toggled, so the old value is the opposite.
             let before = match name.as_str() {
                 "encoding" => {
                     json!({ "json": { "typedValues": value["json"]["typedValues"] != true } })

@@ -34,7 +34,7 @@ fn status(visit: &Visit) -> String {
     format!("/highwater/v1/streams/{}", segment(visit.param("name")))
 }
 
-/// Returns what the visitor may do with this page's stream.
+/// Returns the visitor's permissions on this page's stream.
 fn permissions(visit: &Visit) -> Value {
     let may = |operation| visit.pass.allows(operation, Resource::Stream(visit.param("name")));
     json!({

@@ -88,13 +88,13 @@ impl TestForm {
             operator => (operator, Operand.parse(value)?),
         };
 
-        let place = &mut conditions[plain(&Name.parse(column)?)][operator];
-        if !place.is_null() {
+        let stored_operand = &mut conditions[plain(&Name.parse(column)?)][operator];
+        if !stored_operand.is_null() {
             return Err(format!(
                 "{column} has the same comparison twice; list the values in one test"
             ));
         }
-        *place = operand;
+        *stored_operand = operand;
         Ok(())
     }
 }

@@ -31,6 +31,7 @@ impl Kind {
     pub(super) fn parse_list(self, list: &str) -> Result<Vec<Value>, String> {
         let mut is_quoted = false;
         let mut is_escaped = false;
+        // `split` calls this once for each character, in order. A comma inside quotes does not separate.
         let is_separator = |letter: char| {
             is_quoted ^= letter == '"' && !is_escaped;
             is_escaped = is_quoted && letter == '\\' && !is_escaped;
